@@ -1,7 +1,7 @@
 //! `/v1/event/`: firing, and the list of what was seen.
 
 use super::ask::{Ask, Payload, get, other, post, put};
-use super::intended::{ACL_POLICY, REGEX_WORDS};
+use super::intended::ACL_POLICY;
 use super::run::compare;
 
 const EVENTS: &[Ask] = &[
@@ -12,9 +12,9 @@ const EVENTS: &[Ask] = &[
     put("/v1/event/fire/deploy", "1.2.3"),
     put("/v1/event/fire/filtered?node=n.*&service=web&tag=v1", "x"),
     put("/v1/event/fire/nobody?node=%5Eother%24", "x"),
-    put("/v1/event/fire/bad?node=%28", "x").differs(&[&REGEX_WORDS]),
-    put("/v1/event/fire/bad?service=%28", "x").differs(&[&REGEX_WORDS]),
-    put("/v1/event/fire/bad?service=web&tag=%28", "x").differs(&[&REGEX_WORDS]),
+    put("/v1/event/fire/bad?node=%28", "x"),
+    put("/v1/event/fire/bad?service=%28", "x"),
+    put("/v1/event/fire/bad?service=web&tag=%28", "x"),
     put("/v1/event/fire/bad?tag=v1", "x"),
     put("/v1/event/fire/dc?dc=nowhere", "x"),
     put("/v1/event/fire/dc?dc=dc1", "x"),
