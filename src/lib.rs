@@ -18,6 +18,7 @@ pub mod time;
 pub mod codec;
 pub mod lifecycle;
 pub mod netns;
+pub mod proxy;
 pub mod seal;
 pub mod telemetry;
 

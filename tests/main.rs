@@ -44,9 +44,13 @@ mod keys;
 #[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
+mod listen;
+#[cfg(test)]
 mod load;
 #[cfg(test)]
 mod membership;
+#[cfg(test)]
+mod messages;
 #[cfg(test)]
 mod names;
 #[cfg(test)]

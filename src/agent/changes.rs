@@ -220,7 +220,7 @@ impl Agent {
         for service in overdue {
             tracing::info!(%service, "a service was critical for too long and is deregistered");
             if let Err(error) = self.deregister_service(&service).await {
-                tracing::warn!(%service, %error, "cannot deregister it; will try again");
+                tracing::warn!(%service, %error, "cannot deregister a service; will try again");
             }
         }
     }

@@ -56,4 +56,4 @@ pub use handle::Agent;
 pub use open_files::raise_open_files_limit;
 pub use spec::{CheckRun, CheckSpec, Scripts};
 pub use start::Options;
-pub use watches::{Handler, HttpCall, Watch, WatchFormat, Watches};
+pub use watches::{Handler, HttpCall, OwnApi, Watch, WatchFormat, Watches};

@@ -8,8 +8,8 @@ use futures::stream;
 
 use crate::client::Client;
 use crate::model::{
-    AGENT_CHECK, Answer, Check, Node, NodeServices, Query, ReadOptions, Reply, SERVER_SERVICE,
-    Service, Unavailable,
+    AGENT_CHECK, Answer, Check, Node, NodeServices, Query, ReadOptions, Refusal, Reply,
+    SERVER_SERVICE, Service, Unavailable,
 };
 use crate::time;
 
@@ -224,7 +224,7 @@ async fn send(client: &Client, push: Push) -> Result<(), (PushContent, String)> 
     for command in push.commands {
         let why = match client.write(command).await {
             Ok(written) => match written.reply {
-                Reply::Refused(refusal) => format!("{:?} is refused: {refusal:?}", push.content),
+                Reply::Refused(refusal) => refusal_text(&refusal),
                 _ => continue,
             },
             Err(unavailable) => unavailable.to_string(),
@@ -232,6 +232,24 @@ async fn send(client: &Client, push: Push) -> Result<(), (PushContent, String)> 
         return Err((push.content, why));
     }
     Ok(())
+}
+
+/// Says why the catalog refuses a push.
+fn refusal_text(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::NodeNameReserved { name, holder, holder_shown, .. } => format!(
+            "the name {name:?} belongs to another node, {holder_shown} with the id {holder}. Give \
+             this agent another node_name, or stop the other one"
+        ),
+        Refusal::NodeMissing(node) | Refusal::NodeUnregistered(node) => {
+            format!("node {node:?} is not in the catalog yet")
+        }
+        Refusal::CheckServiceMissing { service, .. } => {
+            format!("service {service:?}, which a check belongs to, is not in the catalog yet")
+        }
+        Refusal::UnknownCommand => "the servers run an older version; upgrade them".to_owned(),
+        other => format!("bug: the catalog refuses a registration with {other:?}"),
+    }
 }
 
 #[cfg(test)]
@@ -253,6 +271,16 @@ mod tests {
     fn check(id: &str, service: &str) -> Check {
         let (id, service_id) = (id.to_owned(), service.to_owned());
         Check { id, service_id, kind: CheckKind::Ttl, ..Check::default() }
+    }
+
+    #[test]
+    fn a_reserved_name_is_explained() {
+        let [name, id, holder, holder_shown] = ["h1", "2", "1", "h1 (10.0.0.1)"].map(str::to_owned);
+        assert_eq!(
+            refusal_text(&Refusal::NodeNameReserved { name, id, holder, holder_shown }),
+            "the name \"h1\" belongs to another node, h1 (10.0.0.1) with the id 1. Give this agent \
+             another node_name, or stop the other one"
+        );
     }
 
     /// A registry with the service `web`, its check `up`, and the check `load` of the node.

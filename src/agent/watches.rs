@@ -17,12 +17,13 @@ use reqwest::{Client, Method, RequestBuilder, Response, Url};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio::time::{sleep, timeout};
 
-use super::checks::{Proxies, Tail, http_client, http_error, plain, read_rest, start_program};
+use super::checks::{Tail, http_client, http_error, own_client, plain, read_rest, start_program};
 use crate::lifecycle::Tasks;
 use crate::limits::{WATCH_ANSWER_BYTES_MAX, WATCH_OUTPUT_BYTES_MAX, WATCH_RUN_MAX};
+use crate::proxy::Proxies;
 use crate::time;
 
 /// How long one blocking read waits for a change. Source: Consul, "Blocking Queries".
@@ -96,10 +97,13 @@ pub struct HttpCall {
     pub tls_skip_verify: bool,
 }
 
+/// The address of this agent's HTTP API, as soon as it has one: a URL such as
+/// `http://127.0.0.1:8500`, or `unix://` and a path.
+pub type OwnApi = Arc<SetOnce<String>>;
+
 /// The running watches. Dropping this stops them.
 pub struct Watches {
-    /// The address of the HTTP API, such as `http://127.0.0.1:8500`.
-    api: String,
+    api: OwnApi,
     tasks: Tasks,
     /// The running watches subscribe to this sender. Dropping it stops them.
     round: Mutex<watch::Sender<()>>,
@@ -107,7 +111,7 @@ pub struct Watches {
 
 impl Watches {
     /// Creates the collection without a watch.
-    pub fn new(api: String, tasks: Tasks) -> Self {
+    pub fn new(api: OwnApi, tasks: Tasks) -> Self {
         Self { api, tasks, round: Mutex::new(watch::Sender::new(())) }
     }
 
@@ -117,7 +121,7 @@ impl Watches {
         let sender = watch::Sender::new(());
         for watch in watches {
             let (mut ended, mut shutdown) = (sender.subscribe(), self.tasks.shutdown());
-            let api = self.api.clone();
+            let api = Arc::clone(&self.api);
             self.tasks.spawn(async move {
                 tokio::select! {
                     () = shutdown.wait() => {}
@@ -138,9 +142,15 @@ struct Position {
 }
 
 /// Runs a watch. Never returns, unless no HTTP client can be built.
-async fn run_watch(api: &str, watch: &Watch) {
+async fn run_watch(api: &OwnApi, watch: &Watch) {
+    if !api.initialized() {
+        tracing::warn!(kind = watch.kind, "a watch waits, because the HTTP API has no address");
+    }
+    let api = api.wait().await.as_str();
+    let socket = api.strip_prefix("unix://");
+    let api = if socket.is_some() { "http://localhost" } else { api };
     let skip_verify = matches!(&watch.handler, Handler::Call(call) if call.tls_skip_verify);
-    let own = http_client(false, Proxies::default()); // the agent itself answers
+    let own = own_client(socket);
     let outer = || http_client(skip_verify, Proxies::from_environment());
     let clients = own.and_then(|own| Ok((own, outer()?)));
     let (own, outer) = match clients {
@@ -400,7 +410,8 @@ mod tests {
             tls_skip_verify: false,
         };
         let tasks = Tasks::new();
-        let watches = Watches::new(format!("http://{}", api.local_addr().unwrap()), tasks.clone());
+        let url = format!("http://{}", api.local_addr().unwrap());
+        let watches = Watches::new(Arc::new(url.into()), tasks.clone());
         watches.replace(vec![watch(Handler::Call(call))]);
         let asked = async |index: u64, body: &str| {
             let (mut stream, _) = api.accept().await.unwrap();
@@ -478,7 +489,8 @@ mod tests {
         let line = format!("echo $$ > {}; exec sleep 600", file.display());
         let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let tasks = Tasks::new();
-        let watches = Watches::new(format!("http://{}", api.local_addr().unwrap()), tasks.clone());
+        let url = format!("http://{}", api.local_addr().unwrap());
+        let watches = Watches::new(Arc::new(url.into()), tasks.clone());
         let args = ["/bin/sh", "-c", &line].map(str::to_owned).to_vec();
         watches.replace(vec![watch(Handler::Program(args))]);
         let (mut stream, _) = api.accept().await.unwrap();

@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{CONTENT_TYPE, LOCATION};
-use reqwest::{Client, Method, RequestBuilder, Response, Url, redirect};
+use reqwest::{Client, Method, Proxy, RequestBuilder, Response, Url, redirect};
 use serde::de::DeserializeOwned;
 
 use super::answer::{Answer, foreign};
 use super::path::ApiPath;
+use crate::config::os_error_text;
+use crate::proxy::Proxies;
 
 /// Maximum length of an answer that is read into memory, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -39,6 +41,8 @@ pub(super) struct Login {
 pub(super) struct Api {
     client: Client,
     base: String,
+    /// The Unix socket or the proxy to which the client connects, as errors name it.
+    detour: Option<String>,
     token: Option<String>,
     basic: Option<String>,
     query: Vec<(&'static str, String)>,
@@ -72,6 +76,15 @@ impl Api {
         if base.contains(['?', '#']) {
             bail!("the address of an agent cannot contain ? or #: {address}");
         }
+        let mut detour = address.strip_prefix("unix://").map(|path| format!("dial unix {path}"));
+        let proxies = Proxies::from_environment();
+        if let Some(proxy) = Url::parse(&base).ok().and_then(|url| proxies.of(&url)) {
+            // The URL of a proxy may contain a password.
+            let host = proxy.host_str().unwrap_or_default();
+            let port = proxy.port_or_known_default().unwrap_or_default();
+            detour = Some(format!("proxyconnect tcp: dial tcp {host}:{port}"));
+            builder = builder.proxy(Proxy::custom(move |url| proxies.of(url).cloned()));
+        }
         for path in authorities(login)? {
             let pem = read(&path)?;
             for certificate in reqwest::Certificate::from_pem_bundle(&pem)? {
@@ -89,7 +102,7 @@ impl Api {
         }
         let client = builder.danger_accept_invalid_certs(login.any_certificate).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
-        Ok(Self { client, base, token, basic, query })
+        Ok(Self { client, base, detour, token, basic, query })
     }
 
     /// Sends a request and reads the whole answer.
@@ -142,7 +155,7 @@ impl Api {
     async fn request(&self, method: &Method, url: &str, body: Vec<u8>) -> Result<Response> {
         let request = self.client.request(method.clone(), url).body(body);
         let sent = self.authenticated(request).send().await;
-        sent.map_err(|error| anyhow!(connection_error(method, url, &error)))
+        sent.map_err(|error| anyhow!(connection_error(method, url, self.detour.as_deref(), &error)))
     }
 
     /// Sends a GET request. A status other than 200 is an error with the agent's text.
@@ -263,16 +276,22 @@ pub(super) async fn read_body(mut response: Response, limit: usize) -> Result<Ve
 }
 
 /// The error for an agent that cannot be reached, in Go's form.
-fn connection_error(method: &Method, url: &str, error: &reqwest::Error) -> String {
+fn connection_error(
+    method: &Method,
+    url: &str,
+    detour: Option<&str>,
+    error: &reqwest::Error,
+) -> String {
     let name = method.as_str();
     let (first, rest) = name.split_at(1.min(name.len()));
     let host = url.split('/').nth(2).unwrap_or(url);
+    let dial = detour.map_or_else(|| format!("dial tcp {host}"), str::to_owned);
     let mut source = error.source();
     let mut deepest = error.to_string();
     while let Some(inner) = source {
-        deepest = match inner.downcast_ref::<std::io::Error>().map(std::io::Error::kind) {
-            Some(std::io::ErrorKind::ConnectionRefused) => {
-                format!("dial tcp {host}: connect: connection refused")
+        deepest = match inner.downcast_ref::<std::io::Error>() {
+            Some(io) if error.is_connect() && io.raw_os_error().is_some() => {
+                format!("{dial}: connect: {}", os_error_text(io))
             }
             _ => inner.to_string(),
         };

@@ -13,6 +13,8 @@ use crate::model::split_host_port;
 
 /// Maximum number of problems that the screen shows. `-json` has them all.
 const SHOWN_MAX: usize = 15;
+/// Maximum length of a problem on the screen, in characters.
+const PROBLEM_CHARS_MAX: usize = 400;
 
 /// Shows whether the cluster is well, and what is wrong, the most urgent first.
 ///
@@ -66,6 +68,8 @@ struct Report {
     checks: Vec<Check>,
     /// Why the catalog can't be read, if so.
     unreadable: Option<String>,
+    /// Why the agent can't join its cluster, if so.
+    join_error: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -96,6 +100,7 @@ struct Check {
 #[serde(rename_all = "PascalCase")]
 struct Agent {
     config: AgentConfig,
+    join_error: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -166,6 +171,7 @@ impl Report {
             services,
             checks,
             unreadable,
+            join_error: agent.join_error,
         })
     }
 
@@ -173,6 +179,14 @@ impl Report {
     fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut add = |urgency, what: String| problems.push(Problem { urgency, what });
+        if let Some(why) = &self.join_error {
+            let what = format!("this agent has not joined its cluster: {why}");
+            if self.leader.is_empty() {
+                // All other problems follow from this one.
+                return vec![Problem { urgency: Urgency::Critical, what }];
+            }
+            add(Urgency::Warning, what);
+        }
         if self.leader.is_empty() {
             let what = "there is no leader: nothing can be written. Are most servers running?";
             add(Urgency::Critical, what.to_owned());
@@ -316,8 +330,12 @@ fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()>
     for problem in problems.iter().take(SHOWN_MAX) {
         let mark = if problem.urgency == Urgency::Critical { "CRITICAL" } else { "WARNING " };
         // Outputs of checks are untrusted: without control characters they can't change the screen.
-        let what: String =
-            problem.what.chars().filter(|sign| !sign.is_control()).take(160).collect();
+        let what: String = problem
+            .what
+            .chars()
+            .filter(|sign| !sign.is_control())
+            .take(PROBLEM_CHARS_MAX)
+            .collect();
         console.print(format_args!("{mark}  {what}"))?;
     }
     let more = problems.len().saturating_sub(SHOWN_MAX);

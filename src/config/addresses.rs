@@ -1,30 +1,12 @@
-//! Every address of the configuration: where this agent listens, which address it advertises, which
-//! agents it joins, and its recursors. Each address may be a template such as `{{ GetPrivateIP }}`.
+//! The addresses for traffic between agents, and the recursors: where this agent listens, which
+//! address it advertises, and which agents it joins. Each may be a template such as
+//! `{{ GetPrivateIP }}`. The addresses for clients are in [`super::listen`].
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use super::address_template::expand;
 use super::layer::{ConfigError, Layer};
-
-/// Where a server listens.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ListenAddress {
-    /// An IP address; the port is configured separately.
-    Ip(IpAddr),
-    /// A Unix socket.
-    Unix(PathBuf),
-}
-
-/// Where the servers for clients listen. No list is empty.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListenAddresses {
-    /// The HTTP API.
-    pub http: Vec<ListenAddress>,
-    /// The DNS server.
-    pub dns: Vec<IpAddr>,
-}
 
 /// The addresses that this agent advertises, as far as they are configured. An unspecified address
 /// such as `0.0.0.0` is never among them.
@@ -72,37 +54,12 @@ pub(super) fn read_advertise(layer: &Layer) -> Result<Advertise, ConfigError> {
 }
 
 pub(super) fn read_bind_addr(layer: &Layer) -> Result<IpAddr, ConfigError> {
-    read_address(layer, "bind_addr")?.ok_or_else(|| ConfigError::new("bind_addr cannot be empty"))
-}
-
-pub(super) fn read_client_addr(layer: &Layer) -> Result<Vec<IpAddr>, ConfigError> {
-    match read_addresses(layer, "client_addr")? {
-        none if none.is_empty() => Err(ConfigError::new("client_addr cannot be empty")),
-        all => Ok(all),
-    }
-}
-
-/// Reads where the HTTP API and the DNS server listen: at `client_addr` by default.
-pub(super) fn read_listen_addresses(
-    layer: &Layer,
-    client_addr: &[IpAddr],
-) -> Result<ListenAddresses, ConfigError> {
-    let http = match layer.text("addresses.http") {
-        "" => client_addr.iter().copied().map(ListenAddress::Ip).collect(),
-        text => {
-            let listen = |text: &str| match text.strip_prefix("unix://") {
-                Some(path) => Ok(ListenAddress::Unix(PathBuf::from(path))),
-                None => Ok(ListenAddress::Ip(parse_ip("addresses.http", text)?)),
-            };
-            let text = expand_templates("addresses.http", text)?;
-            text.split_whitespace().map(listen).collect::<Result<_, ConfigError>>()?
-        }
-    };
-    let dns = match layer.text("addresses.dns") {
-        "" => client_addr.to_vec(),
-        _ => read_addresses(layer, "addresses.dns")?,
-    };
-    Ok(ListenAddresses { http, dns })
+    read_address(layer, "bind_addr")?.ok_or_else(|| {
+        ConfigError::new(match layer.text("bind_addr") {
+            "" => "bind_addr cannot be empty".to_owned(),
+            text => format!("bind_addr cannot be empty: {text:?} selects no address of this host"),
+        })
+    })
 }
 
 /// Reads addresses to join. A text without a template is used as it is.
@@ -166,11 +123,11 @@ fn read_addresses(layer: &Layer, key: &str) -> Result<Vec<IpAddr>, ConfigError> 
 }
 
 /// Replaces the templates in a text by the addresses that they select.
-fn expand_templates(key: &str, text: &str) -> Result<String, ConfigError> {
+pub(super) fn expand_templates(key: &str, text: &str) -> Result<String, ConfigError> {
     expand(text).map_err(|why| ConfigError::new(format!("{key}: error parsing {text:?}: {why}")))
 }
 
-fn parse_ip(key: &str, text: &str) -> Result<IpAddr, ConfigError> {
+pub(super) fn parse_ip(key: &str, text: &str) -> Result<IpAddr, ConfigError> {
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     bare.parse::<IpAddr>()
         .map_err(|_source| ConfigError::new(format!("{key}: invalid ip address: {text}")))
@@ -219,29 +176,14 @@ mod tests {
         ));
         let (config, own) = (config.unwrap(), "127.0.0.1".parse::<IpAddr>().unwrap());
         assert_eq!((config.bind_addr, config.advertise.lan), (own, Some(own)));
-        assert_eq!(
-            (config.client_addr[0], &config.addresses.http[0]),
-            (own, &ListenAddress::Ip(own))
-        );
         assert_eq!(config.retry_join, ["127.0.0.1:8301", "provider=x y"]);
         assert_eq!(config.recursors, ["127.0.0.1"]);
     }
 
     #[test]
-    fn addresses_fall_back_to_client_addr() {
-        let config = load(
-            "client_addr = \"127.0.0.1 ::1\"\n\
-             addresses { http = \"unix:///run/x.sock 10.0.0.1\" }\nports { dns = -1 }\n\
-             recursors = [\"1.1.1.1\", \"[::1]:5353 dns.example\", \"1.1.1.1\"]",
-        )
-        .unwrap();
-        let ten = "10.0.0.1".parse().unwrap();
-        assert_eq!(
-            config.addresses.http,
-            [ListenAddress::Unix(PathBuf::from("/run/x.sock")), ListenAddress::Ip(ten)]
-        );
-        assert_eq!(config.addresses.dns.len(), 2);
-        assert_eq!(config.ports.dns, None);
+    fn each_recursor_is_listed_once() {
+        let config =
+            load(r#"recursors = ["1.1.1.1", "[::1]:5353 dns.example", "1.1.1.1"]"#).unwrap();
         assert_eq!(config.recursors, ["1.1.1.1", "[::1]:5353", "dns.example"]);
     }
 }

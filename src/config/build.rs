@@ -10,10 +10,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::addresses::{
-    read_advertise, read_bind_addr, read_client_addr, read_join_addresses, read_listen_addresses,
-    read_recursors,
-};
+use super::addresses::{read_advertise, read_bind_addr, read_join_addresses, read_recursors};
 use super::autopilot::read_autopilot;
 use super::dns::read_dns;
 use super::docker::read_docker;
@@ -21,6 +18,7 @@ use super::encrypt::read_encrypt;
 use super::environment::host_name;
 use super::http::read_http;
 use super::layer::{ConfigError, Layer};
+use super::listen::read_listen_addresses;
 use super::unsupported::check_unsupported;
 use super::values::{
     Config, LimitOptions, LogRotationOptions, PerformanceOptions, Ports, TelemetryOptions,
@@ -55,7 +53,7 @@ pub(super) fn build(
     layer.merge(configured);
     let server = layer.switch("server");
     let (bootstrap, bootstrap_expect) = read_bootstrap(&layer, &mut warnings)?;
-    let client_addr = read_client_addr(&layer)?;
+    let ports = read_ports(&layer)?;
     let data_dir = layer.path("data_dir");
     if data_dir.is_none() && !dev {
         return Err(ConfigError::new("data_dir cannot be empty"));
@@ -90,9 +88,8 @@ pub(super) fn build(
         dev,
         bind_addr,
         advertise: read_advertise(&layer)?,
-        addresses: read_listen_addresses(&layer, &client_addr)?,
-        client_addr,
-        ports: read_ports(&layer)?,
+        addresses: read_listen_addresses(&layer, &ports, &mut warnings)?,
+        ports,
         retry_join,
         start_join,
         retry_interval: layer.positive_duration("retry_interval")?,
@@ -343,7 +340,6 @@ fn count_or_default(layer: &Layer, key: &str) -> u64 {
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
-    use super::super::addresses::ListenAddress;
     use super::super::dns::Soa;
     use super::*;
     use crate::limits;
@@ -360,7 +356,6 @@ mod tests {
         assert_eq!(config.datacenter, "dc1");
         assert_eq!(config.domain, "consul");
         assert_eq!(config.bind_addr, IpAddr::V4(Ipv4Addr::LOCALHOST));
-        assert_eq!(config.addresses.http, [ListenAddress::Ip(IpAddr::V4(Ipv4Addr::LOCALHOST))]);
         assert_eq!(config.ports.http, Some(8500));
         assert_eq!(config.ports.dns, Some(8600));
         assert_eq!((config.ports.server, config.ports.serf_lan), (8300, 8301));

@@ -121,9 +121,12 @@ pub const OPTIONS: &[Setting] = &[
     used("advertise_addr_wan_ipv6", Text, "")
         .help("Sets the address that the catalog shows with the tag wan_ipv6."),
     used("addresses.http", Text, "")
-        .help("Sets the addresses of the HTTP API. Default: client_addr."),
+        .help("Sets the addresses of the HTTP API, also as unix:///path. Default: client_addr."),
     used("addresses.dns", Text, "")
         .help("Sets the addresses of the DNS server. Default: client_addr."),
+    used("unix_sockets.user", Text, "").help("Sets the owner of Unix sockets, by name or id."),
+    used("unix_sockets.group", Text, "").help("Sets the group of Unix sockets, by name or id."),
+    used("unix_sockets.mode", Text, "").help("Sets the permissions of Unix sockets, such as 0660."),
     ignored("addresses.https", Text),
     ignored("addresses.grpc", Text),
     ignored("addresses.grpc_tls", Text),
@@ -485,7 +488,6 @@ pub const OPTIONS: &[Setting] = &[
     refused("serf_wan_allowed_cidrs", List).flag(&["serf-wan-allowed-cidrs"]),
     refused("audit", Any),
     // The service mesh, and sections of later versions of Consul.
-    warned("unix_sockets", Any),
     warned("connect", Any),
     warned("config_entries", Any),
     warned("enable_central_service_config", Switch),

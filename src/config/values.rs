@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::addresses::{Advertise, ListenAddresses};
+use super::addresses::Advertise;
 use super::autopilot::AutopilotOptions;
 use super::definitions::Definition;
 use super::dns::DnsOptions;
 use super::docker::DockerOptions;
 use super::encrypt::EncryptOptions;
 use super::http::HttpOptions;
+use super::listen::ListenAddresses;
 use super::watches::WatchOptions;
 
 /// The validated configuration of an agent. The option table says what each option does.
@@ -55,10 +56,7 @@ pub struct Config {
     pub bind_addr: IpAddr,
     /// Addresses that this agent advertises, as far as they are configured.
     pub advertise: Advertise,
-    /// Addresses for client traffic; at least one.
-    pub client_addr: Vec<IpAddr>,
-    /// Addresses of the HTTP API and of the DNS server. If an address is not configured, this field
-    /// contains `client_addr` instead.
+    /// Addresses of the HTTP API and of the DNS server.
     pub addresses: ListenAddresses,
     /// Ports; `None` means that the listener is off.
     pub ports: Ports,

@@ -57,4 +57,4 @@ mod server_tests;
 pub use local_names::{AddressQuestion, LocalNames};
 pub use options::{ObservedResponse, Observer, Options, RecursorOrder, Soa};
 pub use response::Transport;
-pub use server::{DnsServer, serve};
+pub use server::DnsServer;

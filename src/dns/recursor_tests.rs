@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, UdpSocket};
 
 use super::options::{Observer, Options, RecursorOrder};
 use super::resolve::Resolver;
-use super::server::{Server, start};
+use super::server::{Server, SharedLimits, start};
 use super::server_tests::{TestServer, answers, question, with_edns};
 use super::test_catalog::TestCatalog;
 use crate::lifecycle::Tasks;
@@ -89,7 +89,7 @@ async fn truncated_response_of_a_recursor_is_fetched_over_tcp() {
     let at = udp.local_addr().unwrap();
     let tasks = Tasks::new();
     let resolver = Resolver::new(Arc::new(options()), TestCatalog::default());
-    start(vec![udp], vec![tcp], &Arc::new(Server::new(resolver)), &tasks);
+    start(udp, tcp, &Arc::new(Server::new(resolver)), SharedLimits::new(), &tasks);
 
     let server = TestServer::start(Options { recursors: vec![at], ..Options::default() }).await;
     let request = with_edns(question("big.service.example.com.", RecordType::SRV), 1232);

@@ -42,37 +42,36 @@ const FULL_BATCHES_MAX: usize = 2;
 /// Pause after an error of a socket, for instance because there are no file descriptors left.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
 
-/// Starts a DNS server on these sockets and returns immediately. The server runs until the shutdown
-/// of `tasks`.
-///
-/// The number of TCP connections is limited (see `connections`). A connection is closed after
-/// [`DNS_TCP_IDLE`] without a complete request.
-///
-/// # Panics
-///
-/// If a domain in `options` is not a valid domain name.
+/// A DNS server, whose options can be changed. Cheap to clone.
 ///
 /// Source: Consul DNS interface; RFC 1035, section 4.2; RFC 7766.
-pub fn serve(
-    udp: Vec<UdpSocket>,
-    tcp: Vec<TcpListener>,
-    options: Options,
-    client: Client,
-    tasks: &Tasks,
-) -> DnsServer {
-    let catalog = ClusterCatalog::new(client.clone(), options.consistency());
-    let server = Arc::new(Server::new(Resolver::new(Arc::new(options), catalog)));
-    start(udp, tcp, &server, tasks);
-    DnsServer { server, client }
-}
-
-/// A running DNS server, whose options can be changed.
+#[derive(Clone)]
 pub struct DnsServer {
     server: Arc<Server<ClusterCatalog>>,
+    limits: SharedLimits,
     client: Client,
 }
 
 impl DnsServer {
+    /// Creates a server without sockets.
+    ///
+    /// # Panics
+    ///
+    /// If a domain in `options` is not a valid domain name.
+    pub fn new(options: Options, client: Client) -> Self {
+        let catalog = ClusterCatalog::new(client.clone(), options.consistency());
+        let server = Arc::new(Server::new(Resolver::new(Arc::new(options), catalog)));
+        Self { server, limits: SharedLimits::new(), client }
+    }
+
+    /// Answers at these sockets until the shutdown of `tasks`. Returns immediately.
+    ///
+    /// The number of TCP connections is limited (see `connections`). A connection is closed after
+    /// [`DNS_TCP_IDLE`] without a complete request.
+    pub fn serve(&self, udp: UdpSocket, tcp: TcpListener, tasks: &Tasks) {
+        start(udp, tcp, &self.server, self.limits.clone(), tasks);
+    }
+
     /// The names that this server answers for.
     pub fn local_names(&self) -> LocalNames {
         LocalNames::new(Arc::clone(&self.server))
@@ -148,30 +147,38 @@ fn code_name(code: u8) -> &'static str {
     }
 }
 
-/// Starts a task for each socket.
+/// The limits that hold for all sockets together.
+#[derive(Clone)]
+pub(super) struct SharedLimits {
+    waiting: Arc<FairSemaphore>,
+    helpers: Arc<Semaphore>,
+    connections: Arc<Connections>,
+}
+
+impl SharedLimits {
+    pub(super) fn new() -> Self {
+        Self {
+            waiting: FairSemaphore::new(DNS_UDP_IN_FLIGHT_MAX),
+            helpers: Arc::new(Semaphore::new(Handle::current().metrics().num_workers() - 1)),
+            connections: Arc::default(),
+        }
+    }
+}
+
+/// Starts a task for each of the two sockets.
 pub(super) fn start<C: Catalog>(
-    udp: Vec<UdpSocket>,
-    tcp: Vec<TcpListener>,
+    udp: UdpSocket,
+    tcp: TcpListener,
     server: &Arc<Server<C>>,
+    limits: SharedLimits,
     tasks: &Tasks,
 ) {
-    let waiting = FairSemaphore::new(DNS_UDP_IN_FLIGHT_MAX);
-    let helpers = Arc::new(Semaphore::new(Handle::current().metrics().num_workers() - 1));
-    for socket in udp {
-        let socket = UdpServer {
-            socket: Arc::new(Socket::new(socket)),
-            server: Arc::clone(server),
-            waiting: Arc::clone(&waiting),
-            helpers: Arc::clone(&helpers),
-            tasks: tasks.clone(),
-        };
-        tasks.spawn(Arc::new(socket).serve());
-    }
-    let connections = Arc::<Connections>::default();
-    for listener in tcp {
-        let (server, connections) = (Arc::clone(server), Arc::clone(&connections));
-        tasks.spawn(accept_connections(listener, server, connections, tasks.clone()));
-    }
+    let SharedLimits { waiting, helpers, connections } = limits;
+    let socket = Arc::new(Socket::new(udp));
+    let udp =
+        UdpServer { socket, server: Arc::clone(server), waiting, helpers, tasks: tasks.clone() };
+    tasks.spawn(Arc::new(udp).serve());
+    tasks.spawn(accept_connections(tcp, Arc::clone(server), connections, tasks.clone()));
 }
 
 /// Answers the requests of one UDP socket.

@@ -19,7 +19,7 @@ use super::frame;
 use super::options::{ObservedResponse, Observer, Options};
 use super::resolve::Resolver;
 use super::response::Transport;
-use super::server::{Server, start};
+use super::server::{Server, SharedLimits, start};
 use super::test_catalog::{LOCAL, TestCatalog};
 use crate::lifecycle::Tasks;
 use crate::limits::DNS_TCP_CONNECTIONS_A_CLIENT;
@@ -39,7 +39,7 @@ impl TestServer {
         let tasks = Tasks::new();
         let options = Arc::new(options);
         let resolver = Resolver::new(options, TestCatalog::default());
-        start(vec![udp], vec![tcp], &Arc::new(Server::new(resolver)), &tasks);
+        start(udp, tcp, &Arc::new(Server::new(resolver)), SharedLimits::new(), &tasks);
         Self { udp: udp_at, tcp: tcp_at, tasks }
     }
 

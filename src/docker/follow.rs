@@ -311,7 +311,7 @@ impl Follower<'_> {
                     Seen::Gone
                 }
                 Err(why) => {
-                    tracing::warn!(container = id, why, "the Docker Engine doesn't describe it");
+                    tracing::warn!(container = id, why, "cannot inspect a container");
                     Seen::Unknown
                 }
             };

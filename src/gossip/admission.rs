@@ -53,6 +53,8 @@ pub(super) struct Admission {
     holder: Option<Holder>,
     /// When a refusal was logged last.
     logged_at: Option<Instant>,
+    /// Why the last attempt to join the configured addresses has failed.
+    pub(super) join_error: Option<String>,
 }
 
 /// The other agent with this member's id.

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::admission::Admission;
 use super::identity::Identity;
 use super::keyring::{KeyringOperation, KeyringReport, KeyringRequest, KeyringResponse};
-use super::member_table::Profile;
+use super::member_table::{Profile, without_replaced};
 use super::membership::Membership;
 use super::rumors::Rumor;
 use super::{call, join, listen, persist, run};
@@ -183,6 +183,18 @@ impl Gossip {
     /// All known members sorted by name, including this one, but without pruned members.
     pub fn members(&self) -> Vec<Arc<Member>> {
         self.inner.membership.lock().shared.lock().table.visible().to_vec()
+    }
+
+    /// Like [`Gossip::members`], but without the members that are gone and whose name another member
+    /// has taken over. Users know members by name, so this is the list to show them.
+    pub fn current_members(&self) -> Vec<Arc<Member>> {
+        without_replaced(self.members())
+    }
+
+    /// Why this member has not joined the configured addresses, as long as it is alone.
+    pub fn join_error(&self) -> Option<String> {
+        let error = self.inner.admission.lock().join_error.clone();
+        error.filter(|_| self.inner.is_alone())
     }
 
     /// Joins the members at `addresses` (`host` or `host:port`), with one attempt each. Returns how

@@ -3,6 +3,7 @@
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 
@@ -15,6 +16,27 @@ use super::persist;
 use crate::lifecycle::Shutdown;
 use crate::model::host_port;
 use crate::time;
+
+/// The time between two warnings that this agent has not joined.
+const REMINDER_PERIOD: Duration = Duration::from_mins(1);
+
+/// The outcome of calling each address once.
+struct Calls {
+    /// How many members answered. This member is among them if it has called itself.
+    answered: usize,
+    /// The reasons of the calls that failed.
+    errors: Vec<String>,
+}
+
+impl Calls {
+    fn error(&self) -> Option<String> {
+        (!self.errors.is_empty()).then(|| self.errors.join("; "))
+    }
+
+    fn into_result(self) -> Result<usize, String> {
+        self.error().filter(|_| self.answered == 0).map_or(Ok(self.answered), Err)
+    }
+}
 
 /// Joins when the agent starts. The addresses in `join_once` are tried first. If `join_once` has
 /// addresses but none of them answers, this member gives up immediately. Source: Consul,
@@ -37,9 +59,17 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
     let options = &inner.options;
     let saved = persist::load_addresses(options.members_file.as_deref());
     let targets: Vec<String> = options.join.iter().chain(&saved).cloned().collect();
-    let mut attempts = 0;
+    let (mut attempts, mut reminded) = (0, time::now());
     while !targets.is_empty() && inner.is_alone() {
-        if let Err(error) = join(&inner, &targets).await {
+        let calls = call_all(&inner, &targets).await;
+        // The saved addresses alone may be those of members that have left for good.
+        let error = calls.error().filter(|_| inner.is_alone() && !options.join.is_empty());
+        if error.is_some() && reminded.elapsed() >= REMINDER_PERIOD {
+            reminded = time::now();
+            tracing::warn!(error, "this agent has still not joined the cluster; trying again");
+        }
+        inner.admission.lock().join_error = error;
+        if let Err(error) = calls.into_result() {
             attempts += 1;
             if attempts == options.retry_max && !options.join.is_empty() {
                 tracing::error!(
@@ -52,7 +82,7 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
                 return;
             }
             if attempts == 1 && !inner.admission.lock().was_refused() {
-                tracing::info!(error, "no other agent answers yet; trying again");
+                tracing::warn!(error, "cannot join the cluster yet; trying again");
             }
         }
         let pause = inner.admission.lock().pause(options.retry);
@@ -62,6 +92,7 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
             () = shutdown.wait() => return,
         }
     }
+    inner.admission.lock().join_error = None;
 }
 
 /// Calls each address once and returns how many members answered.
@@ -71,11 +102,17 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
 /// No member answered or accepted this one, or another living agent has the id of this agent. The
 /// text gives the reasons.
 pub(super) async fn join(inner: &Arc<Inner>, addresses: &[String]) -> Result<usize, String> {
+    call_all(inner, addresses).await.into_result()
+}
+
+async fn call_all(inner: &Arc<Inner>, addresses: &[String]) -> Calls {
     let with_port = |address: &String| with_port(address, inner.options.port);
     let targets: Vec<String> = addresses.iter().map(with_port).collect();
     cluster::wait_for_cluster_id(inner).await;
-    if inner.is_alone() {
-        admission::check_own_id(inner, &targets).await?;
+    if inner.is_alone()
+        && let Err(why) = admission::check_own_id(inner, &targets).await
+    {
+        return Calls { answered: 0, errors: vec![why] };
     }
     let calls = futures::stream::iter(targets).map(|target| async move {
         let called = call_within(inner, &target, (Scope::Everything, None), JOIN_TIMEOUT).await;
@@ -88,8 +125,7 @@ pub(super) async fn join(inner: &Arc<Inner>, addresses: &[String]) -> Result<usi
     });
     let results: Vec<Result<(), String>> = calls.buffered(CALLS_MAX).collect().await;
     let answered = results.iter().filter(|result| result.is_ok()).count();
-    let failed: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-    if answered == 0 && !failed.is_empty() { Err(failed.join("; ")) } else { Ok(answered) }
+    Calls { answered, errors: results.into_iter().filter_map(Result::err).collect() }
 }
 
 /// Describes a failed call with the text of Go's dialer, which users of Consul search for.
@@ -97,6 +133,7 @@ fn dial_error(target: &str, error: &Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => format!("dial tcp {target}: connect: connection refused"),
         ErrorKind::TimedOut => format!("dial tcp {target}: i/o timeout"),
+        REFUSED if error.raw_os_error().is_none() => format!("{target} refuses: {error}"),
         _ => format!("dial tcp {target}: {error}"),
     }
 }

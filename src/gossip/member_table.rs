@@ -340,6 +340,19 @@ impl Entry {
     }
 }
 
+/// Removes each member that is gone if a living or a newer member has its name.
+pub(super) fn without_replaced(mut members: Vec<Arc<Member>>) -> Vec<Arc<Member>> {
+    let lives = |one: &Member| matches!(one.status, MemberStatus::Alive | MemberStatus::Leaving);
+    let rank = |one: &Member| (lives(one), one.generation);
+    let mut best = BTreeMap::new();
+    for member in &members {
+        let best = best.entry(member.name.to_lowercase()).or_default();
+        *best = rank(member).max(*best);
+    }
+    members.retain(|one| lives(one) || best[&one.name.to_lowercase()] == rank(one));
+    members
+}
+
 fn sorted_by_name(mut members: Vec<Arc<Member>>) -> MemberList {
     members.sort_by(|one, two| one.name.cmp(&two.name).then_with(|| one.id.cmp(&two.id)));
     members.into()

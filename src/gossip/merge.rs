@@ -349,7 +349,11 @@ impl Membership {
         }
         let ours = &shared.table.own_profile().member.datacenter;
         if request.datacenter != *ours {
-            return Err(format!("this is data center {ours:?}, not {:?}", request.datacenter));
+            return Err(format!(
+                "the cluster is in datacenter {ours:?}, the joining agent in {:?}. Start that agent \
+                 with -datacenter={ours}",
+                request.datacenter
+            ));
         }
         if shared.table.is_full_for(request.from.id) {
             return Err(format!("this cluster has its maximum of {MEMBERS_MAX} members"));

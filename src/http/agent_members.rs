@@ -28,7 +28,7 @@ pub(super) fn members(call: &Call) -> Outcome {
         return Ok(call.json(&serde_json::Value::Null));
     }
     let wan_port = call.options.serf_wan_port;
-    let members = call.backends.gossip.members();
+    let members = call.backends.gossip.current_members();
     let shown: Vec<_> = if call.params.has("wan") {
         let servers = members.iter().filter(|member| member.server_port > 0);
         servers.map(|member| MemberJson::of_wan(member, wan_port)).collect()

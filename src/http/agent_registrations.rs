@@ -114,8 +114,17 @@ pub(super) async fn register_service(mut call: Call) -> Outcome {
         Some("" | "true") => ReplaceChecks::Yes,
         _ => ReplaceChecks::No,
     };
+    let with_sidecar = has_sidecar(&value).then(|| service.id.clone());
     call.backends.agent.register_service(service, checks, replace).await?;
-    Ok(Output::empty())
+    let Some(service) = with_sidecar else { return Ok(Output::empty()) };
+    let text = "the sidecar of the service is not registered, because there is no service mesh yet";
+    tracing::warn!(service, "{text}");
+    Ok(Output::empty().warning(text))
+}
+
+fn has_sidecar(definition: &Value) -> bool {
+    let field = |of, name| Fields::of(of, "").ok()?.take(name);
+    field(definition, "Connect").and_then(|connect| field(connect, "SidecarService")).is_some()
 }
 
 fn definition_failure(error: DefinitionError) -> Failure {

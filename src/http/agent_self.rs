@@ -32,10 +32,10 @@ pub(super) async fn own(call: Call) -> Outcome {
         _ => Some(call.client().status().await?),
     };
     let options = &call.options;
-    let members = call.backends.gossip.members();
+    let members = call.backends.gossip.current_members();
     let own = members.iter().find(|member| member.id == options.node_id);
     let member = own.map(|member| MemberJson::of(member));
-    let shown = json!({
+    let mut shown = json!({
         "Config": {
             "Datacenter": options.datacenter,
             "NodeName": options.node_name,
@@ -50,6 +50,9 @@ pub(super) async fn own(call: Call) -> Outcome {
         "Stats": stats(&call, status.as_ref(), &members),
         "Meta": call.backends.agent.node().meta,
     });
+    if let Some(error) = call.backends.gossip.join_error() {
+        shown["JoinError"] = error.into(); // an extension of Consul's API
+    }
     Ok(call.json(&shown))
 }
 

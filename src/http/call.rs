@@ -333,6 +333,11 @@ impl Output {
         self
     }
 
+    /// Adds a warning about a request that has succeeded. This header is an extension.
+    pub(super) fn warning(self, text: &str) -> Self {
+        self.header("x-portolan-warning", text)
+    }
+
     /// Adds the index of a write or a transaction. This header is an extension: Consul sends the
     /// index with plain reads only.
     pub(super) fn written(mut self, index: Index) -> Self {

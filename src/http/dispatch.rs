@@ -12,7 +12,7 @@ use axum::http::header::ALLOW;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 
 use crate::lifecycle::Tasks;
 use crate::time;
@@ -31,16 +31,19 @@ use super::server;
 /// The answer to an unknown path. Source: Consul since 1.11.
 const UNKNOWN_PATH: &str = "Invalid URL path: not a recognized HTTP API endpoint";
 
+/// A socket at which clients connect.
+pub enum Listener {
+    /// A TCP port.
+    Tcp(TcpListener),
+    /// A Unix socket.
+    Unix(UnixListener),
+}
+
 /// Serves a listener until the shutdown signal. After that, open connections have a short time to
 /// finish their current requests. The connections run as tasks in `tasks`.
 ///
 /// Call this once for each listener. Each listener counts only its own connections.
-pub async fn serve(
-    listener: TcpListener,
-    options: Arc<Options>,
-    backends: Backends,
-    tasks: &Tasks,
-) {
+pub async fn serve(listener: Listener, options: Arc<Options>, backends: Backends, tasks: &Tasks) {
     let limits = server::Limits {
         connections_a_client: Arc::clone(&options.connections_a_client),
         ..server::Limits::default()
@@ -48,7 +51,10 @@ pub async fn serve(
     let metrics = backends.metrics.clone();
     let context = Context { options, backends: Arc::new(backends), shared: Arc::default() };
     let answer = move |request, client| answer(request, client, context.clone());
-    server::run(listener, limits, metrics, answer, tasks).await;
+    match listener {
+        Listener::Tcp(listener) => server::run(listener, limits, metrics, answer, tasks).await,
+        Listener::Unix(listener) => server::run(listener, limits, metrics, answer, tasks).await,
+    }
 }
 
 /// The parts of a [`Call`] that are the same for all requests of a listener.

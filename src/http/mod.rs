@@ -55,6 +55,6 @@ mod wire;
 
 pub use self::{cache::Cache, check_definition::parse_check, service_definition::parse_service};
 pub use context::{Backends, LeaveRequest, Options, ReloadRequest};
-pub use dispatch::serve;
+pub use dispatch::{Listener, serve};
 pub use head::{Access, Network};
 pub use routes::{RouteText, routes};

@@ -122,3 +122,6 @@ pub const HTTP_EARLY_BYTES_MAX: usize = 16 * 1024;
 pub const HTTP_ENCODINGS_MAX: usize = 256;
 /// Maximum memory of all encoded answers that are kept for other clients, in bytes.
 pub const HTTP_ENCODINGS_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Maximum number of HTTP and DNS addresses that are opened after the start, because a template
+/// selects them. A template may select the interface of each container, and each needs sockets.
+pub const LATE_ENDPOINTS_MAX: usize = 512;

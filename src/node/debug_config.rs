@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::config::{Config, ListenAddress, Ports, format_duration};
+use crate::config::{AddressList, Config, ListenAddress, Ports, format_duration};
 
 /// Returns the current options, without any secrets.
 pub(super) fn debug_config(config: &Config) -> Value {
@@ -62,17 +62,18 @@ fn wan(config: &Config) -> Value {
 }
 
 fn http(config: &Config) -> Value {
-    let clients: Vec<String> = config.client_addr.iter().map(ToString::to_string).collect();
-    let http = config.addresses.http.iter().map(|listen| match listen {
-        ListenAddress::Ip(address) => {
-            format!(
-                "tcp://{}",
-                crate::model::host_port(&address.to_string(), port(config.ports.http))
-            )
-        }
-        ListenAddress::Unix(path) => format!("unix://{}", path.display()),
-    });
-    let http: Vec<String> = http.filter(|_| config.ports.http.is_some()).collect();
+    let clients: Vec<String> = present(&config.addresses.client)
+        .filter_map(|address| match address {
+            ListenAddress::Ip(at) => Some(at.ip().to_string()),
+            ListenAddress::Unix(_) => None,
+        })
+        .collect();
+    let http: Vec<String> = present(&config.addresses.http)
+        .map(|address| match address {
+            ListenAddress::Ip(at) => format!("tcp://{at}"),
+            ListenAddress::Unix(_) => address.to_string(),
+        })
+        .collect();
     let networks = config.http.allow_write_http_from.iter();
     let networks: Vec<String> = networks.map(|(ip, bits)| format!("{ip}/{bits}")).collect();
     json!({
@@ -96,16 +97,19 @@ fn http(config: &Config) -> Value {
     })
 }
 
+/// The addresses that an option selects at this moment.
+fn present(list: &AddressList) -> impl Iterator<Item = ListenAddress> {
+    list.resolve().unwrap_or_default().into_iter()
+}
+
 fn port(port: Option<u16>) -> u16 {
     port.unwrap_or_default()
 }
 
 fn dns(config: &Config) -> Value {
     let dns = &config.dns;
-    let at = config.addresses.dns.iter();
-    let at = at.map(|it| crate::model::host_port(&it.to_string(), port(config.ports.dns)));
-    let addresses = at.flat_map(|it| [format!("tcp://{it}"), format!("udp://{it}")]);
-    let addresses: Vec<String> = addresses.filter(|_| config.ports.dns.is_some()).collect();
+    let both = |at| [format!("tcp://{at}"), format!("udp://{at}")];
+    let addresses: Vec<String> = present(&config.addresses.dns).flat_map(both).collect();
     let ttls =
         dns.service_ttl.iter().map(|(name, ttl)| (name.clone(), json!(format_duration(*ttl))));
     json!({

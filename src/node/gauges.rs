@@ -13,7 +13,7 @@ pub(super) fn register(metrics: &Metrics, replica: Option<&Replica>, gossip: Gos
         register_raft(metrics, replica.clone());
     }
     metrics.before_reading(move |metrics| {
-        let members = gossip.members();
+        let members = gossip.current_members();
         let failed = members.iter().filter(|member| member.status == MemberStatus::Failed).count();
         metrics.set(Gauge::Members, count(length(members.len())));
         metrics.set(Gauge::MembersFailed, count(length(failed)));

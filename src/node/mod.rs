@@ -16,11 +16,13 @@
 mod data_dir;
 mod debug_config;
 mod definitions;
+mod endpoints;
 mod error;
 mod gauges;
 mod identity;
 mod kept_ports;
 mod keyring;
+mod late_endpoints;
 mod listen;
 mod local;
 mod lock;
@@ -36,6 +38,7 @@ mod serve;
 mod signals;
 mod start;
 mod systemd;
+mod unix_socket;
 
 pub use error::NodeError;
 pub use keyring::primary_gossip_key;

@@ -12,7 +12,7 @@ use super::local::LocalNode;
 use super::lock::FolderLock;
 use super::pid_file::PidFile;
 use super::start::Node;
-use super::{NodeError, identity, keyring, listen, options, systemd};
+use super::{NodeError, identity, keyring, options, systemd};
 use crate::agent::{Scripts, raise_open_files_limit};
 use crate::config::Config;
 use crate::gossip;
@@ -26,7 +26,6 @@ use crate::telemetry::{LogHandle, LogMonitor, LogOptions, LogRotation, init_logs
 /// The first [`NodeError`] with which a node would refuse to start.
 pub fn validate(config: &Config) -> Result<(), NodeError> {
     data_dir::validate(config)?;
-    listen::validate(config)?;
     keyring::validate(config)?;
     Definitions::read(config, Scripts::On).map(drop)
 }

@@ -16,7 +16,7 @@ use crate::limits::LEAVE_GRACE;
 use crate::telemetry::LogHandle;
 
 /// How long the HTTP API and the DNS server may take to finish their last requests.
-const API_STOP_MAX: Duration = Duration::from_secs(3);
+pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);
 /// How long all other tasks may take to stop.
 const CORE_STOP_MAX: Duration = Duration::from_secs(5);
 

@@ -11,13 +11,14 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::definitions::Definitions;
+use super::endpoints::{Endpoint, Servers, Sockets};
 use super::local::LocalNode;
 use super::role::Role;
-use super::{NodeError, gauges, listen, names, options, relay, systemd};
+use super::{NodeError, gauges, late_endpoints, listen, names, options, relay, systemd};
 use crate::agent::{Agent, Watches, publish_coordinates};
 use crate::client::Remote;
 use crate::container_dns::{ContainerDns, ContainerNames};
-use crate::dns::{self, DnsServer};
+use crate::dns::DnsServer;
 use crate::docker;
 use crate::gossip::{self, Gossip};
 use crate::http::{self, Backends, LeaveRequest, ReloadRequest};
@@ -121,7 +122,6 @@ impl Node {
         let config = &local.config;
         let recursors = options::recursors(config).await?;
         let ports = listen::open(config)?;
-        let own_http = ports.own_http();
         let core = Core::start(local, ports.peers, ports.gossip).await?;
         definitions.register(&core.agent, &local.data_dir).await?;
 
@@ -143,11 +143,13 @@ impl Node {
             monitor,
             streams: Arc::new(Semaphore::new(METRIC_STREAMS_MAX)),
         };
-        let connections_per_client = serve_http(local, ports.http, &backends, &api_tasks);
-        let watches = Watches::new(own_http.unwrap_or_default(), api_tasks.clone());
+        let http = Arc::new(options::http(local));
+        let connections_per_client = Arc::clone(&http.connections_a_client);
+        let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
+        let servers = Servers { http, backends, dns: dns.clone(), own_api: Arc::default() };
+        let watches = Watches::new(Arc::clone(&servers.own_api), api_tasks.clone());
+        serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
-        let options = options::dns(config, recursors, core.metrics.clone());
-        let dns = dns::serve(ports.dns_udp, ports.dns_tcp, options, client, &api_tasks);
         register_containers(local, &core, (networks, ports.networks), &dns);
         log_start(local);
         core.tasks.spawn(release_after_bursts(core.tasks.shutdown()));
@@ -248,20 +250,21 @@ fn members(gossip: Gossip) -> impl Fn() -> overlay::Members + Send + Sync + 'sta
     }
 }
 
-/// Serves the HTTP API on every listener. Returns the maximum number of connections from one client
-/// address. A reload may change this number.
-fn serve_http(
+/// Serves HTTP and DNS at the open endpoints, and at those that appear later.
+fn serve_clients(
     local: &LocalNode,
-    listeners: Vec<TcpListener>,
-    backends: &Backends,
+    servers: Servers,
+    open: Vec<(Endpoint, Sockets)>,
     tasks: &Tasks,
-) -> Arc<AtomicUsize> {
-    let options = Arc::new(options::http(local));
-    for listener in listeners {
-        let (options, backends, serving) = (Arc::clone(&options), backends.clone(), tasks.clone());
-        tasks.spawn(async move { http::serve(listener, options, backends, &serving).await });
+) {
+    let mut endpoints = Vec::new();
+    for (endpoint, sockets) in open {
+        servers.serve(sockets, tasks);
+        tracing::info!("serving {endpoint}");
+        endpoints.push(endpoint);
     }
-    Arc::clone(&options.connections_a_client)
+    let addresses = local.config.addresses.clone();
+    tasks.spawn(late_endpoints::follow(addresses, servers, endpoints, tasks.shutdown()));
 }
 
 /// Returns a function that counts the members of the cluster.
@@ -277,8 +280,8 @@ fn log_start(local: &LocalNode) {
         id = %local.id,
         raft = local.raft_id,
         address = local.address,
-        http = ?config.ports.http,
-        dns = ?config.ports.dns,
+        http = config.ports.http,
+        dns = config.ports.dns,
         data = %local.data_dir.display(),
         "portolan runs"
     );

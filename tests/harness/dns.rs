@@ -63,7 +63,8 @@ pub(crate) async fn ask(
 }
 
 async fn by_datagram(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let from = if at.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    let socket = UdpSocket::bind((from, 0)).await?;
     socket.connect(at).await?;
     socket.send(question).await?;
     let mut answer = vec![0; DATAGRAM_BYTES_MAX];

@@ -17,6 +17,8 @@ pub(crate) use dns::{Asked, Over, ask};
 pub(crate) use engine::{Container, Engine};
 pub(crate) use http::{Http, Reply};
 pub(crate) use network::{Host, Network, on_network};
-pub(crate) use process::{Agent, Shape, free_address, is_consul, program, say, setting, skip};
+pub(crate) use process::{
+    Agent, Shape, command, free_address, is_consul, program, say, setting, skip,
+};
 pub(crate) use wait::{Turn, alone, beside_few, beside_others, rest, until, within};
 pub(crate) use writes::{Load, Outcome, decoded, surely_refused, write};

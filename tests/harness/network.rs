@@ -158,7 +158,8 @@ impl Host {
         std::thread::scope(|scope| scope.spawn(open).join()).expect("a thread")
     }
 
-    fn ip(&self, lines: &[String]) {
+    /// Runs commands of `ip` on this host.
+    pub(crate) fn ip(&self, lines: &[String]) {
         let done = self.space.ip(lines);
         done.unwrap_or_else(|error| panic!("{}: {error}", self.address));
     }

@@ -82,6 +82,16 @@ fn is_free(address: Ipv4Addr, port: u16) -> bool {
     TcpListener::bind(SocketAddr::from((address, port))).is_ok()
 }
 
+/// Runs the command line with these environment variables. Returns its exit code and all that it
+/// has printed.
+pub(crate) async fn command(words: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
+    let mut command = tokio::process::Command::new(program());
+    let out = command.args(words).env_clear().envs(variables.iter().copied()).output().await;
+    let out = out.expect("the program starts");
+    let text = String::from_utf8([out.stdout, out.stderr].concat()).expect("the output is UTF-8");
+    (out.status.code().expect("no signal ends it"), text)
+}
+
 /// Which kind of agent to start.
 #[derive(Clone)]
 pub(crate) enum Shape {
@@ -192,6 +202,12 @@ impl Agent {
     /// Sets an environment variable. For an agent that does not run yet.
     pub(crate) fn with_variable(mut self, name: &'static str, value: String) -> Self {
         self.variables.push((name, value));
+        self
+    }
+
+    /// Replaces the addresses for clients. For an agent that does not run yet.
+    pub(crate) fn with_client_addr(mut self, addresses: &str) -> Self {
+        self.arguments.push(format!("-client={addresses}"));
         self
     }
 

@@ -16,9 +16,9 @@ use super::super::disk::CheckResult;
 use super::super::spec::CheckSpec;
 use super::http_exchange::{HttpAnswer, exchange};
 use super::http_request::HttpRequest;
-use super::proxy::Proxies;
 use super::tail::Tail;
 use super::tls::Tls;
+use crate::proxy::Proxies;
 
 /// The HTTP client for checks. Cheap to clone.
 #[derive(Clone, Debug)]

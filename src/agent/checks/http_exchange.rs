@@ -21,10 +21,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::super::bounds;
 use super::super::spec::CheckSpec;
 use super::http_request::{HttpRequest, credentials};
-use super::proxy::Proxies;
 use super::tcp::{dial, tls_options};
 use super::tls::{Stream, Tls, TlsOptions};
 use super::words::{plain, reason};
+use crate::proxy::Proxies;
 
 /// A response whose body has not been read yet.
 pub(super) struct HttpAnswer {

@@ -26,12 +26,12 @@ use super::super::registry::Start;
 use super::super::spec::CheckSpec;
 use super::super::state::LocalState;
 use super::http::HttpClient;
-use super::proxy::Proxies;
 use super::script::Group;
 use super::streak::Streak;
 use super::tls::Tls;
 use super::words::{critical, plain};
 use super::{alias, docker, grpc, h2, script, tcp, ttl, udp};
+use crate::proxy::Proxies;
 
 /// How long a script may take to end when it has been killed.
 const END_MAX: Duration = Duration::from_secs(1);

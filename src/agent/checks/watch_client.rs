@@ -1,4 +1,4 @@
-//! The HTTP client of the watches.
+//! The HTTP clients of the watches.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use reqwest::{Client, Proxy};
 
 use super::http_exchange::root_cause;
 use super::lookup;
-use super::proxy::Proxies;
 use super::tls::Tls;
 use super::words::dial_failed;
+use crate::proxy::Proxies;
 
 /// Maximum number of redirects that the client follows. Source: Go's HTTP client.
 const REDIRECTS_MAX: usize = 10;
@@ -32,6 +32,15 @@ pub(in super::super) fn client(skip_verify: bool, proxies: Proxies) -> Result<Cl
         .http1_allow_spaces_after_header_name_in_responses(true)
         .http1_ignore_invalid_headers_in_responses(true)
         .use_preconfigured_tls(rustls::ClientConfig::clone(tls.config(skip_verify)));
+    builder.build().map_err(|error| root_cause(&error))
+}
+
+/// A client for the HTTP API of this agent, which may be at a Unix socket.
+pub(in super::super) fn own_client(socket: Option<&str>) -> Result<Client, String> {
+    let mut builder = Client::builder().no_proxy().pool_max_idle_per_host(0);
+    if let Some(path) = socket {
+        builder = builder.unix_socket(path);
+    }
     builder.build().map_err(|error| root_cause(&error))
 }
 

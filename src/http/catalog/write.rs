@@ -17,10 +17,6 @@ use super::record::{
     RecordFormat, decode_check, decode_service, validate_metadata, validate_node_id,
 };
 
-/// The header that warns that the node's agent will undo a write. This header is an extension of
-/// Consul's API.
-const WARNING: &str = "x-portolan-warning";
-
 /// `PUT /v1/catalog/register`.
 pub(in crate::http) async fn register(mut call: Call) -> Outcome {
     let value = call.json_body().await?;
@@ -63,7 +59,7 @@ async fn has_agent(call: &Call, node: &str) -> Result<bool, Failure> {
 fn with_warning(output: Output, node: &str) -> Output {
     let node: String = node.escape_default().collect();
     let text = format!("node \"{node}\" has an agent, which will undo this at its next sync");
-    output.header(WARNING, &text)
+    output.warning(&text)
 }
 
 /// Decodes and validates the body of a registration. Also returns the data center in the body,

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::accept::Accept;
 use super::connection;
 use super::connections::Connections;
 use crate::http::load::quota::{Amounts, Quota, Share};
@@ -71,7 +71,7 @@ impl Default for Limits {
 /// `answer` is called with each request and the quota of its client. Its future is dropped when the
 /// client hangs up.
 pub(in crate::http) async fn run<A, F>(
-    listener: TcpListener,
+    listener: impl Accept,
     limits: Limits,
     metrics: Metrics,
     answer: A,
@@ -86,7 +86,7 @@ pub(in crate::http) async fn run<A, F>(
     let mut fails = false;
     loop {
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            accepted = listener.connection() => accepted,
             () = shutdown.wait() => return,
         };
         let (stream, from) = match accepted {
@@ -105,10 +105,7 @@ pub(in crate::http) async fn run<A, F>(
         let files = usize::try_from(stream.as_raw_fd()).unwrap_or_default();
         let room = connections.count() < limits.connections && files < limits.files;
         let most = limits.connections_a_client.load(Ordering::Relaxed);
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "cannot set TCP_NODELAY");
-        }
-        if let Some(open) = connections.add(from.ip().to_canonical(), most, room) {
+        if let Some(open) = connections.add(from, most, room) {
             let counted = metrics.http_connection();
             let (answer, shutdown) = (answer.clone(), tasks.shutdown());
             let (quota, activity) = (Arc::clone(&open.quota), open.activity.clone());
@@ -129,7 +126,7 @@ pub(in crate::http) async fn run<A, F>(
 }
 
 /// Sends the refusal and closes the connection.
-async fn refuse(mut stream: TcpStream, permit: OwnedSemaphorePermit) {
+async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, permit: OwnedSemaphorePermit) {
     let sent = async {
         stream.write_all(REFUSAL).await?;
         stream.shutdown().await?;

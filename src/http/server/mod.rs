@@ -9,6 +9,7 @@
 //! This module does not choose the answers: [`run`] gets a function that turns a request into its
 //! response.
 
+mod accept;
 mod activity;
 mod connection;
 mod connections;

@@ -1,5 +1,6 @@
-//! The proxies for HTTP checks and for the handlers of watches, from the same environment variables and with the same rules as in
-//! Go's HTTP client: `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, also in lower case.
+//! The proxies for HTTP checks, the handlers of watches and the command line. The environment
+//! variables and the rules are those of Go's HTTP client: `HTTP_PROXY`, `HTTPS_PROXY` and
+//! `NO_PROXY`, also in lower case.
 //!
 //! Source: Go package golang.org/x/net/http/httpproxy, "Config".
 
@@ -10,7 +11,7 @@ use reqwest::Url;
 
 /// The proxies, and the hosts that are reached without a proxy.
 #[derive(Clone, Debug, Default)]
-pub(in super::super) struct Proxies {
+pub struct Proxies {
     http: Option<Url>,
     https: Option<Url>,
     exceptions: Vec<Exception>,
@@ -34,12 +35,12 @@ enum Exception {
 impl Proxies {
     /// Reads the environment.
     #[expect(clippy::disallowed_methods, reason = "not options of this program, but of its client")]
-    pub(in super::super) fn from_environment() -> Self {
+    pub fn from_environment() -> Self {
         Self::new(|name| std::env::var(name).ok())
     }
 
     /// Reads the variables through `variable`, so that tests can set their values.
-    pub(super) fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
         let value = |name: &str| {
             let names = [name.to_owned(), name.to_ascii_lowercase()];
             let mut values = names.iter().filter_map(|name| variable(name));
@@ -54,7 +55,7 @@ impl Proxies {
     }
 
     /// The proxy for a URL. `None` means that the host is reached directly, as always on this host.
-    pub(super) fn of(&self, url: &Url) -> Option<&Url> {
+    pub fn of(&self, url: &Url) -> Option<&Url> {
         let proxy = if url.scheme() == "https" { &self.https } else { &self.http };
         let proxy = proxy.as_ref()?;
         let host = url.host_str()?.trim_matches(['[', ']']).to_ascii_lowercase();
