@@ -314,7 +314,7 @@ async fn run_program(
         // A process that the program has left in the background may keep the input open.
         Either::Right((ended, _feed)) => ended,
     };
-    read_rest(&mut output, tail).await;
+    read_rest(output, tail).await;
     exit_error(ended.map_err(|error| plain(&error))?).map_or(Ok(()), Err)
 }
 

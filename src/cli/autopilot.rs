@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::console::{Console, DONE};
 use super::target::Servers;
-use crate::config::parse_duration;
+use crate::config::{parse_duration, parse_integer};
 
 const PATH: &str = "operator/autopilot/configuration";
 
@@ -47,9 +47,11 @@ pub(super) struct SetConfig {
     last_contact_threshold: Option<String>,
     /// How many log entries a healthy server may be behind the leader.
     #[arg(long = "max-trailing-logs", value_name = "value")]
+    #[arg(value_parser = parse_integer::<u64>)]
     max_trailing_logs: Option<u64>,
     /// Do not remove failed servers if fewer than this many servers would remain.
     #[arg(long = "min-quorum", value_name = "value")]
+    #[arg(value_parser = parse_integer::<u64>)]
     min_quorum: Option<u64>,
     /// Node metadata with the redundancy zone, an enterprise feature of Consul.
     #[arg(long = "redundancy-zone-tag", value_name = "value")]

@@ -13,6 +13,7 @@ use super::input::{decode_base64, read_input};
 use super::kv_export::{Export, Import};
 use super::path::ApiPath;
 use super::target::Servers;
+use crate::config::parse_integer;
 
 /// The text that Consul's command line prints before the error of a read.
 const QUERYING: &str = "Error querying Consul agent";
@@ -70,9 +71,11 @@ pub(super) struct Put {
     cas: bool,
     /// Number to store with the value.
     #[arg(long, value_name = "uint", default_value_t = 0)]
+    #[arg(value_parser = parse_integer::<u64>)]
     flags: u64,
     /// Index for -cas.
     #[arg(long = "modify-index", value_name = "uint")]
+    #[arg(value_parser = parse_integer::<u64>)]
     modify_index: Option<u64>,
     /// Release the lock that -session holds on the key.
     #[arg(long)]
@@ -94,6 +97,7 @@ pub(super) struct Delete {
     cas: bool,
     /// Index for -cas.
     #[arg(long = "modify-index", value_name = "uint", default_value_t = 0)]
+    #[arg(value_parser = parse_integer::<u64>)]
     modify_index: u64,
     /// Delete all keys with the prefix.
     #[arg(long)]
@@ -340,6 +344,12 @@ mod tests {
         "CreateIndex":2,"ModifyIndex":3}]"#;
     const EMPTY: &str = r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":null,
         "CreateIndex":2,"ModifyIndex":3,"Session":"s"}]"#;
+
+    #[test]
+    fn a_number_with_a_leading_zero_is_octal() {
+        let (.., requests) = run_with(&["kv", "put", "-flags=052", "a"], &[(200, "true")]);
+        assert!(requests[0].contains("flags=42"), "{requests:?}");
+    }
 
     #[test]
     fn output_of_get_is_consuls() {

@@ -143,8 +143,11 @@ fn read_exported(data: Vec<u8>) -> Result<Vec<Exported>, String> {
         let fields = entry.into_iter().filter(|(_, value)| !value.is_null());
         fields.map(|(name, value)| (name.to_lowercase(), value)).collect()
     };
-    let entries = entries.unwrap_or_default().into_iter().map(normalize).collect();
-    serde_json::from_value(Value::Array(entries)).map_err(|error| error.to_string())
+    let read = |(entry, number): (Value, usize)| {
+        let key = &entry["key"];
+        Exported::deserialize(&entry).map_err(|why| format!("{why} in entry {number}, key {key}"))
+    };
+    entries.unwrap_or_default().into_iter().map(normalize).zip(1..).map(read).collect()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use super::path::ApiPath;
 use super::semaphore::Semaphore;
 use super::session::Created;
 use super::target::Servers;
-use crate::config::parse_duration;
+use crate::config::{parse_duration, parse_integer};
 
 /// The exit code if -child-exit-code is set and the command has failed.
 const CHILD_FAILED: u8 = 2;
@@ -32,9 +32,11 @@ pub(super) struct Lock {
     child_exit_code: bool,
     /// How many times to retry a failed read of the lock, 1s apart, before the lock counts as lost.
     #[arg(long = "monitor-retry", value_name = "int", default_value_t = 3)]
+    #[arg(value_parser = parse_integer::<u32>)]
     monitor_retry: u32,
     /// How many clients may hold the lock at a time.
     #[arg(long = "n", value_name = "int", default_value_t = 1, allow_negative_numbers = true)]
+    #[arg(value_parser = parse_integer::<i64>)]
     holders: i64,
     /// Name of the session that holds the lock.
     #[arg(long, value_name = "name", default_value = "")]

@@ -11,7 +11,7 @@ use super::answer::Answer;
 use super::console::{Console, DONE};
 use super::path::ApiPath;
 use super::target::Servers;
-use crate::config::{api_name, read_services};
+use crate::config::{api_name, parse_integer, read_services};
 
 /// Sections whose field names the user chooses. These names are sent unchanged.
 const USER_NAMED: &[&str] =
@@ -49,6 +49,7 @@ pub(super) struct Register {
     name: Option<String>,
     /// Port of the service.
     #[arg(long, value_name = "port")]
+    #[arg(value_parser = parse_integer::<u16>)]
     port: Option<u16>,
     /// Tag of the service; may be repeated.
     #[arg(long, value_name = "tag")]

@@ -33,6 +33,9 @@ const RETRY_MAX: Duration = Duration::from_mins(3);
 pub(super) struct Watch {
     #[command(flatten)]
     target: Servers,
+    /// Filter expression, for types services, nodes, service and checks.
+    #[arg(long, value_name = "expression", default_value = "")]
+    filter: String,
     /// Key to watch, for type key.
     #[arg(long, value_name = "key", default_value = "")]
     key: String,
@@ -165,6 +168,7 @@ impl Watch {
     fn view(&self) -> Result<WatchView> {
         let target = WatchTarget {
             kind: self.kind.clone(),
+            filter: self.filter.clone(),
             key: self.key.clone(),
             prefix: self.prefix.clone(),
             service: self.service.clone(),

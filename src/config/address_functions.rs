@@ -342,7 +342,14 @@ fn offset(mut all: Vec<HostAddress>, count: &str) -> Result<Vec<HostAddress>, St
 /// One property of an address, as text.
 pub(super) fn attribute(one: &HostAddress, what: &str) -> Result<String, String> {
     let alone = one.bits == if one.address.is_ipv4() { 32 } else { 128 };
+    // Only such networks reserve their first and their last address.
+    let has_broadcast = one.address.is_ipv4() && one.bits < 31;
+    let at = |offset| math(one.clone(), "network", offset).map(|one| one.address.to_string());
     Ok(match what.to_lowercase().as_str() {
+        "first_usable" if has_broadcast => at("+1")?,
+        "last_usable" if has_broadcast => at("-2")?,
+        "network" | "first_usable" => at("+0")?,
+        "broadcast" | "last_usable" => at("-1")?,
         "address" | "host" => one.address.to_string(),
         "string" if alone => one.address.to_string(),
         "string" => format!("{}/{}", one.address, one.bits),

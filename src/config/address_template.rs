@@ -192,7 +192,7 @@ fn is_true(value: &Value) -> bool {
 
 /// A field of an element of a list, by the names that they have in Go.
 fn field(value: &Value, fields: &str) -> Result<Value, String> {
-    match (value, fields) {
+    match (value, fields.strip_prefix("Interface.").unwrap_or(fields)) {
         (Value::Address(one), "Name") => Ok(Value::Text(one.interface.clone())),
         (Value::Address(one), "MTU") => Ok(Value::Number(mtu(&one.interface))),
         (Value::Address(one), "SockAddr" | "SockAddr.String") => {
@@ -226,10 +226,20 @@ fn go_function(name: &str, arguments: &[Value]) -> Option<Result<Value, String>>
             let one = usize::try_from(*at).ok().and_then(|at| all.get(at));
             one.cloned().map(Value::Address).ok_or_else(|| format!("there is no address {at}"))
         }
+        ("slice", [Value::Addresses(all), Value::Number(from)]) => slice(all, *from, None),
+        ("slice", [Value::Addresses(all), Value::Number(from), Value::Number(to)]) => {
+            slice(all, *from, Some(*to))
+        }
         ("print", all) => all.iter().map(Value::text).collect::<Result<_, _>>().map(Value::Text),
         ("printf", [Value::Text(format), values @ ..]) => printf(format, values).map(Value::Text),
         _ => return None,
     })
+}
+
+fn slice(all: &[HostAddress], from: i64, to: Option<i64>) -> Result<Value, String> {
+    let index = |at| usize::try_from(at).unwrap_or(usize::MAX);
+    let part = all.get(index(from)..to.map_or(all.len(), index));
+    Ok(Value::Addresses(part.ok_or("'slice' reaches beyond the list")?.to_vec()))
 }
 
 fn length(length: usize) -> Result<Value, String> {
@@ -286,6 +296,11 @@ mod tests {
     fn templates_select_addresses() {
         for (template, chosen) in [
             ("{{ GetPrivateIP }}", "10.0.0.5"),
+            ("{{ range slice . 0x2 3 }}{{ .Interface.Name }}{{ end }}", "eth0"),
+            ("{{ slice . 2 | attr `network` }}", "10.0.0.0"),
+            ("{{ slice . 2 | attr `first_usable` }}", "10.0.0.1"),
+            ("{{ slice . 2 | attr `last_usable` }}", "10.0.255.254"),
+            ("{{ slice . 2 | attr `broadcast` }}", "10.0.255.255"),
             ("{{GetPublicIP}}", "8.8.4.4"),
             ("{{ GetPrivateIPs }}", "192.168.7.5 172.16.0.9 10.0.0.5 10.9.0.5"),
             ("{{ GetPublicIPs }}", "8.8.4.4"),

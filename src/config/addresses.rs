@@ -63,10 +63,19 @@ pub(super) fn read_bind_addr(layer: &Layer) -> Result<IpAddr, ConfigError> {
 }
 
 /// Reads addresses to join. A text without a template is used as it is.
-pub(super) fn read_join_addresses(layer: &Layer, key: &str) -> Result<Vec<String>, ConfigError> {
+pub(super) fn read_join_addresses(
+    layer: &Layer,
+    key: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<String>, ConfigError> {
     let mut all = Vec::new();
     for text in layer.list(key) {
-        if text.contains("{{") {
+        if text.contains("provider=") {
+            // The text may hold the secret of a cloud's API, so it must not reach the log.
+            warnings.push(format!(
+                "{key}: finding agents with provider=… is not supported; name their addresses"
+            ));
+        } else if text.contains("{{") {
             all.extend(expand_templates(key, &text)?.split_whitespace().map(str::to_owned));
         } else if !text.is_empty() {
             all.push(text);
@@ -176,7 +185,8 @@ mod tests {
         ));
         let (config, own) = (config.unwrap(), "127.0.0.1".parse::<IpAddr>().unwrap());
         assert_eq!((config.bind_addr, config.advertise.lan), (own, Some(own)));
-        assert_eq!(config.retry_join, ["127.0.0.1:8301", "provider=x y"]);
+        assert_eq!(config.retry_join, ["127.0.0.1:8301"]);
+        assert!(config.warnings[0].contains("provider=… is not supported"));
         assert_eq!(config.recursors, ["127.0.0.1"]);
     }
 

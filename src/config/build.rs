@@ -58,8 +58,8 @@ pub(super) fn build(
     if data_dir.is_none() && !dev {
         return Err(ConfigError::new("data_dir cannot be empty"));
     }
-    let retry_join = read_join_addresses(&layer, "retry_join")?;
-    let start_join = read_join_addresses(&layer, "start_join")?;
+    let retry_join = read_join_addresses(&layer, "retry_join", &mut warnings)?;
+    let start_join = read_join_addresses(&layer, "start_join", &mut warnings)?;
     let bind_addr = read_bind_addr(&layer)?;
     let joins = !retry_join.is_empty() || !start_join.is_empty();
     if joins && !bind_addr_is_set {

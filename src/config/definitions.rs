@@ -107,13 +107,13 @@ pub struct Definition {
 /// A file can't be read, is neither JSON nor HCL, or has an unknown key.
 pub fn read_services(paths: &[PathBuf]) -> Result<(Vec<Value>, Vec<String>), ConfigError> {
     let mut messages = Vec::new();
-    let layer = read_paths(paths, None, &mut messages)?;
+    let layer = read_paths(paths, None, &mut messages)?.merged();
     let services = layer.definitions("services").into_iter().map(|one| one.fields);
     Ok((services.collect(), messages))
 }
 
 /// A message for each part of a service that is not registered: its sidecar, because there is no
-/// service mesh, and all ports but one.
+/// service mesh, all ports but one, and keys of later versions.
 pub(super) fn unregistered_parts(file: &str, root: &Value) -> Vec<String> {
     let name = |of: &Value| {
         let name = field(of, "name").and_then(Value::as_str);
@@ -135,12 +135,18 @@ pub(super) fn unregistered_parts(file: &str, root: &Value) -> Vec<String> {
             "{file}: of the {count} ports of service {service:?}, only the default is registered"
         ))
     };
+    let unused = |service: &Value, key: &str| {
+        field(service, &bare_name(key))?;
+        let service = name(service).unwrap_or_default();
+        Some(format!("{file}: {key} of service {service:?} is accepted but has no effect yet"))
+    };
     let found = ["service", "services"].into_iter().filter_map(|key| field(root, key));
     let services = found.flat_map(|value| match value {
         Value::Array(list) => list.as_slice(),
         one => std::slice::from_ref(one),
     });
-    services.flat_map(|service| [sidecar(service), ports(service)]).flatten().collect()
+    let parts = |of| [sidecar(of), ports(of), unused(of, "socket_path"), unused(of, "locality")];
+    services.flat_map(parts).flatten().collect()
 }
 
 /// The field with this name, which is given without underscores; `None` if it is null. The object
@@ -237,7 +243,7 @@ fn read_definition(
             unknown.push(path);
             continue;
         }
-        if entry.is_null() {
+        if entry.is_null() || (bare == "namespace" && (entry == "" || entry == "default")) {
             continue;
         }
         if of_service && bare == "checks" {

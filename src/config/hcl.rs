@@ -165,6 +165,7 @@ impl<'a> Reader<'a> {
                     self.bump('"');
                     return Ok(text);
                 }
+                Some('\\') if self.escaped_byte().is_some() => text.push_str(&self.escaped_bytes()),
                 Some('\\') => {
                     self.bump('\\');
                     text.push(self.escape()?);
@@ -196,6 +197,24 @@ impl<'a> Reader<'a> {
             }
         }
         Err(self.wrong("'}' is missing after '${'"))
+    }
+
+    /// The byte that the next four characters stand for, if they are like `\x41` or `\101`.
+    fn escaped_byte(&self) -> Option<u8> {
+        let digits = self.rest.strip_prefix('\\')?.get(..3).filter(|it| !it.contains('+'))?;
+        let (digits, radix) = digits.strip_prefix('x').map_or((digits, 8), |hex| (hex, 16));
+        u8::from_str_radix(digits, radix).ok()
+    }
+
+    /// Reads escaped bytes in a row as UTF-8. If they are no UTF-8, each is a character.
+    fn escaped_bytes(&mut self) -> String {
+        let mut bytes = Vec::new();
+        while let Some(byte) = self.escaped_byte() {
+            bytes.push(byte);
+            self.rest = self.rest.get(4..).unwrap_or_default();
+        }
+        String::from_utf8(bytes)
+            .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
     }
 
     fn escape(&mut self) -> Result<char, String> {

@@ -316,7 +316,8 @@ fn check_list(key: &str, value: &Value) -> Result<Value, ConfigError> {
 
 fn check_map(key: &str, value: &Value) -> Result<Value, ConfigError> {
     let Value::Object(entries) = as_single(key, value)? else { return Err(not_a_map(key, value)) };
-    match entries.iter().find(|(_, entry)| !entry.is_string()) {
+    // `null` counts as an empty string, as in Consul.
+    match entries.iter().find(|(_, entry)| !entry.is_string() && !entry.is_null()) {
         Some((name, other)) => Err(wrong_type(&format!("{key}[{name}]"), "string", other)),
         None => Ok(Value::Object(entries.clone())),
     }

@@ -68,13 +68,14 @@ impl Config {
         let flags = Flags::parse(args)?;
         let mut warnings = Vec::new();
         let (mut layer, single) = flags.values.split_lists();
-        layer.merge(read_paths(&flags.paths, flags.format, &mut warnings)?);
+        let files = read_paths(&flags.paths, flags.format, &mut warnings)?;
+        layer.merge(files.merged());
         layer.merge(single);
         for (at, fragment) in flags.fragments.iter().enumerate() {
             let name = format!("flags-{at}.hcl");
             layer.merge(parse(&name, fragment, Format::Hcl, &mut warnings)?);
         }
-        build(flags.dev, layer, warnings)
+        build(flags.dev, layer, warnings).map_err(|error| files.locate(error))
     }
 }
 
@@ -85,23 +86,50 @@ impl Config {
 /// The same as for [`Config::load`].
 pub fn validate(paths: &[PathBuf], format: Option<Format>) -> Result<Config, ConfigError> {
     let mut warnings = Vec::new();
-    let layer = read_paths(paths, format, &mut warnings)?;
-    build(false, layer, warnings)
+    let files = read_paths(paths, format, &mut warnings)?;
+    build(false, files.merged(), warnings).map_err(|error| files.locate(error))
+}
+
+/// The values of each file, in the order in which the files are merged.
+pub(super) struct Files(Vec<(PathBuf, Layer)>);
+
+impl Files {
+    pub(super) fn merged(&self) -> Layer {
+        let mut merged = Layer::default();
+        for (_, layer) in &self.0 {
+            merged.merge(layer.clone());
+        }
+        merged
+    }
+
+    /// If there are several files, adds the name of the one that has this error by itself. Values
+    /// are validated after the files are merged, because a later file may correct an earlier one.
+    fn locate(&self, error: ConfigError) -> ConfigError {
+        let has_error = |layer: &Layer| {
+            let mut alone = Layer::read(&serde_json::json!({"data_dir": "."})).unwrap_or_default();
+            alone.merge(layer.clone());
+            build(false, alone, Vec::new()).is_err_and(|own| own == error)
+        };
+        match self.0.iter().rfind(|(_, layer)| self.0.len() > 1 && has_error(layer)) {
+            Some((file, _)) => ConfigError(format!("{error} (in {})", file.display())),
+            None => error,
+        }
+    }
 }
 
 pub(super) fn read_paths(
     paths: &[PathBuf],
     format: Option<Format>,
     warnings: &mut Vec<String>,
-) -> Result<Layer, ConfigError> {
+) -> Result<Files, ConfigError> {
     let mut files = Vec::new();
     for path in paths {
         if path.is_dir() { files.extend(files_in(path)?) } else { files.push(path.clone()) }
     }
-    let mut layer = Layer::default();
+    let mut layers = Vec::new();
     for file in files {
         match format.or_else(|| Format::of(&file)) {
-            Some(format) => layer.merge(read_file(&file, format, warnings)?),
+            Some(format) => layers.push((file.clone(), read_file(&file, format, warnings)?)),
             None if file.exists() => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
                 file.display()
@@ -109,7 +137,7 @@ pub(super) fn read_paths(
             None => return Err(open_failed(&file, "no such file or directory")),
         }
     }
-    Ok(layer)
+    Ok(Files(layers))
 }
 
 /// The files of a directory, sorted by name. Directories in it are ignored.
@@ -169,6 +197,10 @@ pub(super) fn parse(
         Format::Json => json(),
         // JSON is a part of HCL 1, the version that Consul reads.
         Format::Hcl if text.trim_start().starts_with('{') => json().map(wrap_blocks_in_lists),
+        // If lines end with CR alone, the first comment would hide the rest of the file.
+        Format::Hcl if !text.contains('\n') => {
+            hcl::parse(&text.replace('\r', "\n")).map(wrap_blocks_in_lists)
+        }
         Format::Hcl => hcl::parse(text).map(wrap_blocks_in_lists),
     };
     let root = root.map_err(|why| parse_failed(name, &why))?;
@@ -203,6 +235,40 @@ mod tests {
 
     fn load(line: &[&str]) -> Result<Config, ConfigError> {
         Config::load(&line.iter().map(|&arg| arg.to_owned()).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_file_with_an_invalid_value_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let [first, bad, last] = ["a.hcl", "b.hcl", "c.hcl"].map(|name| folder.path().join(name));
+        std::fs::write(first, "bootstrap_expect = 3").unwrap();
+        std::fs::write(last, "data_dir = \"/x\" server = true").unwrap();
+        for text in ["log_level = \"x\"", "bind_addr = \"x\"", "verify_incoming = true"] {
+            std::fs::write(&bad, text).unwrap();
+            let error = load(&["-config-dir", folder.path().to_str().unwrap()]).unwrap_err();
+            assert!(error.0.ends_with(&format!(" (in {})", bad.display())), "{error}");
+        }
+    }
+
+    #[test]
+    fn rare_spellings_have_their_value() {
+        for (text, value) in [
+            (r#"node_meta { a = "\101\303\xa9" }"#, "Aé"),
+            ("# comment\rnode_meta { a = \"b\" }\r", "b"),
+            (r#"{"node_meta": {"a": null}}"#, ""),
+        ] {
+            assert_eq!(load(&["-dev", "-hcl", text]).unwrap().node_meta["a"], value, "{text}");
+        }
+    }
+
+    #[test]
+    fn watches_and_services_take_keys_of_later_versions() {
+        let text = r#"watches = [{ type = "checks" filter = "Name==b" args = ["true"] }]
+            service { name = "a" namespace = "default" socket_path = "/a" }"#;
+        let config = load(&["-dev", "-hcl", text]).unwrap();
+        assert_eq!(config.watches[0].view.query, [("filter", "Name==b".to_owned())]);
+        assert_eq!(config.services[0].fields.get("namespace"), None);
+        assert!(config.warnings[0].contains("socket_path of service \"a\" is accepted"));
     }
 
     #[test]

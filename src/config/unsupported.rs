@@ -10,6 +10,12 @@ use serde_json::Value;
 use super::layer::{ConfigError, Layer};
 use super::options::Support;
 
+/// Switches for which `true` describes what this program does.
+const ALWAYS_TRUE: &[&str] = &["disable_remote_exec", "telemetry.filter_default"];
+
+/// Keys in the sections for TLS that switch nothing on.
+const TLS_DETAILS: &[&str] = &["dns_san", "ip_san", "tls_cipher_suites", "tls_min_version"];
+
 /// Adds a warning for each configured option that has no effect.
 ///
 /// # Errors
@@ -27,7 +33,7 @@ pub(super) fn check_unsupported(
                     "{key} is not supported yet. Remove it to start without this protection"
                 )));
             }
-            Support::Warned if is_enabled(value) => {
+            Support::Warned if is_enabled(value) != ALWAYS_TRUE.contains(&key) => {
                 warnings.push(format!("config key {key} is accepted but has no effect yet"));
             }
             Support::Used | Support::Ignored | Support::Warned | Support::Refused => {}
@@ -44,7 +50,11 @@ fn is_enabled(value: &Value) -> bool {
         Value::Number(number) => number.as_f64().is_none_or(|number| number > 0.0),
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => items.iter().any(is_enabled),
-        Value::Object(entries) => entries.values().any(is_enabled),
+        // `auto_config` has a second switch, for servers.
+        Value::Object(_) if value["enabled"] == false => is_enabled(&value["authorization"]),
+        Value::Object(entries) => entries
+            .iter()
+            .any(|(key, value)| !TLS_DETAILS.contains(&key.as_str()) && is_enabled(value)),
     }
 }
 
@@ -68,6 +78,7 @@ mod tests {
             ("ca_file = \"/ca.pem\"", "ca_file"),
             ("cert_file = \"/cert.pem\"", "cert_file"),
             ("tls { defaults { verify_incoming = true } }", "tls"),
+            ("auto_config { enabled = false authorization { enabled = true } }", "auto_config"),
             ("auto_encrypt { tls = true }", "auto_encrypt"),
         ];
         for (hcl, key) in table {
@@ -78,12 +89,18 @@ mod tests {
         let off = "acl { enabled = false }\nencrypt = \"\"\nverify_incoming = false\n\
                    tls { defaults { verify_incoming = false } }\nports { https = -1 }";
         assert_eq!(load(off), Ok(Vec::new()));
+        let unused = r#"auto_encrypt { tls = false dns_san = ["a"] } disable_remote_exec = true
+            audit { enabled = false sink "a" { type = "file" } } limits { rpc_max_burst = -1 }
+            tls { defaults { tls_min_version = "TLSv1_2" } }"#;
+        assert_eq!(load(unused), Ok(Vec::new()));
     }
 
     #[test]
     fn options_of_later_versions_are_accepted_with_a_warning() {
         for (hcl, key) in [
             ("advertise_reconnect_timeout = \"15m\"", "advertise_reconnect_timeout"),
+            ("version = \"1.22.0\"", "version"),
+            ("disable_remote_exec = false", "disable_remote_exec"),
             ("auto_reload_config = true", "auto_reload_config"),
             ("default_intention_policy = \"deny\"", "default_intention_policy"),
             ("http_config { read_timeout = \"-1s\" }", "http_config.read_timeout"),

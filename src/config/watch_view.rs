@@ -28,6 +28,8 @@ pub struct WatchTarget {
     pub name: String,
     /// For type `agent_service`: the id of a service of this agent.
     pub service_id: String,
+    /// A filter expression, for types `services`, `nodes`, `service` and `checks`.
+    pub filter: String,
     /// The datacenter to ask.
     pub datacenter: String,
     /// True if any server may answer from its own state.
@@ -73,6 +75,12 @@ impl WatchTarget {
     /// Source: Consul, "Watches".
     pub fn view(&self) -> Result<WatchView, String> {
         let mut view = self.plain_view()?;
+        if !self.filter.is_empty() {
+            if !["services", "nodes", "service", "checks"].contains(&self.kind.as_str()) {
+                return Err("Invalid parameters: [filter]".to_owned());
+            }
+            view.query.push(("filter", self.filter.clone()));
+        }
         if !self.datacenter.is_empty() {
             view.query.push(("dc", self.datacenter.clone()));
         }

@@ -201,6 +201,7 @@ fn view(fields: &mut Map<String, Value>) -> Result<WatchView, String> {
         kind => kind,
     };
     let target = WatchTarget {
+        filter: take_text(fields, "filter")?,
         datacenter: take_text(fields, "datacenter")?,
         // The agent answers from its own registrations, which are never stale.
         stale: kind != "agent_service" && take_switch(fields, "stale")?,

@@ -178,7 +178,12 @@ impl Registrar {
         let key = (container.short_id().to_owned(), what.to_owned());
         let mut state = self.state.lock();
         if state.logged.get(&key) != Some(&why) {
-            tracing::warn!(container = container.name, of = what, why, "a container is not registered as it asks");
+            tracing::warn!(
+                container = container.name,
+                of = what,
+                why,
+                "a container is not registered as it asks"
+            );
             state.logged.insert(key, why);
         }
     }

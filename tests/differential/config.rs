@@ -136,6 +136,7 @@ fn judged(program: &Path, folder: &Path, piece: &Piece) -> (bool, String) {
     let out = out.expect("the program starts");
     let said = [out.stdout, out.stderr].concat();
     let said = String::from_utf8_lossy(&said).replace(&file.display().to_string(), "FILE");
+    let said = said.replace(" (in FILE)", ""); // Consul doesn't say which file has a wrong value
     let words: Vec<&str> = said.split_whitespace().collect();
     let said = words.join(" ").replace("1 error occurred: * ", "");
     let why = said.replace("1 error(s) decoding: * ", "");

@@ -79,7 +79,9 @@ impl Drop for SnapshotFolder {
         if self.obsolete.load(Ordering::Relaxed) {
             match rename_for_removal(&self.path) {
                 Ok(path) => remove(&path),
-                Err(error) => tracing::warn!(path = %self.path.display(), %error, "cannot remove an unused snapshot"),
+                Err(error) => {
+                    tracing::warn!(path = %self.path.display(), %error, "cannot remove an unused snapshot");
+                }
             }
         }
     }
@@ -100,7 +102,9 @@ pub(super) fn remove(path: &Path) {
     match std::fs::remove_dir_all(path) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => tracing::warn!(path = %path.display(), %error, "cannot remove a snapshot's folder"),
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "cannot remove a snapshot's folder");
+        }
     }
 }
 

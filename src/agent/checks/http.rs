@@ -223,6 +223,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn mistakes_in_the_status_line_and_the_length_count_as_in_go() {
+        let tasks = Tasks::new();
+        for head in [
+            "HTTP/1.1  200 OK",
+            "HTTP/2.0 200 OK",
+            "HTTP/1.1 200 OK\r\nContent-Length:",
+            "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked",
+        ] {
+            let (http, _request) = server(&tasks, format!("{head}\r\n\r\nup")).await;
+            let result = ask(&CheckDefinition { http, ..CheckDefinition::default() }).await;
+            assert!(result.output.ends_with(": 200 OK Output: up"), "{head}: {}", result.output);
+        }
+    }
+
+    #[tokio::test]
     async fn a_url_may_name_only_a_port() {
         let tasks = Tasks::new();
         let (http, _request) = server(&tasks, answer("200 OK", "up")).await;

@@ -20,6 +20,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::super::bounds;
 use super::super::spec::CheckSpec;
+use super::http_head::with_corrected_head;
 use super::http_request::{HttpRequest, credentials};
 use super::tcp::{dial, tls_options};
 use super::tls::{Stream, Tls, TlsOptions};
@@ -105,7 +106,7 @@ pub(super) async fn exchange(
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)
         .ignore_invalid_headers_in_responses(true);
-    let connected = builder.handshake(TokioIo::new(stream)).await;
+    let connected = builder.handshake(TokioIo::new(with_corrected_head(stream))).await;
     let (mut sender, connection) = connected.map_err(|error| root_cause(&error))?;
     let mut connection = Driven(Some(connection));
     let response = {

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -39,8 +39,13 @@ pub(super) fn with_host(address: &str) -> Cow<'_, str> {
 /// The errors of the resolver.
 pub(super) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     let address = with_host(address);
-    if let Ok(address) = address.parse() {
-        return Ok(vec![address]);
+    match address.parse() {
+        // As in Go, `[::]` means this host with either kind of address.
+        Ok(SocketAddr::V6(any)) if any.ip().is_unspecified() => {
+            return Ok(vec![any.into(), (Ipv4Addr::LOCALHOST, any.port()).into()]);
+        }
+        Ok(address) => return Ok(vec![address]),
+        Err(_name) => {}
     }
     let address = address.into_owned();
     let found =
@@ -108,6 +113,7 @@ mod tests {
     #[tokio::test]
     async fn names_and_addresses_are_resolved() {
         let here: SocketAddr = "127.0.0.1:80".parse().unwrap();
+        assert!(resolve("[::]:80").await.unwrap().contains(&here));
         assert_eq!(resolve("127.0.0.1:80").await.unwrap(), [here]);
         assert!(resolve("localhost:80").await.unwrap().contains(&here));
         assert!(resolve("nowhere").await.is_err());

@@ -10,6 +10,7 @@ mod grpc;
 mod h2;
 mod http;
 mod http_exchange;
+mod http_head;
 mod http_request;
 mod lookup;
 mod run;

@@ -3,7 +3,7 @@
 //!
 //! The program has its own process group. A timeout kills the whole group, so that no child of the
 //! program continues to run. If the program ends in time, the processes that it has left in the
-//! background continue, but nobody reads their output any more.
+//! background continue, and their output is discarded.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -93,7 +93,7 @@ pub(super) async fn run(
     let mut tail = Tail::new(output_max);
     match timeout(time_limit, group.wait(&mut output, &mut tail)).await {
         Ok(Ok(status)) => {
-            read_rest(&mut output, &mut tail).await;
+            read_rest(output, &mut tail).await;
             (of_program(status.code().map(i64::from), tail.captured()), None)
         }
         Ok(Err(error)) => (critical(plain(&error)), Some(group)),
@@ -146,10 +146,19 @@ fn failed(program: &str, error: &io::Error) -> String {
 }
 
 /// Reads what is left of the output when the program has ended.
-pub(in super::super) async fn read_rest(output: &mut Receiver, tail: &mut Tail) {
-    if let Ok(Err(error)) = timeout(REST_MAX, read(output, tail)).await {
+pub(in super::super) async fn read_rest(mut output: Receiver, tail: &mut Tail) {
+    let rest = timeout(REST_MAX, read(&mut output, tail)).await;
+    if let Err(error) = rest.unwrap_or_else(|_elapsed| discard(output)) {
         tracing::debug!(%error, "cannot read the output of a program");
     }
+}
+
+/// Discards what processes in the background still write. If the pipe were closed, their next write
+/// would end them with SIGPIPE. The reader is a process, because they may outlive this agent.
+fn discard(output: Receiver) -> io::Result<()> {
+    let mut reader = Command::new("cat");
+    reader.stdin(output.into_blocking_fd()?).stdout(Stdio::null()).stderr(Stdio::null());
+    reader.process_group(0).spawn().map(drop)
 }
 
 /// Reads the whole output into `tail`.
@@ -244,6 +253,15 @@ mod tests {
         while lives(&grandchild) {
             tokio::task::yield_now().await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_child_in_the_background_may_write_after_the_check() {
+        let dir = tempfile::tempdir().unwrap();
+        let child = "until [ -e go ]; do sleep 0.1; done; seq 100000 && echo $$ > id";
+        sh(&format!("cd {}; ({child}) &", dir.path().display()), LONG, 99).await;
+        std::fs::write(dir.path().join("go"), "").unwrap();
+        timeout(LONG, written(&dir.path().join("id"))).await.expect("the child goes on");
     }
 
     #[tokio::test]

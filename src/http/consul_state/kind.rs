@@ -3,6 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// Maximum number of records of one kind that the summary names. It is sent as a header.
+const NAMED_MAX: usize = 5;
+/// Maximum length of the text about one record in the summary, in bytes.
+const NAMED_BYTES_MAX: usize = 200;
+
 /// The kind of a record. It decides how the record is imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
@@ -31,6 +36,13 @@ pub(super) const INVALID_TEMPLATE: Kind = Kind::LeftOut(
     "prepared query template that can't be compiled",
     "prepared query templates that can't be compiled",
 );
+/// A service that the catalog would not accept.
+pub(super) const INVALID_SERVICE: Kind = Kind::LeftOut("invalid service", "invalid services");
+/// A check that the catalog would not accept.
+pub(super) const INVALID_CHECK: Kind = Kind::LeftOut("invalid check", "invalid checks");
+/// A service that would seem healthy without its check, which the catalog would not accept.
+pub(super) const UNCHECKED_SERVICE: Kind =
+    Kind::LeftOut("service of such a check", "services of such checks");
 /// A server of the old cluster.
 pub(super) const OLD_SERVER: Kind =
     Kind::LeftOut("instance of \"consul\"", "instances of \"consul\"");
@@ -77,7 +89,14 @@ pub(super) fn kind(byte: u8) -> Option<Kind> {
 
 /// How many records of a snapshot are not imported, by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::http) struct LeftOut(BTreeMap<(&'static str, &'static str), usize>);
+pub(in crate::http) struct LeftOut(BTreeMap<(&'static str, &'static str), Records>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Records {
+    count: usize,
+    /// Texts about the first records.
+    named: Vec<String>,
+}
 
 impl LeftOut {
     /// Whether every record is imported.
@@ -88,7 +107,19 @@ impl LeftOut {
     /// Counts a record, if its kind is not imported.
     pub(super) fn add(&mut self, kind: Kind) {
         if let Kind::LeftOut(one, several) = kind {
-            *self.0.entry((one, several)).or_default() += 1;
+            self.0.entry((one, several)).or_default().count += 1;
+        }
+    }
+
+    /// Counts a record that is not imported, and names it in the log and in the summary.
+    pub(super) fn add_named(&mut self, kind: Kind, record: &str) {
+        let Kind::LeftOut(one, several) = kind else { return };
+        tracing::warn!(kind = one, record, "a record of the snapshot is not imported");
+        let records = self.0.entry((one, several)).or_default();
+        records.count += 1;
+        if records.named.len() < NAMED_MAX {
+            let printable = record.chars().map(|c| if matches!(c, ' '..='~') { c } else { '?' });
+            records.named.push(printable.take(NAMED_BYTES_MAX).collect());
         }
     }
 }
@@ -96,8 +127,14 @@ impl LeftOut {
 /// Writes a text such as `3 ACL tokens, 1 config entry`.
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let part = |((one, several), count): (&(&str, &str), &usize)| {
-            format!("{count} {}", if *count == 1 { one } else { several })
+        let part = |((one, several), Records { count, named }): (&(&str, &str), &Records)| {
+            let counted = format!("{count} {}", if *count == 1 { one } else { several });
+            let more = if named.len() < *count { "; the agent's log has the others" } else { "" };
+            if named.is_empty() {
+                counted
+            } else {
+                format!("{counted} ({}{more})", named.join("; "))
+            }
         };
         f.write_str(&self.0.iter().map(part).collect::<Vec<_>>().join(", "))
     }

@@ -11,10 +11,11 @@ use crate::limits::BODY_BYTES_MAX;
 use crate::model::{AGENT_CHECK, Backup, Index, Node, SERVER_SERVICE};
 
 use super::kind::{
-    INVALID_KEY, INVALID_QUERY, INVALID_SESSION, INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, kind,
+    INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_SERVICE, INVALID_SESSION, INVALID_TEMPLATE,
+    Kind, LeftOut, OLD_SERVER, UNCHECKED_SERVICE, kind,
 };
 use super::mesh;
-use super::record::{can_be_filled_in, indexes, key, prepared_query, session};
+use super::record::{indexes, key, prepared_query, session, template_error};
 
 /// The fields of a service that are imported. The others are internal to Consul.
 const SERVICE_FIELDS: &[&str] = &[
@@ -61,7 +62,7 @@ pub(in crate::http) fn is_consul_state(state: &[u8]) -> bool {
     state.starts_with(b"\x81\xa9LastIndex")
 }
 
-/// Reads a whole state. Fails if any part of it is invalid.
+/// Reads a whole state. Fails if it is damaged; a record that the store would refuse is left out.
 pub(in crate::http) fn read(state: &[u8]) -> Result<(Backup, LeftOut), StateError> {
     let mut rest = state;
     let mut import = Import::default();
@@ -98,6 +99,8 @@ struct Import {
     left_out: LeftOut,
     /// The names of nodes that ran an agent.
     agents: BTreeSet<String>,
+    /// The node and the id of each service that is left out with its checks.
+    refused: BTreeSet<(String, String)>,
 }
 
 impl Import {
@@ -114,8 +117,12 @@ impl Import {
                 None => self.left_out.add(INVALID_SESSION),
             },
             Kind::Query => match prepared_query(&record.to_json())? {
-                Some(query) if can_be_filled_in(&query) => self.backup.prepared.push(query),
-                Some(_) => self.left_out.add(INVALID_TEMPLATE),
+                Some(query) => match template_error(&query) {
+                    Some(why) => self
+                        .left_out
+                        .add_named(INVALID_TEMPLATE, &format!("{:?}: {why}", query.name)),
+                    None => self.backup.prepared.push(query),
+                },
                 None => self.left_out.add(INVALID_QUERY),
             },
             Kind::Bookkeeping => {}
@@ -144,32 +151,67 @@ impl Import {
             self.backup.nodes.push(node);
         }
         if let Some(value) = fields.take("Service") {
-            let mut service =
-                decode_service(&only(value, SERVICE_FIELDS), RecordFormat::Registration)
-                    .map_err(|why| format!("service on node {name:?}: {}", why.into_text()))?;
-            (service.create, service.modify) = indexes(value)?;
-            service.node.clone_from(&name);
-            self.backup.services.push(service);
+            self.service(value, &name)?;
         }
         let many = fields.list("Checks")?;
-        for value in fields.take("Check").into_iter().chain(many) {
-            let mut check =
-                decode_check(&only(value, CHECK_FIELDS), &name, RecordFormat::Registration)
-                    .map_err(|why| format!("check on node {name:?}: {why}"))?;
-            (check.create, check.modify) = indexes(value)?;
-            check.node.clone_from(&name);
-            if check.id == AGENT_CHECK {
-                self.agents.insert(name.clone());
+        fields.take("Check").into_iter().chain(many).try_for_each(|value| self.check(value, &name))
+    }
+
+    fn service(&mut self, value: &Value, node: &str) -> Result<(), String> {
+        match decode_service(&only(value, SERVICE_FIELDS), RecordFormat::Registration) {
+            Ok(mut service) => {
+                (service.create, service.modify) = indexes(value)?;
+                node.clone_into(&mut service.node);
+                self.backup.services.push(service);
             }
-            self.backup.checks.push(check);
+            Err(why) => {
+                let named = format!("{} on node {node:?}: {}", value["ID"], why.into_text());
+                self.left_out.add_named(INVALID_SERVICE, &named);
+                self.refuse(node, &value["ID"]);
+            }
         }
         Ok(())
     }
 
-    /// Removes the ids of nodes that ran an agent, and the service instances of the old cluster's
-    /// servers.
+    fn check(&mut self, value: &Value, node: &str) -> Result<(), String> {
+        match decode_check(&only(value, CHECK_FIELDS), node, RecordFormat::Registration) {
+            Ok(mut check) => {
+                (check.create, check.modify) = indexes(value)?;
+                node.clone_into(&mut check.node);
+                if check.id == AGENT_CHECK {
+                    self.agents.insert(node.to_owned());
+                }
+                self.backup.checks.push(check);
+            }
+            Err(why) => {
+                let named = format!("{} on node {node:?}: {why}", value["CheckID"]);
+                self.left_out.add_named(INVALID_CHECK, &named);
+                if value["Status"] == "critical" {
+                    self.refuse(node, &value["ServiceID"]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn refuse(&mut self, node: &str, service: &Value) {
+        let id = service.as_str().filter(|id| !id.is_empty());
+        self.refused.extend(id.map(|id| (node.to_owned(), id.to_lowercase())));
+    }
+
+    /// Removes the ids of nodes that ran an agent, the service instances of the old cluster's
+    /// servers, and what belongs to refused records.
     fn finish(self) -> (Backup, LeftOut) {
-        let Self { mut backup, mut left_out, agents } = self;
+        let Self { mut backup, mut left_out, agents, refused } = self;
+        let is_refused =
+            |node: &str, id: &str| refused.contains(&(node.to_owned(), id.to_lowercase()));
+        backup.checks.retain(|check| !is_refused(&check.node, &check.service_id));
+        for service in backup.services.extract_if(.., |one| is_refused(&one.node, &one.id)) {
+            left_out.add_named(
+                UNCHECKED_SERVICE,
+                &format!("{:?} on node {:?}", service.id, service.node),
+            );
+        }
         for node in backup.nodes.iter_mut().filter(|node| agents.contains(&node.name)) {
             node.id.clear();
         }
@@ -304,10 +346,34 @@ mod tests {
         ]))
         .unwrap();
         let want = "2 ACL tokens, 1 config entry, 1 instance of \"consul\", 1 prepared query template that \
-             can't be compiled, 1 session without a UUID";
+             can't be compiled (\"q\": Bad Regexp: error parsing regexp: missing closing )), \
+             1 session without a UUID";
         assert_eq!((left_out.to_string().as_str(), backup.prepared.len()), (want, 1));
         assert_eq!((backup.nodes[0].id.as_str(), backup.services.len()), ("", 0));
         assert_eq!(backup.checks.len(), 1);
+    }
+
+    #[test]
+    fn an_invalid_service_is_named_and_the_rest_is_imported() {
+        let mut records = Vec::new();
+        for (id, port, interval) in [("odd", 70_000, "1s"), ("web", 80, "1s"), ("down", 81, "x")] {
+            let service = json!({"ID": id, "Service": id, "Port": port});
+            let check = json!({"CheckID": id, "ServiceID": id, "Status": "critical",
+                "Definition": {"Interval": interval}});
+            records.push((0, with(node("n"), "Service", service)));
+            records.push((0, with(node("n"), "Check", check)));
+        }
+        let (backup, left_out) = read(&state(&records)).unwrap();
+        let services = backup.services.iter().map(|one| &one.id);
+        let kept: Vec<_> = services.chain(backup.checks.iter().map(|one| &one.id)).collect();
+        assert_eq!(kept, ["web", "web"]);
+        for part in [
+            r#"1 invalid check ("down" on node "n": "#,
+            r#"1 invalid service ("odd" on node "n": Invalid service port 70000"#,
+            r#"1 service of such a check ("down" on node "n")"#,
+        ] {
+            assert!(left_out.to_string().contains(part), "{left_out}");
+        }
     }
 
     #[test]

@@ -104,17 +104,9 @@ pub(super) fn prepared_query(value: &Value) -> Result<Option<PreparedQuery>, Str
     Ok(Some(query).filter(|query| query.text_bytes() <= PREPARED_BYTES_MAX))
 }
 
-/// Whether a prepared query is no template, or a template that can be filled in. Otherwise the log
-/// names the template and the error.
-pub(super) fn can_be_filled_in(query: &PreparedQuery) -> bool {
-    if !query.is_template() {
-        return true;
-    }
-    let compiled = Template::compile(Arc::new(query.clone()));
-    if let Err(error) = &compiled {
-        tracing::warn!(name = query.name, error, "cannot import a template of prepared queries");
-    }
-    compiled.is_ok()
+/// The reason why a prepared query is a template that can't be filled in, if it is one.
+pub(super) fn template_error(query: &PreparedQuery) -> Option<String> {
+    query.is_template().then(|| Template::compile(Arc::new(query.clone())).err())?
 }
 
 fn query_service(value: &Value) -> Result<PreparedService, String> {
