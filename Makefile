@@ -78,7 +78,7 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/package target/release/portolan
 	tests/hosts/containers target/release/portolan
 	tests/hosts/names target/release/portolan
-	tests/hosts/networks target/release/portolan
+	OUTAGE=60 tests/hosts/networks target/release/portolan
 	tests/hosts/services target/release/portolan
 	tests/hosts/check target/release/portolan
 	tests/hosts/attach target/release/portolan

@@ -41,11 +41,15 @@ class Member:
 
 def members(host, networks):
     """The connections of all containers of a host, as its Engine reports them."""
+    # After a `docker network connect` that has failed, the Engine still describes the container with the connection that it
+    # has removed. Its description of the network is right.
+    connected = {end["EndpointID"] for network in networks
+                 for end in host.docker("GET", f"/networks/{network}")["Containers"].values()}
     found = []
     for container in host.containers():
         name, settings = container["Name"].strip("/"), container["NetworkSettings"]
         for network, end in settings["Networks"].items():
-            if network in networks:
+            if network in networks and end["EndpointID"] in connected:
                 names = frozenset([name, container["Id"][:12], *(end["Aliases"] or [])])
                 sandbox = str(host.file(settings["SandboxKey"].removeprefix("/var")))
                 found.append(Member(host.name, name, names, network, end["IPAddress"], end["GlobalIPv6Address"],
