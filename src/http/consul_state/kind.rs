@@ -38,11 +38,12 @@ pub(super) const INVALID_TEMPLATE: Kind = Kind::LeftOut(
 );
 /// A service that the catalog would not accept.
 pub(super) const INVALID_SERVICE: Kind = Kind::LeftOut("invalid service", "invalid services");
-/// A check that the catalog would not accept.
-pub(super) const INVALID_CHECK: Kind = Kind::LeftOut("invalid check", "invalid checks");
-/// A service that would seem healthy without its check, which the catalog would not accept.
-pub(super) const UNCHECKED_SERVICE: Kind =
-    Kind::LeftOut("service of such a check", "services of such checks");
+/// The details of a check that the catalog would not accept. The check itself is imported.
+pub(super) const INVALID_CHECK: Kind =
+    Kind::LeftOut("invalid definition of a check", "invalid definitions of checks");
+/// A session that depends on a check of a service that is left out. Its locks are released.
+pub(super) const ENDED_SESSION: Kind =
+    Kind::LeftOut("session of such a service", "sessions of such services");
 /// A server of the old cluster.
 pub(super) const OLD_SERVER: Kind =
     Kind::LeftOut("instance of \"consul\"", "instances of \"consul\"");

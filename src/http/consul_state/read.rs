@@ -11,8 +11,8 @@ use crate::limits::BODY_BYTES_MAX;
 use crate::model::{AGENT_CHECK, Backup, Index, Node, SERVER_SERVICE};
 
 use super::kind::{
-    INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_SERVICE, INVALID_SESSION, INVALID_TEMPLATE,
-    Kind, LeftOut, OLD_SERVER, UNCHECKED_SERVICE, kind,
+    ENDED_SESSION, INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_SERVICE, INVALID_SESSION,
+    INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, kind,
 };
 use super::mesh;
 use super::record::{indexes, key, prepared_query, session, template_error};
@@ -167,36 +167,32 @@ impl Import {
             Err(why) => {
                 let named = format!("{} on node {node:?}: {}", value["ID"], why.into_text());
                 self.left_out.add_named(INVALID_SERVICE, &named);
-                self.refuse(node, &value["ID"]);
+                let id = value["ID"].as_str().filter(|id| !id.is_empty());
+                self.refused.extend(id.map(|id| (node.to_owned(), id.to_lowercase())));
             }
         }
         Ok(())
     }
 
+    /// Adds a check. Of an invalid one the status is kept, or its services would seem healthy.
     fn check(&mut self, value: &Value, node: &str) -> Result<(), String> {
-        match decode_check(&only(value, CHECK_FIELDS), node, RecordFormat::Registration) {
-            Ok(mut check) => {
-                (check.create, check.modify) = indexes(value)?;
-                node.clone_into(&mut check.node);
-                if check.id == AGENT_CHECK {
-                    self.agents.insert(node.to_owned());
-                }
-                self.backup.checks.push(check);
-            }
-            Err(why) => {
-                let named = format!("{} on node {node:?}: {why}", value["CheckID"]);
-                self.left_out.add_named(INVALID_CHECK, &named);
-                if value["Status"] == "critical" {
-                    self.refuse(node, &value["ServiceID"]);
-                }
-            }
+        let decode = |names: &[&str]| {
+            decode_check(&only(value, names), node, RecordFormat::Registration)
+                .map_err(|why| format!("{} on node {node:?}: {why}", value["CheckID"]))
+        };
+        let mut check = decode(CHECK_FIELDS).or_else(|why| {
+            self.left_out.add_named(INVALID_CHECK, &why);
+            // Without a valid status, a check is critical.
+            decode(&["CheckID", "Name", "ServiceID", "Status"])
+                .or_else(|_| decode(&["CheckID", "ServiceID"]))
+        })?;
+        (check.create, check.modify) = indexes(value)?;
+        node.clone_into(&mut check.node);
+        if check.id == AGENT_CHECK {
+            self.agents.insert(node.to_owned());
         }
+        self.backup.checks.push(check);
         Ok(())
-    }
-
-    fn refuse(&mut self, node: &str, service: &Value) {
-        let id = service.as_str().filter(|id| !id.is_empty());
-        self.refused.extend(id.map(|id| (node.to_owned(), id.to_lowercase())));
     }
 
     /// Removes the ids of nodes that ran an agent, the service instances of the old cluster's
@@ -205,13 +201,19 @@ impl Import {
         let Self { mut backup, mut left_out, agents, refused } = self;
         let is_refused =
             |node: &str, id: &str| refused.contains(&(node.to_owned(), id.to_lowercase()));
-        backup.checks.retain(|check| !is_refused(&check.node, &check.service_id));
-        for service in backup.services.extract_if(.., |one| is_refused(&one.node, &one.id)) {
-            left_out.add_named(
-                UNCHECKED_SERVICE,
-                &format!("{:?} on node {:?}", service.id, service.node),
-            );
-        }
+        let removed = backup.checks.extract_if(.., |one| is_refused(&one.node, &one.service_id));
+        let removed: BTreeSet<_> = removed.map(|check| (check.node, check.id)).collect();
+        backup.sessions.retain(|session| {
+            let spec = &session.spec;
+            let ends = session
+                .bound_checks()
+                .any(|id| removed.contains(&(spec.node.clone(), id.to_owned())));
+            if ends {
+                left_out
+                    .add_named(ENDED_SESSION, &format!("{}, whose locks are released", spec.id));
+            }
+            !ends
+        });
         for node in backup.nodes.iter_mut().filter(|node| agents.contains(&node.name)) {
             node.id.clear();
         }
@@ -355,7 +357,8 @@ mod tests {
 
     #[test]
     fn an_invalid_service_is_named_and_the_rest_is_imported() {
-        let mut records = Vec::new();
+        let session = "16bd04a2-1edc-f347-9073-bd6db34b7855";
+        let mut records = vec![(3, json!({"ID": session, "Node": "n", "Checks": ["odd"]}))];
         for (id, port, interval) in [("odd", 70_000, "1s"), ("web", 80, "1s"), ("down", 81, "x")] {
             let service = json!({"ID": id, "Service": id, "Port": port});
             let check = json!({"CheckID": id, "ServiceID": id, "Status": "critical",
@@ -366,11 +369,11 @@ mod tests {
         let (backup, left_out) = read(&state(&records)).unwrap();
         let services = backup.services.iter().map(|one| &one.id);
         let kept: Vec<_> = services.chain(backup.checks.iter().map(|one| &one.id)).collect();
-        assert_eq!(kept, ["web", "web"]);
+        assert_eq!(kept, ["web", "down", "web", "down"]);
         for part in [
-            r#"1 invalid check ("down" on node "n": "#,
+            r#"1 invalid definition of a check ("down" on node "n": "#,
             r#"1 invalid service ("odd" on node "n": Invalid service port 70000"#,
-            r#"1 service of such a check ("down" on node "n")"#,
+            "1 session of such a service (16bd04a2-",
         ] {
             assert!(left_out.to_string().contains(part), "{left_out}");
         }
