@@ -67,7 +67,9 @@ fn addresses_are_served_when_they_appear() {
         let host = &network.hosts()[0];
         let [fixed, selected] = [100, 101].map(|n| Ipv4Addr::from(host.address().to_bits() + n));
         let addresses = format!("{fixed} {{{{ GetInterfaceIPs `^late$` }}}} fe80::7");
-        let mut agent = Agent::on_host("n1", host, &Shape::Dev, &[]).with_client_addr(&addresses);
+        let watch = r#"watches = [{ type = "nodes" args = ["/handler-of-the-watch"] }]"#;
+        let mut agent =
+            Agent::on_host("n1", host, &Shape::Dev, &[watch]).with_client_addr(&addresses);
         agent.start();
         until_logged(&agent, "portolan runs").await;
         assert!(!agent.logged("this host does not have this address").is_empty());
@@ -78,6 +80,7 @@ fn addresses_are_served_when_they_appear() {
             "link set late up".to_owned(),
         ];
         host.ip(&bridge);
+        until_logged(&agent, "Failed to run watch handler").await; // it has found an address
         host.ip(&[format!("address add {fixed}/32 dev eth0")]);
         until_served(fixed).await;
         until_served(selected).await;

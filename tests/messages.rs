@@ -27,11 +27,20 @@ async fn status_says_why_an_agent_has_not_joined() {
     let shape = Shape::Server { expect: 3, join: vec![own, first] };
     let mut agent = Agent::new("h2", own, &shape, &[r#"datacenter = "east""#]);
     agent.start();
-    let why = "the cluster is in datacenter \"dc1\", the joining agent in \"east\". Start that \
-               agent with -datacenter=dc1";
+    let why = "the cluster is in datacenter \"dc1\", the joining agent in \"east\". Set \
+               datacenter = \"dc1\" in that agent's configuration";
     let (code, out) = until_printed(&agent, "status", why).await;
     assert_eq!((code, out.lines().count()), (2, 2), "{out}");
-    assert!(agent.logged("-datacenter=dc1")[0].contains("WARN"));
+    assert!(agent.logged("Set datacenter")[0].contains("WARN"));
+    let refused = format!("host h2 ({own}) is refused: {why}");
+    assert_eq!(until_printed(&server, "status", &refused).await.0, 1);
+
+    agent.kill().await;
+    let mut agent = Agent::new("h2", own, &Shape::Client { join: vec![first] }, &[]);
+    agent.start();
+    for each in [&agent, &server] {
+        until_printed(each, "status", "All is well").await;
+    }
 }
 
 #[tokio::test]
@@ -69,5 +78,37 @@ async fn a_sidecar_in_a_request_is_warned_about() {
         let reply = agent.http().put("/v1/agent/service/register", &body).await;
         let warning = reply.header("x-portolan-warning").unwrap_or_default();
         assert_eq!((reply.status, warning.contains("sidecar")), (200, warns), "{connect}");
+    }
+}
+
+#[tokio::test]
+async fn mistakes_of_new_users_lead_to_the_next_step() {
+    if is_consul() {
+        return;
+    }
+    let _turn = beside_others().await;
+    let agent = Agent::dev().await;
+    let address = format!("{}:8500", agent.address());
+    let stopped = format!("members -http-addr={}:8500", free_address());
+    for (line, expected) in [
+        (stopped.as_str(), "systemctl status portolan"),
+        ("status --jsno", "Did you mean -json"),
+        ("help status", "The exit code is made for monitoring"),
+        ("kv get a -recurse", "Options come before arguments"),
+        ("validate", "portolan validate /etc/portolan"),
+        ("maint -enable -service web", "portolan docker ls"),
+        ("services deregister web", "-id=ID"),
+        ("services register web", "-name=NAME"),
+        ("session destroy x", "portolan session list"),
+        ("cluster join x", "portolan cluster token"),
+        ("docker -help", "SERVICE_CHECK_HTTP"),
+        ("network create", "-help shows the arguments"),
+        ("network create -help", "docker run --network"),
+        ("network create shop --subnet 10.5.0.0/16", "Created network shop with 10.5.0.0/16"),
+        ("health", "portolan network check"),
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        let (_, out) = command(&words, &[("CONSUL_HTTP_ADDR", &address)]).await;
+        assert!(out.contains(expected), "{line}: {out}");
     }
 }

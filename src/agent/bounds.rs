@@ -34,6 +34,9 @@ pub(super) const CHECK_REQUESTS_MAX: usize = 10;
 /// Maximum number of headers in the response to an HTTP check. Go's client has no such limit, so this
 /// one is only as low as the memory for the parser requires, which is 64 bytes for each header.
 pub(super) const CHECK_HEADERS_MAX: usize = 4096;
+/// Maximum number of ended programs whose helpers in the background can still write. Each needs a
+/// process, and a check may leave a new helper each time.
+pub(super) const DISCARDED_OUTPUTS_MAX: usize = 64;
 /// Maximum length of the head of a response whose mistakes are corrected, in bytes.
 pub(super) const CORRECTED_HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of bytes in the answer of a proxy that is asked for a connection.

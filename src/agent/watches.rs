@@ -17,7 +17,7 @@ use reqwest::{Client, Method, RequestBuilder, Response, Url};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
-use tokio::sync::{SetOnce, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::checks::{Tail, http_client, http_error, own_client, plain, read_rest, start_program};
@@ -97,9 +97,9 @@ pub struct HttpCall {
     pub tls_skip_verify: bool,
 }
 
-/// The address of this agent's HTTP API, as soon as it has one: a URL such as
+/// Returns an address of this agent's HTTP API, if it has one at the moment: a URL such as
 /// `http://127.0.0.1:8500`, or `unix://` and a path.
-pub type OwnApi = Arc<SetOnce<String>>;
+pub type OwnApi = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// The running watches. Dropping this stops them.
 pub struct Watches {
@@ -143,18 +143,9 @@ struct Position {
 
 /// Runs a watch. Never returns, unless no HTTP client can be built.
 async fn run_watch(api: &OwnApi, watch: &Watch) {
-    if !api.initialized() {
-        tracing::warn!(kind = watch.kind, "a watch waits, because the HTTP API has no address");
-    }
-    let api = api.wait().await.as_str();
-    let socket = api.strip_prefix("unix://");
-    let api = if socket.is_some() { "http://localhost" } else { api };
     let skip_verify = matches!(&watch.handler, Handler::Call(call) if call.tls_skip_verify);
-    let own = own_client(socket);
-    let outer = || http_client(skip_verify, Proxies::from_environment());
-    let clients = own.and_then(|own| Ok((own, outer()?)));
-    let (own, outer) = match clients {
-        Ok(clients) => clients,
+    let outer = match http_client(skip_verify, Proxies::from_environment()) {
+        Ok(client) => client,
         Err(error) => {
             return tracing::error!(kind = watch.kind, %error, "cannot start a watch");
         }
@@ -162,7 +153,7 @@ async fn run_watch(api: &OwnApi, watch: &Watch) {
     let (mut shown, mut known, mut failures) = (None, Position::default(), 0);
     loop {
         let begun = time::now();
-        let (next, position) = match read(api, &own, watch, &known).await {
+        let (next, position) = match read(api, watch, &known).await {
             Ok(read) => read,
             Err(error) => {
                 failures = u32::min(failures + 1, 100);
@@ -194,13 +185,12 @@ async fn run_watch(api: &OwnApi, watch: &Watch) {
 }
 
 /// Reads from the API, and waits until the answer differs from the `known` one.
-async fn read(
-    api: &str,
-    client: &Client,
-    watch: &Watch,
-    known: &Position,
-) -> Result<(Value, Position), String> {
-    let mut url = Url::parse(api).map_err(|error| error.to_string())?;
+async fn read(api: &OwnApi, watch: &Watch, known: &Position) -> Result<(Value, Position), String> {
+    let api = api().ok_or("the HTTP API of this agent has no address")?;
+    let socket = api.strip_prefix("unix://");
+    let client = own_client(socket)?;
+    let base = if socket.is_some() { "http://localhost" } else { &api };
+    let mut url = Url::parse(base).map_err(|error| error.to_string())?;
     url.path_segments_mut()
         .map_err(|()| "the address of the HTTP API has no path".to_owned())?
         .extend(["v1"])
@@ -411,7 +401,7 @@ mod tests {
         };
         let tasks = Tasks::new();
         let url = format!("http://{}", api.local_addr().unwrap());
-        let watches = Watches::new(Arc::new(url.into()), tasks.clone());
+        let watches = Watches::new(Arc::new(move || Some(url.clone())), tasks.clone());
         watches.replace(vec![watch(Handler::Call(call))]);
         let asked = async |index: u64, body: &str| {
             let (mut stream, _) = api.accept().await.unwrap();
@@ -445,7 +435,6 @@ mod tests {
         let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = format!("http://{}", api.local_addr().unwrap());
         let own = Watch { hashed: true, ..watch(Handler::Program(Vec::new())) };
-        let client = http_client(false, Proxies::default()).unwrap();
         let asked = async {
             let (mut stream, _) = api.accept().await.unwrap();
             let text = request_of(&mut stream).await;
@@ -454,7 +443,8 @@ mod tests {
             text.lines().next().unwrap_or_default().to_owned()
         };
         let known = Position { index: 0, hash: "3a".to_owned() };
-        let (asked, read) = tokio::join!(asked, read(&at, &client, &own, &known));
+        let at: OwnApi = Arc::new(move || Some(at.clone()));
+        let (asked, read) = tokio::join!(asked, read(&at, &own, &known));
         assert_eq!(asked, "GET /v1/kv/a%20b%2F%2Fc?dc=x+y&hash=3a&wait=10m HTTP/1.1");
         assert_eq!(read.unwrap().1.hash, "4b");
     }
@@ -490,7 +480,7 @@ mod tests {
         let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let tasks = Tasks::new();
         let url = format!("http://{}", api.local_addr().unwrap());
-        let watches = Watches::new(Arc::new(url.into()), tasks.clone());
+        let watches = Watches::new(Arc::new(move || Some(url.clone())), tasks.clone());
         let args = ["/bin/sh", "-c", &line].map(str::to_owned).to_vec();
         watches.replace(vec![watch(Handler::Program(args))]);
         let (mut stream, _) = api.accept().await.unwrap();

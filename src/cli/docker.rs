@@ -46,7 +46,7 @@ impl Docker {
 }
 
 fn rows(listed: &[Listed]) -> Vec<Vec<String>> {
-    let title = row(["CONTAINER", "PORT", "SERVICE", "FOUND AT", "TAGS"]);
+    let title = row(["CONTAINER", "PORT", "SERVICE", "FOUND AT", "TAGS", "ID"]);
     let rows = listed.iter().map(|Listed { container, port, service }| match service {
         Ok(service) => {
             // Without an address, it is a port of this host.
@@ -54,7 +54,7 @@ fn rows(listed: &[Listed]) -> Vec<Vec<String>> {
                 "" => service.port.to_string(),
                 address => host_port(address, service.port),
             };
-            row([container, port, &service.name, &place, &service.tags.join(",")])
+            row([container, port, &service.name, &place, &service.tags.join(","), &service.id])
         }
         Err(why) => row([container, port, "-", why]),
     });
@@ -74,8 +74,10 @@ mod tests {
             service,
         };
         let (name, tags) = ("web".to_owned(), vec!["a".to_owned(), "b".to_owned()]);
-        let service = Service { name, tags, port: 32768, ..Service::default() };
+        let service =
+            Service { id: "w1".to_owned(), name, tags, port: 32768, ..Service::default() };
         let inside = Service {
+            id: "d1".to_owned(),
             name: "db".to_owned(),
             address: "10.128.0.5".to_owned(),
             port: 5432,
@@ -86,9 +88,9 @@ mod tests {
             listed("5432/tcp", Ok(inside)),
             listed("9/tcp", Err("not published".into())),
         ]);
-        let want = "CONTAINER   PORT      SERVICE  FOUND AT         TAGS\n\
-                    shop-web-1  80/tcp    web      32768            a,b\n\
-                    shop-web-1  5432/tcp  db       10.128.0.5:5432\n\
+        let want = "CONTAINER   PORT      SERVICE  FOUND AT         TAGS  ID\n\
+                    shop-web-1  80/tcp    web      32768            a,b   w1\n\
+                    shop-web-1  5432/tcp  db       10.128.0.5:5432        d1\n\
                     shop-web-1  9/tcp     -        not published";
         assert_eq!(table(&rows), want);
     }

@@ -3,11 +3,11 @@
 //!
 //! In Go's form a flag starts with one dash or two, its value follows a blank or `=`, and `=false`
 //! disables a switch. If a flag is repeated, the last one counts. The first argument that is not a
-//! flag ends the flags, except in commands that take a single argument, which Consul doesn't have.
+//! flag ends the flags, except in the commands `network` and `cluster`, which Consul doesn't have.
 
 use clap::{Arg, ArgAction, Command};
 
-use super::unknown_command::unknown;
+use super::unknown_command::{nearest_flag, unknown};
 
 /// The exit code if the first argument does not name a command.
 const UNKNOWN_COMMAND: u8 = 127;
@@ -49,7 +49,7 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
             break;
         }
         if word == "-" || !word.starts_with('-') {
-            if !takes_one_argument(command) {
+            if !matches!(args.first().map(String::as_str), Some("network" | "cluster")) {
                 break;
             }
             arguments.push(word.clone());
@@ -66,7 +66,10 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
                 flags.push((name, value));
                 rest = after;
             }
-            Err(message) => return wrong_flag(command, &message),
+            Err(message) => {
+                let near = nearest_flag(command, word).unwrap_or_default();
+                return Translation::Wrong(format!("{message}\n{}{near}", help_of(command)), 1);
+            }
         }
     }
     ready.extend(flags.iter().filter_map(|(name, value)| clap_form(command, name, value)));
@@ -88,7 +91,10 @@ pub(super) fn help_of(command: &Command) -> String {
     if let Some(description) = command.get_long_about().cloned() {
         command = command.about(description);
     }
-    command.render_help().to_string().replace("--", "-")
+    let help = command.render_help().to_string().replace(" [default: \"\"]", "");
+    // Flags of other programs, such as Docker's, keep their two dashes.
+    let own = command.get_arguments().filter_map(Arg::get_long);
+    own.fold(help, |help, name| help.replace(&format!("--{name}"), &format!("-{name}")))
 }
 
 /// Parses the flag in `word`. Returns its name, its value, and the arguments that follow.
@@ -138,11 +144,6 @@ fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|arg| arg.get_long() == Some(name))
 }
 
-fn takes_one_argument(command: &Command) -> bool {
-    let mut arguments = command.get_positionals();
-    arguments.next().is_some_and(|argument| matches!(argument.get_action(), ArgAction::Set))
-}
-
 fn takes_many(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::Append)
 }
@@ -178,7 +179,7 @@ mod tests {
                     .value_parser(clap::value_parser!(bool)),
             )
             .arg(Arg::new("args").num_args(0..).action(ArgAction::Append));
-        let one = Command::new("one")
+        let one = Command::new("network")
             .arg(Arg::new("tag").long("tag").action(ArgAction::Append))
             .arg(Arg::new("name").action(ArgAction::Set));
         Command::new("p").subcommand(Command::new("kv").subcommand(put)).subcommand(one)
@@ -198,8 +199,8 @@ mod tests {
                 "p kv put --shell=false --tag=a --tag=b -- -",
             ),
             ("kv put -- -x", "p kv put -- -x"),
-            ("one a --tag b -tag=c", "p one --tag=b --tag=c -- a"),
-            ("one a -- -tag", "p one -- a -tag"),
+            ("network a --tag b -tag=c", "p network --tag=b --tag=c -- a"),
+            ("network a -- -tag", "p network -- a -tag"),
         ];
         for (line, expected) in table {
             match translated(line) {

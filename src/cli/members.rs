@@ -15,6 +15,8 @@ use super::target::Target;
 const NO_MATCH: u8 = 2;
 
 /// Lists the agents of the cluster with their address and status.
+///
+/// Build is the version of Consul that clients see. -detailed shows this program's own version.
 #[derive(Debug, clap::Args)]
 pub(super) struct Members {
     #[command(flatten)]

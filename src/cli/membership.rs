@@ -17,6 +17,8 @@ use crate::model::AGENT_CHECK;
 const NO_MEMBER: &str = "No node found with name";
 
 /// Makes the agent join a cluster, through the address of any member.
+///
+/// This is for a running agent that is configured already. "cluster join" sets up a new host.
 #[derive(Debug, clap::Args)]
 pub(super) struct Join {
     #[command(flatten)]

@@ -2,7 +2,6 @@
 //!
 //! Commands, flags, output and exit codes are those of Consul 1.8, so that scripts keep working
 //! when a link named `consul` points to this program. Commands that Consul lacks follow its style.
-//!
 //! Start reading in `run.rs`, which finds the command, and in `api.rs`, which sends its requests.
 
 mod agent;
@@ -23,6 +22,7 @@ mod docker;
 mod event;
 mod exec;
 mod flags;
+mod hints;
 mod info;
 mod input;
 mod key_lock;

@@ -10,6 +10,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
 use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
+use super::hints::Errors;
 use super::{
     agent, catalog, cluster, cni, completions, debug, docker, event, exec, info, keyring, kv, lock,
     maint, members, membership, monitor, network, operator, rtt, services, session, snapshot,
@@ -31,6 +32,8 @@ pub(super) struct Cli {
 enum Command {
     Agent(Agent),
     /// Lists the datacenters, nodes and services of the cluster.
+    ///
+    /// A node is a host. The service "consul" stands for the servers of the cluster.
     #[command(subcommand)]
     Catalog(catalog::Catalog),
     /// Makes this host the first of a new cluster, or a member of an existing one.
@@ -38,10 +41,15 @@ enum Command {
     Cluster(cluster::Cluster),
     Completions(completions::Completions),
     /// Describes the options of the agent.
-    #[command(subcommand, hide = true)]
+    #[command(subcommand)]
     Config(validate::Configs),
     Debug(debug::Debug),
     /// Shows how the containers of this host become services.
+    ///
+    /// Each published port of a container is a service. Variables or labels of the container describe
+    /// it: SERVICE_NAME=web, SERVICE_TAGS=a,b, SERVICE_CHECK_HTTP=/health, SERVICE_CHECK_TCP=1,
+    /// SERVICE_CHECK_INTERVAL=10s, SERVICE_IGNORE=1. SERVICE_80_NAME and so on are for one port. To
+    /// change them, create the container again.
     #[command(subcommand)]
     Docker(docker::Docker),
     Event(event::Event),
@@ -122,10 +130,18 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
         }
         return match agent::load(rest, &mut console) {
             Ok(config) => run_agent(config),
-            Err(code) => code,
+            Err(code) => {
+                crate::node::close_kept_ports();
+                code
+            }
         };
     }
-    ExitCode::from(run_command_line(program, words, &mut console))
+    let mut errors = Errors::new(&mut err);
+    let code = run_command_line(program, words, &mut Console { out: &mut out, err: &mut errors });
+    if code != DONE && program != "consul" {
+        drop(errors.print_hint(&unknown_command::meant(words))); // standard error may be closed
+    }
+    ExitCode::from(code)
 }
 
 /// Runs any command except `agent`, and prints its error if it fails.
@@ -271,9 +287,7 @@ fn find_command<'a>(root: &'a clap::Command, words: &[String]) -> &'a clap::Comm
     command
 }
 
-/// How many of the first arguments name the command: 2 for `kv get a`. Tests insert a flag after
-/// these arguments.
-#[cfg(test)]
+/// How many of the first arguments name the command: 2 for `kv get a`.
 pub(super) fn command_length(words: &[String]) -> usize {
     let root = root("portolan");
     let mut command = &root;

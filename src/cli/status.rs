@@ -1,6 +1,7 @@
 //! `status`: says on one screen whether the cluster is well, and if not, what is wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -16,10 +17,13 @@ const SHOWN_MAX: usize = 15;
 /// Maximum length of a problem on the screen, in characters.
 const PROBLEM_CHARS_MAX: usize = 400;
 
+/// How long the agent may take for its first answer, for which it needs no other agent.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
 /// Shows whether the cluster is well, and what is wrong, the most urgent first.
 ///
 /// The exit code is made for monitoring: 0 if all is well, 1 for warnings, 2 if something fails, 3
-/// if the agent does not answer.
+/// if the agent can't be asked. "network check" tests the networks between containers.
 #[derive(Debug, clap::Args)]
 pub(super) struct Status {
     #[command(flatten)]
@@ -70,6 +74,8 @@ struct Report {
     unreadable: Option<String>,
     /// Why the agent can't join its cluster, if so.
     join_error: Option<String>,
+    /// A sentence about each agent that this one has refused.
+    refused: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -101,6 +107,8 @@ struct Check {
 struct Agent {
     config: AgentConfig,
     join_error: Option<String>,
+    #[serde(default)]
+    refused_agents: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -114,7 +122,8 @@ impl Status {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
-        let report = match Report::read(&self.target.open()?).await {
+        let api = self.target.open()?;
+        let report = match Report::read(&api).await {
             Ok(report) => report,
             Err(error) => {
                 console.print_error(format_args!("{error:#}"))?;
@@ -127,6 +136,9 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
+            if !report.leader.is_empty() && super::network::exists_any(&api).await {
+                console.print("Networks are not tested here: run \"portolan network check\".")?;
+            }
         }
         Ok(problems.iter().map(|problem| problem.urgency as u8).max().unwrap_or_default())
     }
@@ -150,8 +162,11 @@ impl Report {
     /// Asks the agent. Any server may answer, so that the report also works without a leader.
     async fn read(api: &Api) -> Result<Self> {
         let stale: &[(&str, &str)] = &[("stale", "")];
-        let agent: Agent =
-            api.get_json("agent/self", &[]).await.context("Error asking the agent")?;
+        let agent = tokio::time::timeout(ANSWER_MAX, api.get_json("agent/self", &[])).await;
+        let agent = agent
+            .ok()
+            .with_context(|| format!("The agent does not answer within {ANSWER_MAX:?}"))?;
+        let agent: Agent = agent.context("Error asking the agent")?;
         let members = api.get_json("agent/members", &[]).await;
         let leader = api.get_json("status/leader", &[]).await;
         let services = api.get_json::<BTreeMap<String, Vec<String>>>("catalog/services", stale);
@@ -172,6 +187,7 @@ impl Report {
             checks,
             unreadable,
             join_error: agent.join_error,
+            refused: agent.refused_agents,
         })
     }
 
@@ -202,7 +218,13 @@ impl Report {
             .collect();
         for member in self.members.iter().filter(|member| member.is_gone()) {
             let kind = if member.is_server() { "server" } else { "host" };
-            add(Urgency::Critical, format!("{kind} {} ({}) is gone", member.name, member.addr));
+            add(
+                Urgency::Critical,
+                format!(
+                    "{kind} {} ({}) is gone, or its agent has stopped",
+                    member.name, member.addr
+                ),
+            );
         }
         // The services of a lost host fail with it, and are not listed one by one.
         let failing = self.checks.iter().filter(|check| !gone.contains(&check.node));
@@ -213,6 +235,9 @@ impl Report {
                 _ => Urgency::Critical,
             };
             add(urgency, check.describe());
+        }
+        for refused in &self.refused {
+            add(Urgency::Warning, format!("host {refused}"));
         }
         let versions = self.versions();
         if versions.len() > 1 {
@@ -318,7 +343,11 @@ impl Check {
             service => format!("service {service} on {node}"),
         };
         let first = output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-        let why = if first.is_empty() { String::new() } else { format!(": {}", first.trim()) };
+        let why = if first.is_empty() {
+            ", which has reported no output yet".to_owned()
+        } else {
+            format!(": {}", first.trim())
+        };
         format!("{of} is {status}, check \"{name}\"{why}")
     }
 }
@@ -393,7 +422,7 @@ mod tests {
         let (code, out) = status(&["status"], &members(4, "0.2.0"), "\"\"", checks);
         let want = "dc1: 1 host with 1 server, leader none; 2 services\n\
             CRITICAL  there is no leader: nothing can be written. Are most servers running?\n\
-            CRITICAL  host h2 (10.0.0.2) is gone\n\
+            CRITICAL  host h2 (10.0.0.2) is gone, or its agent has stopped\n\
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
             WARNING   host h1 is warning, check \"disk\": 90 % full\n";
         assert_eq!((code, out.as_str()), (2, want));

@@ -11,6 +11,7 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["services", "list"], &["catalog", "services"]),
     (&["services", "ls"], &["catalog", "services"]),
     (&["service", "list"], &["catalog", "services"]),
+    (&["service", "ls"], &["catalog", "services"]),
     (&["service"], &["services"]),
     (&["nodes"], &["catalog", "nodes"]),
     (&["node", "list"], &["catalog", "nodes"]),
@@ -23,11 +24,24 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["network", "list"], &["network", "ls"]),
     (&["network", "delete"], &["network", "rm"]),
     (&["network", "remove"], &["network", "rm"]),
-    (&["help"], &["-help"]),
+    (&["health"], &["status"]),
+    (&["cluster", "status"], &["status"]),
+    (&["cluster", "init"], &["cluster", "create"]),
+    (&["ps"], &["docker", "ls"]),
+    (&["logs"], &["monitor"]),
 ];
 
 /// Replaces the words that name no command but have an obvious meaning.
 pub(super) fn meant(words: &[String]) -> Vec<String> {
+    if let [first, rest @ ..] = words
+        && first == "help"
+    {
+        // `-help` must not follow an argument, or the command would run with it as another one.
+        let mut words = meant(rest);
+        words.truncate(super::run::command_length(&words));
+        words.push("-help".to_owned());
+        return words;
+    }
     let begins = |typed: &[&str]| typed.iter().eq(words.iter().take(typed.len()));
     match SYNONYMS.iter().find(|(typed, _)| begins(typed)) {
         Some((typed, meant)) => {
@@ -45,6 +59,14 @@ pub(super) fn unknown(command: &Command, word: &str) -> String {
     let near = nearest(command, word);
     let near = near.map(|near| format!(" Did you mean \"{name} {near}\"?")).unwrap_or_default();
     format!("{}\n{name} has no command {word:?}.{near}", help_of(command))
+}
+
+/// A line that suggests a flag of `command` for a word that is none.
+pub(super) fn nearest_flag(command: &Command, word: &str) -> Option<String> {
+    let flag = format!("--{}", word.trim_start_matches('-'));
+    let error = command.clone().try_get_matches_from([command.get_name(), &flag]).err()?;
+    let near = error.get(ContextKind::SuggestedArg)?.to_string();
+    Some(format!("\nDid you mean -{} instead of {word}?", near.trim_start_matches('-')))
 }
 
 fn nearest(command: &Command, word: &str) -> Option<String> {
@@ -70,6 +92,8 @@ mod tests {
             ("kv ls", "kv get -keys"),
             ("kv get ls", "kv get ls"),
             ("members", "members"),
+            ("help kv set a", "kv put -help"),
+            ("help", "-help"),
         ] {
             let words: Vec<_> = typed.split(' ').map(str::to_owned).collect();
             assert_eq!(self::meant(&words).join(" "), meant);

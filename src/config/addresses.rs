@@ -70,8 +70,9 @@ pub(super) fn read_join_addresses(
 ) -> Result<Vec<String>, ConfigError> {
     let mut all = Vec::new();
     for text in layer.list(key) {
-        if text.contains("provider=") {
-            // The text may hold the secret of a cloud's API, so it must not reach the log.
+        if let Some(provider) = text.split_whitespace().find(|word| word.starts_with("provider=")) {
+            // Joining fails with this word. The others may hold a secret, and must not reach the log.
+            all.push(provider.to_owned());
             warnings.push(format!(
                 "{key}: finding agents with provider=… is not supported; name their addresses"
             ));
@@ -185,7 +186,7 @@ mod tests {
         ));
         let (config, own) = (config.unwrap(), "127.0.0.1".parse::<IpAddr>().unwrap());
         assert_eq!((config.bind_addr, config.advertise.lan), (own, Some(own)));
-        assert_eq!(config.retry_join, ["127.0.0.1:8301"]);
+        assert_eq!(config.retry_join, ["127.0.0.1:8301", "provider=x"]);
         assert!(config.warnings[0].contains("provider=… is not supported"));
         assert_eq!(config.recursors, ["127.0.0.1"]);
     }

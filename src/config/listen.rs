@@ -90,7 +90,10 @@ impl AddressList {
 
     /// Whether the result of [`AddressList::resolve`] depends on the interfaces of this host.
     pub fn may_change(&self) -> bool {
-        let has_zone = |word| matches!(parse_zoned(self.key, word), Ok((IpAddr::V6(ip), _)) if ip.is_unicast_link_local());
+        let has_zone = |word| match parse_zoned(self.key, word) {
+            Ok((IpAddr::V6(ip), _)) => ip.is_unicast_link_local(),
+            _ => false,
+        };
         self.port.is_some()
             && (self.text.contains("{{") || self.text.split_whitespace().any(has_zone))
     }

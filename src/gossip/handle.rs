@@ -17,6 +17,7 @@ use super::identity::Identity;
 use super::keyring::{KeyringOperation, KeyringReport, KeyringRequest, KeyringResponse};
 use super::member_table::{Profile, without_replaced};
 use super::membership::Membership;
+use super::refused::RefusedAgents;
 use super::rumors::Rumor;
 use super::{call, join, listen, persist, run};
 use crate::lifecycle::Tasks;
@@ -111,6 +112,7 @@ pub(super) struct Inner {
     /// The refused messages that were logged, by the reason.
     refusals: RefusalLog<String>,
     pub(super) admission: Mutex<Admission>,
+    pub(super) refused: Mutex<RefusedAgents>,
 }
 
 impl Inner {
@@ -166,6 +168,7 @@ impl Gossip {
             join_failure: watch::Sender::new(None),
             refusals: RefusalLog::default(),
             admission: Mutex::default(),
+            refused: Mutex::default(),
         };
         let gossip = Self { inner: Arc::new(inner) };
         run::flush_outputs(&gossip.inner);
@@ -195,6 +198,11 @@ impl Gossip {
     pub fn join_error(&self) -> Option<String> {
         let error = self.inner.admission.lock().join_error.clone();
         error.filter(|_| self.inner.is_alone())
+    }
+
+    /// A sentence about each agent that this member has refused lately.
+    pub fn refused_agents(&self) -> Vec<String> {
+        self.inner.refused.lock().recent(time::now())
     }
 
     /// Joins the members at `addresses` (`host` or `host:port`), with one attempt each. Returns how

@@ -92,7 +92,7 @@ async fn answer(inner: &Arc<Inner>, stream: TcpStream) -> std::io::Result<()> {
     let request: ExchangeRequest =
         exchange::receive_within(&mut halves, EXCHANGE_REQUEST_BYTES_MAX).await?;
     publish_cluster_state(inner, time::now());
-    let name = request.name.clone();
+    let (name, address) = (request.name.clone(), request.from().address);
     let reply = match admission::refusal(inner, &request).await {
         Some(why) => ExchangeReply::Refused(why),
         None => inner.membership.lock().answer_exchange(request, time::now()),
@@ -101,8 +101,12 @@ async fn answer(inner: &Arc<Inner>, stream: TcpStream) -> std::io::Result<()> {
     failpoint!("gossip.exchange.before_answer", Error::other);
     exchange::send(&mut halves, &reply).await?;
     let wanted_bytes_max = match reply {
-        ExchangeReply::Accepted(answer) => answer.wanted_bytes_max(),
+        ExchangeReply::Accepted(answer) => {
+            inner.refused.lock().remove(address);
+            answer.wanted_bytes_max()
+        }
         ExchangeReply::Refused(why) => {
+            inner.refused.lock().add(address, &name, &why, time::now());
             return Err(Error::new(ErrorKind::InvalidData, format!("{name}: {why}")));
         }
     };

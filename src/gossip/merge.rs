@@ -350,8 +350,8 @@ impl Membership {
         let ours = &shared.table.own_profile().member.datacenter;
         if request.datacenter != *ours {
             return Err(format!(
-                "the cluster is in datacenter {ours:?}, the joining agent in {:?}. Start that agent \
-                 with -datacenter={ours}",
+                "the cluster is in datacenter {ours:?}, the joining agent in {:?}. Set datacenter = \
+                 {ours:?} in that agent's configuration, and restart it",
                 request.datacenter
             ));
         }

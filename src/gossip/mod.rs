@@ -29,6 +29,7 @@ mod merge;
 mod own_id;
 mod packet;
 mod persist;
+mod refused;
 mod rumors;
 mod run;
 mod runtime;

@@ -50,8 +50,13 @@ pub(super) async fn own(call: Call) -> Outcome {
         "Stats": stats(&call, status.as_ref(), &members),
         "Meta": call.backends.agent.node().meta,
     });
+    // These two fields are extensions of Consul's API.
+    let refused = call.backends.gossip.refused_agents();
+    if !refused.is_empty() {
+        shown["RefusedAgents"] = refused.into();
+    }
     if let Some(error) = call.backends.gossip.join_error() {
-        shown["JoinError"] = error.into(); // an extension of Consul's API
+        shown["JoinError"] = error.into();
     }
     Ok(call.json(&shown))
 }

@@ -70,3 +70,5 @@ pub const LOGGED_REFUSALS_MAX: usize = 1_024;
 /// If the same peer is refused repeatedly for the same reason, only one refusal is logged in this
 /// time.
 pub const REFUSAL_LOG_INTERVAL: Duration = Duration::from_hours(1);
+/// Maximum number of refused agents that a member reports. Anybody who reaches its port can add one.
+pub const REFUSED_AGENTS_MAX: usize = 16;

@@ -5,7 +5,7 @@
 //! the addresses that a template selects later.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use socket2::{Socket, Type};
@@ -14,8 +14,8 @@ use tokio::net::{TcpListener, UdpSocket};
 use super::NodeError;
 use super::kept_ports::{KeptPorts, keep};
 use super::listen::{bind, new_socket, tcp, udp};
+use super::own_api::OwnAddresses;
 use super::unix_socket::{self, SocketFile};
-use crate::agent::OwnApi;
 use crate::config::{ListenAddress, ListenAddresses, UnixSockets};
 use crate::dns::DnsServer;
 use crate::http::{self, Backends, Listener};
@@ -39,18 +39,13 @@ pub(super) struct Servers {
     pub(super) http: Arc<http::Options>,
     pub(super) backends: Backends,
     pub(super) dns: DnsServer,
-    pub(super) own_api: OwnApi,
+    pub(super) own_api: OwnAddresses,
 }
 
-/// The endpoints that the configuration selects at this moment. Those whose address can't disappear
-/// come first, because the watches use the first one.
+/// The endpoints that the configuration selects at this moment.
 pub(super) fn resolve(addresses: &ListenAddresses) -> Result<Vec<Endpoint>, NodeError> {
     let invalid = |error| NodeError::Config(format!("{error}"));
-    let mut http = addresses.http.resolve().map_err(invalid)?;
-    http.sort_by_key(|address| match address {
-        ListenAddress::Ip(at) => u8::from(!at.ip().is_loopback() && !at.ip().is_unspecified()) * 2,
-        ListenAddress::Unix(_) => 1,
-    });
+    let http = addresses.http.resolve().map_err(invalid)?;
     let dns = addresses.dns.resolve().map_err(invalid)?.into_iter();
     let dns = dns.filter_map(|address| match address {
         ListenAddress::Ip(at) => Some(Endpoint::Dns(at)),
@@ -103,39 +98,16 @@ impl Servers {
         match sockets {
             Sockets::Dns(udp, tcp) => self.dns.serve(udp, tcp, tasks),
             Sockets::Http(listener, file) => {
-                if let Some(url) = own_url(&listener) {
-                    drop(self.own_api.set(url)); // the first address stays
-                }
+                let address = self.own_api.add(&listener);
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
                 let serving = tasks.clone();
                 tasks.spawn(async move {
                     http::serve(listener, options, backends, &serving).await;
-                    drop(file);
+                    drop((file, address));
                 });
             }
         }
     }
-}
-
-/// The URL at which this process reaches a listener. A link-local address has none, because a URL
-/// can't name its zone.
-fn own_url(listener: &Listener) -> Option<String> {
-    let mut at = match listener {
-        Listener::Tcp(listener) => listener.local_addr().ok()?,
-        Listener::Unix(listener) => {
-            return Some(format!(
-                "unix://{}",
-                listener.local_addr().ok()?.as_pathname()?.display()
-            ));
-        }
-    };
-    match at.ip() {
-        IpAddr::V4(any) if any.is_unspecified() => at.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(any) if any.is_unspecified() => at.set_ip(Ipv6Addr::LOCALHOST.into()),
-        IpAddr::V6(ip) if ip.is_unicast_link_local() => return None,
-        _ => {}
-    }
-    Some(format!("http://{at}"))
 }
 
 fn kept_port(kept: &mut KeptPorts, kind: Type, at: SocketAddr) -> io::Result<Socket> {

@@ -70,6 +70,16 @@ pub(super) fn keep(kind: Type, socket: &Socket) {
     }));
 }
 
+/// Makes systemd close the ports that it has passed, because this process can't start. The next one
+/// will most likely fail too, and clients would wait there for ever.
+#[expect(clippy::disallowed_methods, reason = "no option, but a part of systemd's protocol")]
+pub fn close_kept_ports() {
+    let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
+    for name in names.split_terminator(':') {
+        report(notify(&[NotifyState::FdStoreRemove, NotifyState::FdName(name)]));
+    }
+}
+
 fn address_of(socket: &Socket) -> io::Result<SocketAddr> {
     socket.local_addr()?.as_socket().ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }

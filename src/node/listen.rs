@@ -32,24 +32,22 @@ pub(super) struct Ports {
 /// Opens every port that `config` names.
 pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
     let mut kept = KeptPorts::take_over();
+    let open_port = |kind, at| bind(new_socket(kind, at)?, at);
+    let server = SocketAddr::new(config.bind_addr, config.ports.server);
+    let gossip = SocketAddr::new(config.bind_addr, config.ports.serf_lan);
+    let peers = || tcp("server", server, open_port(Type::STREAM, server));
+    let peers = config.server.then(peers).transpose()?;
+    let gossip = gossip::Sockets {
+        tcp: tcp("serf_lan", gossip, open_port(Type::STREAM, gossip))?,
+        udp: udp("serf_lan", gossip, open_port(Type::DGRAM, gossip))?,
+    };
+    // These come last, because systemd keeps them open even if the start fails.
     let mut clients = Vec::new();
     for endpoint in endpoints::resolve(&config.addresses)? {
         let sockets = endpoint.open(&config.addresses.unix_sockets, Some(&mut kept))?;
         clients.push((endpoint, sockets));
     }
-    let open_port = |kind, at| bind(new_socket(kind, at)?, at);
-    let server = SocketAddr::new(config.bind_addr, config.ports.server);
-    let gossip = SocketAddr::new(config.bind_addr, config.ports.serf_lan);
-    let peers = || tcp("server", server, open_port(Type::STREAM, server));
-    Ok(Ports {
-        peers: config.server.then(peers).transpose()?,
-        gossip: gossip::Sockets {
-            tcp: tcp("serf_lan", gossip, open_port(Type::STREAM, gossip))?,
-            udp: udp("serf_lan", gossip, open_port(Type::DGRAM, gossip))?,
-        },
-        clients,
-        networks: kept.networks.take(),
-    })
+    Ok(Ports { peers, gossip, clients, networks: kept.networks.take() })
 }
 
 pub(super) fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {

@@ -28,6 +28,7 @@ mod local;
 mod lock;
 mod names;
 mod options;
+mod own_api;
 mod pid_file;
 mod recover;
 mod relay;
@@ -41,6 +42,7 @@ mod systemd;
 mod unix_socket;
 
 pub use error::NodeError;
+pub use kept_ports::close_kept_ports;
 pub use keyring::primary_gossip_key;
 pub use recover::{RaftServer, RecoverMode, RecoverOptions, RecoveryReport, recover};
 pub use run::{run, validate};

@@ -63,6 +63,9 @@ pub fn run(config: Config, args: &[String]) -> ExitCode {
     match ran {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            if !matches!(error, NodeError::Fault(_)) {
+                super::close_kept_ports();
+            }
             // If standard error is closed, only the exit code reports the failure.
             drop(writeln!(std::io::stderr().lock(), "==> {error}"));
             ExitCode::FAILURE

@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use super::definitions::Definitions;
 use super::endpoints::{Endpoint, Servers, Sockets};
 use super::local::LocalNode;
+use super::own_api::OwnAddresses;
 use super::role::Role;
 use super::{NodeError, gauges, late_endpoints, listen, names, options, relay, systemd};
 use crate::agent::{Agent, Watches, publish_coordinates};
@@ -146,8 +147,9 @@ impl Node {
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
-        let servers = Servers { http, backends, dns: dns.clone(), own_api: Arc::default() };
-        let watches = Watches::new(Arc::clone(&servers.own_api), api_tasks.clone());
+        let servers =
+            Servers { http, backends, dns: dns.clone(), own_api: OwnAddresses::default() };
+        let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
         register_containers(local, &core, (networks, ports.networks), &dns);

@@ -37,7 +37,10 @@ pub(super) fn open(path: &Path, options: &UnixSockets) -> io::Result<(UnixListen
         fs::set_permissions(path, Permissions::from_mode(mode))?;
     }
     lchown(path, user, group).map_err(|error| {
-        io::Error::other(format!("cannot set the user and group of unix_sockets: {error}"))
+        io::Error::other(format!(
+            "cannot set the user and group of unix_sockets: {error}. The agent must be this user \
+             and in this group, or have CAP_CHOWN"
+        ))
     })?;
     socket.listen(BACKLOG)?;
     Ok((UnixListener::from_std(socket.into())?, file))

@@ -54,7 +54,7 @@ pub enum UnsealError {
     /// The peer closed the connection during the handshake. It probably has another key or none.
     #[error(
         "the peer closed the connection during the handshake: it shuts down or has another \
-         encryption key or none"
+         encryption key or none (option encrypt)"
     )]
     Ended,
 }

@@ -12,7 +12,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, fmt, reload};
 
-use super::monitor::{LogMonitor, VERBOSE_CRATES};
+use super::monitor::{LogMonitor, RAFT_CRATE, VERBOSE_CRATES};
 use super::rotate::{LogRotation, Rotating};
 
 /// Maximum length of the text of a level, in bytes.
@@ -124,7 +124,10 @@ fn directives(level: &str) -> String {
         higher => higher,
     };
     let lines = VERBOSE_CRATES.iter().map(|library| format!(",{library}={library_level}"));
-    std::iter::once(level.to_owned()).chain(lines).collect()
+    // A busy host misses single heartbeats. Other lines report a server that stays away.
+    let heartbeats =
+        matches!(level, "info" | "warn").then(|| format!(",{RAFT_CRATE}::core::heartbeat=error"));
+    std::iter::once(level.to_owned()).chain(lines).chain(heartbeats).collect()
 }
 
 #[cfg(test)]

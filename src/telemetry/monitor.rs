@@ -153,7 +153,9 @@ struct Wanted(LogMonitor);
 /// Libraries that log many lines for each request. Subscribers get only their warnings and errors.
 /// The module `logs` limits the level of these libraries in the log file too.
 pub(super) const VERBOSE_CRATES: [&str; 7] =
-    ["bollard", "h2", "hyper", "hyper_util", "reqwest", "rustls", "openraft"];
+    ["bollard", "h2", "hyper", "hyper_util", "reqwest", "rustls", RAFT_CRATE];
+/// The library for Raft, as the targets of its log lines begin.
+pub(super) const RAFT_CRATE: &str = "openraft";
 
 impl Wanted {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {

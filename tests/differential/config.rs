@@ -94,7 +94,7 @@ const PIECES: &[Piece] = &[
     piece("check_output_max_size = -1"),
     // Addresses.
     piece(r#"bind_addr = "{{ GetInterfaceIPs \"^lo$\" }}""#),
-    piece(r#"bind_addr = "{{ GetInterfaceIP \"lo\" }}""#),
+    ours(r#"bind_addr = "{{ GetInterfaceIP \"lo\" }}""#, "the error names the template"),
     piece(r#"bind_addr = "{{ GetAllInterfaces | include \"address\" \"^127\" | attr \"address\" }}""#),
     piece(r#"client_addr = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}""#),
     verdict(r#"bind_addr = "{{ Bogus }}""#),

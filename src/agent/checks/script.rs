@@ -9,12 +9,14 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
+use super::super::bounds::DISCARDED_OUTPUTS_MAX;
 use super::super::disk::CheckResult;
 use super::super::open_files::restore_limit;
 use super::tail::Tail;
@@ -156,9 +158,16 @@ pub(in super::super) async fn read_rest(mut output: Receiver, tail: &mut Tail) {
 /// Discards what processes in the background still write. If the pipe were closed, their next write
 /// would end them with SIGPIPE. The reader is a process, because they may outlive this agent.
 fn discard(output: Receiver) -> io::Result<()> {
+    static READERS: Mutex<Vec<Child>> = Mutex::new(Vec::new());
+    let mut readers = READERS.lock();
+    readers.retain_mut(|reader| matches!(reader.try_wait(), Ok(None)));
+    if readers.len() >= DISCARDED_OUTPUTS_MAX {
+        return Err(io::Error::other("too many programs have left processes in the background"));
+    }
     let mut reader = Command::new("cat");
     reader.stdin(output.into_blocking_fd()?).stdout(Stdio::null()).stderr(Stdio::null());
-    reader.process_group(0).spawn().map(drop)
+    readers.push(reader.process_group(0).spawn()?);
+    Ok(())
 }
 
 /// Reads the whole output into `tail`.

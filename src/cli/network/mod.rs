@@ -4,4 +4,4 @@ mod attach;
 mod check;
 mod networks;
 
-pub(super) use networks::Network;
+pub(super) use networks::{Network, exists_any};

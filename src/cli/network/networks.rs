@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::attach::Attach;
 use super::check::Check;
+use crate::cli::api::Api;
 use crate::cli::columns::{row, table};
 use crate::cli::console::{Console, DONE};
 use crate::cli::path::ApiPath;
@@ -96,6 +97,11 @@ struct Host {
     name: String,
     address: String,
     blocks: Vec<String>,
+}
+
+/// Whether the cluster has a network. False if that can't be found out.
+pub(in crate::cli) async fn exists_any(api: &Api) -> bool {
+    api.get_json::<Vec<Shown>>(ROUTE, &[]).await.is_ok_and(|all| !all.is_empty())
 }
 
 impl Network {
