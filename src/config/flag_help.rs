@@ -1,5 +1,6 @@
 //! The help of `agent`, as plain text for a terminal.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::option_table::SOURCE_FLAGS;
@@ -31,6 +32,10 @@ pub fn flag_help(program: &str) -> String {
     for setting in used().filter(|setting| setting.flags.is_empty()) {
         push(&mut text, setting.key, &help(setting));
     }
+    text.push_str("\nSections in files. The option ports.dns is written as ports { dns = 53 }:\n");
+    for section in sections() {
+        writeln!(text, "  {section}").expect("writing to a String never fails");
+    }
     for (title, support) in [
         ("Options of Consul that need no support here, and are ignored", Support::Ignored),
         ("Options of Consul without an effect, which the log names", Support::Warned),
@@ -44,6 +49,12 @@ pub fn flag_help(program: &str) -> String {
         }
     }
     text
+}
+
+/// The key paths that have options below them.
+fn sections() -> BTreeSet<&'static str> {
+    let above = |key: &'static str| key.match_indices('.').map(move |(dot, _)| &key[..dot]);
+    OPTIONS.iter().flat_map(|setting| above(setting.key)).collect()
 }
 
 fn push(text: &mut String, name: &str, help: &str) {
@@ -86,5 +97,13 @@ mod tests {
         }
         assert!(help.contains("  -dev\n") && help.contains("  -http-port=<number>  (in files"));
         assert!(!help.contains('`') && !help.contains("| "), "{help}");
+    }
+
+    #[test]
+    fn the_help_names_sections_too() {
+        let help = flag_help("portolan");
+        for section in ["unix_sockets", "dns_config", "dns_config.soa"] {
+            assert!(help.lines().any(|line| line.trim() == section), "{section}");
+        }
     }
 }

@@ -173,6 +173,8 @@ fn read_unix_sockets(layer: &Layer) -> Result<UnixSockets, ConfigError> {
             ConfigError::new(format!("unix_sockets.mode: {mode:?} is no octal mode like \"0660\""))
         })
     });
+    // As in Consul, an invalid mode stops only an agent that has a socket.
+    let mode = mode.filter(|mode| mode.is_ok() || layer.text(HTTP_KEY).contains("unix://"));
     let (user, group) = (text("unix_sockets.user"), text("unix_sockets.group"));
     Ok(UnixSockets { user, group, mode: mode.transpose()? })
 }
@@ -224,13 +226,20 @@ mod tests {
     }
 
     #[test]
+    fn an_invalid_mode_is_refused_only_with_a_socket() {
+        let mode = r#"unix_sockets { mode = "rw" }"#;
+        assert_eq!(load(mode).unwrap().addresses.unix_sockets.mode, None);
+        let error = load(&format!(r#"{mode} addresses {{ http = "unix:///x" }}"#)).unwrap_err();
+        assert!(error.starts_with("unix_sockets.mode: \"rw\" is no octal mode"), "{error}");
+    }
+
+    #[test]
     fn invalid_values_are_refused() {
         for (hcl, why) in [
             (r#"client_addr = " ""#, "client_addr cannot be empty"),
             (r#"client_addr = "10.0.0.1%lo""#, "client_addr: invalid ip address: 10.0.0.1%lo"),
             (r#"addresses { http = "unix://" }"#, "addresses.http: unix:// needs a path"),
             (r#"addresses { dns = "unix:///x" }"#, "addresses.dns cannot be a unix socket"),
-            (r#"unix_sockets { mode = "rw" }"#, "unix_sockets.mode: \"rw\" is no octal mode"),
         ] {
             let error = load(hcl).unwrap_err();
             assert!(error.starts_with(why), "{hcl}: {error}");
