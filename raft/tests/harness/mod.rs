@@ -111,7 +111,9 @@ impl Inbound for Echo {
         async move {
             let text = String::from_utf8_lossy(&request).into_owned();
             if let Some(bytes) = text.strip_prefix("long ") {
-                return Bytes::from(vec![9; bytes.parse().unwrap()]);
+                // Filling this much memory can take a second, in which the node must answer pings.
+                let bytes = bytes.parse().unwrap();
+                return tokio::task::spawn_blocking(move || vec![9; bytes]).await.unwrap().into();
             }
             if text == "wait" {
                 let _one = One::more(waiting);
