@@ -1,25 +1,40 @@
 //! Follows the networks and the hosts in the store, and keeps the kernel of this host equal to them.
 //!
+//! A change reaches the kernel at once, as a difference to what this host has put there. A few seconds
+//! later, the kernel is read and compared, so that a burst of changes costs only one comparison.
+//!
 //! While the store can't be reached, everything stays as it was last seen.
 
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::directory::{entries, parse, parse_hosts};
 use super::host::Overlay;
-use super::kernel::Network;
 use super::records::{hosts_prefix, networks_key};
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::model::{Answer, Index, Query, ReadOptions};
 use crate::telemetry::LastProblem;
+use crate::time::{jitter, random};
 
-/// How often the kernel is read and compared with what it should have, however much changes meanwhile.
+/// How often the kernel is read and compared with what it should have, if nothing changes.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
+/// The shortest time from a change to the next comparison. A random time of up to the same length is
+/// added, so that hosts that share a machine don't all compare at once.
+const COMPARE_DELAY: Duration = Duration::from_secs(5);
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// What holds from one comparison with the kernel until the next.
+#[derive(Clone, Copy)]
+struct Compared {
+    /// The longest packet that containers of this host can send to other hosts.
+    mtu: u32,
+    /// When the next comparison is due.
+    next: Instant,
+}
 
 impl Overlay {
     /// Starts all tasks. They run until the shutdown of `tasks`.
@@ -80,50 +95,60 @@ impl Overlay {
 
     async fn keep_kernel(self, mut shutdown: Shutdown) {
         let mut last_problem = LastProblem::default();
-        // What the kernel had after the last round, unless it may have changed by itself since.
-        let mut present = None;
-        let mut read_again = Instant::now() + COMPARE_INTERVAL;
+        let mut compared = None;
         loop {
             let changed = self.inner.changed.notified();
             let round = async {
-                let problem = self.compare(&mut present).await.err().map(|error| error.to_string());
-                let pause = if problem.is_some() { RETRY_PAUSE } else { COMPARE_INTERVAL };
-                match problem {
-                    Some(why) if last_problem.is_new(&why) => {
-                        tracing::warn!(why, "cannot set up the networks of containers");
+                let outcome = match compared.take() {
+                    Some(last @ Compared { next, .. }) if Instant::now() < next => {
+                        self.update(last).await.map(Some)
                     }
-                    Some(_) => {}
-                    None => last_problem.clear(),
-                }
-                let is_quiet = timeout(pause, changed).await.is_err();
-                if is_quiet || Instant::now() >= read_again {
-                    present = None;
-                    read_again = Instant::now() + COMPARE_INTERVAL;
-                }
+                    _ => self.compare().await,
+                };
+                let next = match outcome {
+                    Ok(done) => {
+                        last_problem.clear();
+                        compared = done;
+                        done.map_or_else(|| Instant::now() + COMPARE_INTERVAL, |done| done.next)
+                    }
+                    Err(error) => {
+                        let why = error.to_string();
+                        if last_problem.is_new(&why) {
+                            tracing::warn!(why, "cannot set up the networks of containers");
+                        }
+                        Instant::now() + RETRY_PAUSE
+                    }
+                };
+                timeout_at(next, changed).await
             };
             // Dropping a round is safe: the next one begins with what is there.
             tokio::select! {
-                () = round => {}
+                _ = round => {}
                 () = shutdown.wait() => return,
             }
         }
     }
 
-    /// Makes the kernel equal to what this host knows, unless `present` says that it is.
-    async fn compare(&self, present: &mut Option<Vec<Network>>) -> io::Result<()> {
-        let forgotten = if present.is_none() { self.forget_lost().await } else { Ok(()) };
+    /// Reads the kernel and makes it equal to what this host knows. Returns `None`, and leaves the kernel
+    /// alone, until this host has read the other hosts.
+    async fn compare(&self) -> io::Result<Option<Compared>> {
+        let forgotten = self.forget_lost().await;
         if self.inner.hosts.borrow().is_none() {
-            return forgotten;
+            return forgotten.map(|()| None);
         }
         let mtu = self.inner.kernel.mtu().await?;
         let _lock = self.inner.kernel_lock.lock().await;
-        let wanted = self.wanted(mtu);
-        if present.as_ref() != Some(&wanted) {
-            *present = None;
-            let changes = self.inner.kernel.reconcile(&wanted).await?;
-            tracing::debug!(?changes, "compared the networks in the kernel");
-            *present = forgotten.is_ok().then_some(wanted);
-        }
-        forgotten
+        let changes = self.inner.kernel.reconcile(&self.wanted(mtu)).await?;
+        tracing::debug!(?changes, "compared the networks in the kernel");
+        forgotten.map(|()| Some(Compared { mtu, next: Instant::now() + COMPARE_INTERVAL }))
+    }
+
+    /// Passes a change on to the kernel, and brings the next comparison forward.
+    async fn update(&self, last: Compared) -> io::Result<Compared> {
+        let _lock = self.inner.kernel_lock.lock().await;
+        let changes = self.inner.kernel.update(&self.wanted(last.mtu)).await?;
+        tracing::debug!(?changes, "updated the networks in the kernel");
+        let soon = Instant::now() + COMPARE_DELAY + jitter(COMPARE_DELAY, 1, random());
+        Ok(Compared { next: last.next.min(soon), ..last })
     }
 }

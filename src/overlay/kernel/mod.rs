@@ -21,7 +21,8 @@
 //!
 //! The namespaces and everything in them outlive this program, so a restart interrupts no
 //! connection. Nothing else is stored: [`Kernel::reconcile`] compares the kernel with what is wanted
-//! and changes the difference. Start reading there.
+//! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
+//! other hosts.
 
 mod attach;
 mod container_end;

@@ -1,6 +1,6 @@
 //! Makes the kernel equal to what is wanted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::ops::AddAssign;
@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use super::links::{self, TUNNEL, port_name};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
-use super::repair::Repair;
+use super::repair::{Repair, Repaired};
 use super::wanted::{Endpoint, Network};
 use crate::netns::{Namespace, Visitor};
 
@@ -31,8 +31,9 @@ pub(super) struct Shared {
     address: Ipv4Addr,
     pub(super) host: Namespace,
     pub(super) namespaces: Namespaces,
-    /// Held during changes, which read first what is there.
-    changing: Mutex<()>,
+    /// The networks that this program has not changed since their last repair, by number. Locked during
+    /// all changes. A change takes its network out first, so that one that fails leaves nothing stale.
+    repaired: Mutex<BTreeMap<u32, Repaired>>,
 }
 
 /// How many interfaces, settings, routes and other entries differed.
@@ -63,7 +64,7 @@ impl Kernel {
     pub fn new(address: Ipv4Addr, folder: PathBuf, visitor: Visitor) -> io::Result<Self> {
         let host = Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?;
         let namespaces = Namespaces::new(folder, host.clone(), visitor)?;
-        Ok(Self(Arc::new(Shared { address, host, namespaces, changing: Mutex::default() })))
+        Ok(Self(Arc::new(Shared { address, host, namespaces, repaired: Mutex::default() })))
     }
 
     /// Makes the kernel equal to `wanted`, and removes the networks that are not in it. It reads what is
@@ -77,8 +78,21 @@ impl Kernel {
     ///
     /// The first one. All other networks are still put right.
     pub async fn reconcile(&self, wanted: &[Network]) -> io::Result<Changes> {
-        let _changing = self.0.changing.lock().await;
+        self.0.repaired.lock().await.clear();
+        self.update(wanted).await
+    }
+
+    /// Like [`Self::reconcile`], but assumes that nothing else has changed the kernel since the last call
+    /// of either. It does not read a network in which only other hosts have changed: that costs every
+    /// host several milliseconds for each change in the cluster.
+    ///
+    /// # Errors
+    ///
+    /// As with [`Self::reconcile`].
+    pub async fn update(&self, wanted: &[Network]) -> io::Result<Changes> {
+        let mut repaired = self.0.repaired.lock().await;
         let numbers: BTreeSet<u32> = wanted.iter().map(|network| network.number).collect();
+        repaired.retain(|number, _| numbers.contains(number));
         let mut outcomes = Vec::new();
         for number in self.0.namespaces.list()? {
             if !numbers.contains(&number) {
@@ -86,7 +100,12 @@ impl Kernel {
             }
         }
         for network in wanted {
-            outcomes.push((network.number, self.0.put_right(network, None).await));
+            let outcome = self.0.update(network, repaired.remove(&network.number)).await;
+            let outcome = outcome.map(|(changes, now)| {
+                repaired.insert(network.number, now);
+                changes
+            });
+            outcomes.push((network.number, outcome));
         }
         let mut changes = Changes::default();
         for (number, outcome) in outcomes {
@@ -103,7 +122,8 @@ impl Kernel {
     ///
     /// That of the kernel. The next call repairs what is incomplete.
     pub async fn connect(&self, network: &Network, endpoint: &Endpoint) -> io::Result<String> {
-        let _changing = self.0.changing.lock().await;
+        let mut repaired = self.0.repaired.lock().await;
+        repaired.remove(&network.number);
         let outcome = self.0.put_right(network, Some(endpoint)).await;
         outcome.map_err(|error| in_network(network.number, &error))?;
         Ok(port_name(&endpoint.id))
@@ -116,7 +136,8 @@ impl Kernel {
     ///
     /// That of the kernel.
     pub async fn disconnect(&self, number: u32, endpoint: &str) -> io::Result<()> {
-        let _changing = self.0.changing.lock().await;
+        let mut repaired = self.0.repaired.lock().await;
+        repaired.remove(&number);
         let Some(namespace) = self.0.namespaces.open(number)? else { return Ok(()) };
         let mut netlink = Netlink::open(&namespace).await?;
         let port = links::find(&mut netlink, &port_name(endpoint)).await?;
@@ -164,11 +185,39 @@ impl Kernel {
 }
 
 impl Shared {
+    /// Makes one network equal to `wanted`. `last` is what the kernel has, if that is known.
+    async fn update(
+        &self,
+        wanted: &Network,
+        last: Option<Repaired>,
+    ) -> io::Result<(Changes, Repaired)> {
+        match last {
+            Some(last) if last.is(wanted) => return Ok((Changes::default(), last)),
+            Some(last) if last.differs_only_in_hosts(wanted) => {
+                match self.change_hosts(wanted, last).await {
+                    Ok(done) => return Ok(done),
+                    Err(error) => tracing::debug!(%error, "a network differs from its last repair"),
+                }
+            }
+            _ => {}
+        }
+        self.put_right(wanted, None).await
+    }
+
+    async fn change_hosts(
+        &self,
+        wanted: &Network,
+        last: Repaired,
+    ) -> io::Result<(Changes, Repaired)> {
+        let namespace = self.namespaces.open(wanted.number)?.ok_or(io::ErrorKind::NotFound)?;
+        last.change_hosts(&mut Netlink::open(&namespace).await?, wanted, self.address).await
+    }
+
     async fn put_right(
         &self,
         network: &Network,
         connecting: Option<&Endpoint>,
-    ) -> io::Result<Changes> {
+    ) -> io::Result<(Changes, Repaired)> {
         let mut created = Changes::default();
         let namespace = if let Some(namespace) = self.namespaces.open(network.number)? {
             namespace
@@ -176,9 +225,9 @@ impl Shared {
             created.added = 1;
             self.namespaces.create(network.number).await?
         };
-        let mut changes = self.put_right_in(namespace, network, connecting).await?;
+        let (mut changes, repaired) = self.put_right_in(namespace, network, connecting).await?;
         changes += created;
-        Ok(changes)
+        Ok((changes, repaired))
     }
 
     async fn put_right_in(
@@ -186,7 +235,7 @@ impl Shared {
         namespace: Namespace,
         network: &Network,
         connecting: Option<&Endpoint>,
-    ) -> io::Result<Changes> {
+    ) -> io::Result<(Changes, Repaired)> {
         let netlink = Netlink::open(&namespace).await?;
         let (address, host, changes) = (self.address, &self.host, Changes::default());
         let repair = Repair { network, connecting, address, host, namespace, netlink, changes };

@@ -1,6 +1,6 @@
 //! Makes one network equal to what is wanted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 
@@ -30,20 +30,30 @@ pub(super) struct Repair<'a> {
     pub(super) changes: Changes,
 }
 
+/// A network as a repair has left it in the kernel.
+#[derive(Debug)]
+pub(super) struct Repaired {
+    network: Network,
+    links: Vec<Link>,
+    entries: Entries,
+}
+
 impl Repair<'_> {
-    pub(super) async fn run(mut self) -> io::Result<Changes> {
+    pub(super) async fn run(mut self) -> io::Result<(Changes, Repaired)> {
         let links = self.repair_links().await?;
 
-        let mut settings = Settings::new(self.ipv6().is_some());
+        let mut settings = Settings::new(ipv6(self.network).is_some());
         settings.add_tunnel(TUNNEL);
         links.iter().filter(|link| link.is_port()).for_each(|port| settings.add_port(&port.name));
         self.changes.added += settings.apply(&self.namespace).await?;
 
-        let wanted = self.entries(&links)?;
-        let present = Entries::dump(&mut self.netlink, wanted.tunnel()).await?;
+        let mut network = self.network.clone();
+        network.endpoints.extend(self.connecting.cloned());
+        let entries = wanted_entries(&network, self.address, &links)?;
+        let present = Entries::dump(&mut self.netlink, entries.tunnel()).await?;
         let is_complete = self.connecting.is_none();
-        self.changes += wanted.apply(&mut self.netlink, &present, is_complete).await?;
-        Ok(self.changes)
+        self.changes += entries.apply(&mut self.netlink, &present, is_complete).await?;
+        Ok((self.changes, Repaired { network, links, entries }))
     }
 
     /// Returns the interfaces as they are afterwards.
@@ -85,29 +95,57 @@ impl Repair<'_> {
         self.changes.added += links::switch_on(&mut self.netlink, &links).await?;
         Ok(links)
     }
+}
 
-    /// The prefix of the network's IPv6 addresses, if this host can have any.
-    fn ipv6(&self) -> Option<Ipv6Net> {
-        self.network.ipv6.filter(|_| has_ipv6())
+impl Repaired {
+    /// Whether the kernel has `wanted` already.
+    pub(super) fn is(&self, wanted: &Network) -> bool {
+        self.network == *wanted
     }
 
-    /// All entries that the network should have with these interfaces.
-    fn entries(&self, links: &[Link]) -> io::Result<Entries> {
-        let index = |name: &str| links.iter().find(|link| link.name == name).map(|link| link.index);
-        let mut entries = Entries::new(index(TUNNEL).ok_or(io::ErrorKind::NotFound)?);
-        for host in self.network.hosts.iter().filter(|host| host.address != self.address) {
-            if self.network.can_have(host) {
-                entries.add_host(host, self.ipv6());
-            } else {
-                tracing::warn!(network = self.network.number, ?host, "ignored an invalid host");
-            }
-        }
-        // Containers of this host come last: if other hosts still announce their addresses, that is older.
-        for endpoint in self.network.endpoints.iter().chain(self.connecting) {
-            if let Some(port) = index(&port_name(&endpoint.id)) {
-                entries.add_endpoint(port, endpoint, self.ipv6());
-            }
-        }
-        Ok(entries)
+    /// Whether [`Self::change_hosts`] can turn this network into `wanted`.
+    pub(super) fn differs_only_in_hosts(&self, wanted: &Network) -> bool {
+        let Network { number, subnet, ipv6, mtu, endpoints, hosts: _ } = &self.network;
+        (number, subnet, ipv6, mtu, endpoints)
+            == (&wanted.number, &wanted.subnet, &wanted.ipv6, &wanted.mtu, &wanted.endpoints)
     }
+
+    /// Changes the entries for other hosts without reading the kernel. `address` is that of this host.
+    pub(super) async fn change_hosts(
+        self,
+        netlink: &mut Netlink,
+        wanted: &Network,
+        address: Ipv4Addr,
+    ) -> io::Result<(Changes, Self)> {
+        let entries = wanted_entries(wanted, address, &self.links)?;
+        let changes = entries.apply(netlink, &self.entries, true).await?;
+        Ok((changes, Self { network: wanted.clone(), links: self.links, entries }))
+    }
+}
+
+/// The prefix of the network's IPv6 addresses, if this host can have any.
+fn ipv6(network: &Network) -> Option<Ipv6Net> {
+    network.ipv6.filter(|_| has_ipv6())
+}
+
+/// All entries that a network should have with these interfaces. `address` is that of this host.
+fn wanted_entries(network: &Network, address: Ipv4Addr, links: &[Link]) -> io::Result<Entries> {
+    let indexes: BTreeMap<_, _> =
+        links.iter().map(|link| (link.name.as_str(), link.index)).collect();
+    let mut entries = Entries::new(*indexes.get(TUNNEL).ok_or(io::ErrorKind::NotFound)?);
+    let prefix = ipv6(network);
+    for host in network.hosts.iter().filter(|host| host.address != address) {
+        if network.can_have(host) {
+            entries.add_host(host, prefix);
+        } else {
+            tracing::warn!(network = network.number, ?host, "ignored an invalid host");
+        }
+    }
+    // Containers of this host come last: if other hosts still announce their addresses, that is older.
+    for endpoint in &network.endpoints {
+        if let Some(port) = indexes.get(port_name(&endpoint.id).as_str()) {
+            entries.add_endpoint(*port, endpoint, prefix);
+        }
+    }
+    Ok(entries)
 }

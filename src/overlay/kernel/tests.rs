@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::slice::from_ref;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
@@ -287,6 +288,62 @@ async fn differences_are_repaired() {
         assert_eq!(changes, Changes::default(), "a second time after: {damage}");
         exchange(&near, &far);
     }
+}
+
+#[tokio::test]
+async fn updates_leave_the_kernel_as_a_comparison_does() {
+    let Some([first, _second]) = two_hosts().await else { return };
+    let mut wanted = Network { ipv6: "fd00::/64".parse().ok(), ..network(1, 1) };
+    let _container = first.start_container(&wanted, &endpoint(1, 1)).await;
+    let host = |number, blocks: &[&str]| Host {
+        address: address(number),
+        blocks: blocks.iter().map(|block| block.parse().expect("a block")).collect(),
+    };
+    first.kernel.reconcile(from_ref(&wanted)).await.expect("changes");
+    for hosts in [
+        vec![host(2, &["10.0.2.0/24"]), host(3, &["10.0.3.0/24", "10.0.4.0/24"])],
+        // A block moves, and another host announces the address of a container of this one.
+        vec![host(2, &["10.0.2.0/24", "10.0.4.0/24"]), host(3, &["10.0.1.1/32"])],
+        // Two hosts announce the same block, until one of them is gone.
+        vec![host(2, &["10.0.2.0/24"]), host(3, &["10.0.2.0/24"])],
+        vec![host(2, &["10.0.2.0/24"])],
+        vec![],
+    ] {
+        wanted.hosts = hosts;
+        let changes = first.kernel.update(from_ref(&wanted)).await.expect("changes");
+        assert_ne!(changes, Changes::default(), "{wanted:?}");
+        let changes = first.kernel.reconcile(from_ref(&wanted)).await.expect("changes");
+        assert_eq!(changes, Changes::default(), "{wanted:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_update_reads_the_kernel_only_if_it_must() {
+    let Some([first, second]) = two_hosts().await else { return };
+    let (a, b) = (endpoint(1, 1), endpoint(2, 1));
+    let near = first.start_container(&network(1, 0), &a).await;
+    let far = second.start_container(&network(2, 0), &b).await;
+    let (near, far) = (socket(&near, &a).await, socket(&far, &b).await);
+    let (alone, together) = ([Network { hosts: Vec::new(), ..network(1, 1) }], [network(1, 1)]);
+    let kernel = &first.kernel;
+
+    kernel.reconcile(&alone).await.expect("changes");
+    first.run_in_network("ip route del 10.0.1.1").await;
+    assert_eq!(kernel.update(&together).await.expect("changes"), Changes { added: 3, removed: 0 });
+    assert_eq!(kernel.reconcile(&together).await.expect("changes").added, 1);
+    exchange(&near, &far);
+
+    // The kernel refuses entries for an interface that is gone.
+    kernel.update(&alone).await.expect("changes");
+    first.run_in_network("ip link del vxlan").await;
+    assert_eq!(kernel.update(&together).await.expect("changes").added, 4);
+    exchange(&near, &far);
+
+    // The same container has another interface after a new connection.
+    let near = first.start_container(&together[0], &a).await;
+    first.run_in_network("ip route del 10.0.1.1").await;
+    assert_eq!(kernel.update(&together).await.expect("changes").added, 1);
+    exchange(&socket(&near, &a).await, &far);
 }
 
 #[tokio::test]
