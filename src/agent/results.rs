@@ -2,7 +2,9 @@
 //!
 //! Results come from the checks that this host runs, from clients that renew a TTL check, and from
 //! other checks that an alias check follows. A new status is pushed at once. If only the output is
-//! new, the push waits for a while, because outputs change often and few readers need them.
+//! new, the push waits for a while, because outputs change often and few readers need them. The
+//! first output of a failing check does not wait: a check begins as critical, and this output says why
+//! it stays so.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -112,8 +114,10 @@ impl Registry {
         } else {
             return ResultChange::Same;
         };
+        let is_first_reason =
+            entry.shown.output.is_empty() && result.status != CheckStatus::Passing;
         entry.set_result(result, when.now);
-        if change == ResultChange::Status || self.output_interval.is_zero() {
+        if change == ResultChange::Status || is_first_reason || self.output_interval.is_zero() {
             self.pending.results.insert(id.to_owned());
             self.generation += 1;
         } else if entry.output_due.is_none() {

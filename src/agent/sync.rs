@@ -415,9 +415,11 @@ mod tests {
     fn an_output_that_is_not_due_yet_is_no_difference() {
         let (mut registry, mut catalog) = settled();
         let when = When { now: time::now(), chance: 0 };
-        let result = CheckResult { status: CheckStatus::Critical, output: "new".to_owned() };
-        registry.set_ttl_status("up", result, when).unwrap();
-        assert_eq!(settle(&mut registry, &mut catalog), 0);
+        for (output, pushes) in [("the first reason", 1), ("new", 0)] {
+            let result = CheckResult { status: CheckStatus::Critical, output: output.to_owned() };
+            registry.set_ttl_status("up", result, when).unwrap();
+            assert_eq!(settle(&mut registry, &mut catalog), pushes, "{output}");
+        }
         let due = registry.next_output_due().unwrap();
         assert_eq!(due, when.now + Duration::from_secs(150));
         assert_eq!(catalog.take(registry.take_pushes(due, 100)), 1);

@@ -216,7 +216,7 @@ pub const OPTIONS: &[Setting] = &[
     used("check", Definitions, "").reload().help("Defines a health check on this host."),
     used("checks", Definitions, "").reload().help("Defines several health checks on this host."),
     used("check_update_interval", Duration, "5m")
-        .help("Delays updates of the catalog by about this time if only a check's output changed."),
+        .help("Delays updates of the catalog by about this time if only a check's output changed, except for the first output of a failing check."),
     used("enable_script_checks", Switch, "false")
         .flag(&["enable-script-checks"])
         .help("Lets all checks run programs, also those registered over the HTTP API."),
