@@ -358,13 +358,17 @@ fn number(word: &str) -> Option<Number> {
     word.parse::<f64>().ok().filter(|_| decimal).and_then(Number::from_f64)
 }
 
-/// Adds a value. If the key occurs more than once, its objects are collected in a list. For other
-/// values, the last one counts.
+/// Adds a value. If the key occurs more than once, its objects and the items of its lists are collected
+/// in one list. For other values, the last one counts.
 fn put(map: &mut Map<String, Value>, key: String, value: Value) {
     match (map.get_mut(&key), value) {
         (Some(Value::Array(items)), value @ Value::Object(_)) => items.push(value),
         (Some(one @ Value::Object(_)), value @ Value::Object(_)) => {
             *one = Value::Array(vec![one.take(), value]);
+        }
+        (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
+        (Some(one @ Value::Object(_)), Value::Array(more)) => {
+            *one = std::iter::once(one.take()).chain(more).collect();
         }
         (_, value) => drop(map.insert(key, value)),
     }
@@ -390,6 +394,11 @@ mod tests {
             ("s { n = 1 } s { n = 2 } s { n = 3 }", json!({"s": [{"n": 1}, {"n": 2}, {"n": 3}]})),
             ("s \"web\" \"x\" { n = 1 }", json!({"s": {"web": {"x": {"n": 1}}}})),
             ("a = 1 a = 2", json!({"a": 2})),
+            ("a = [1] a = [] a = [2, 3]", json!({"a": [1, 2, 3]})),
+            (
+                "s { n = 1 } s = [{ n = 2 }] s { n = 3 }",
+                json!({"s": [{"n": 1}, {"n": 2}, {"n": 3}]}),
+            ),
             (r#"a = "q\"\\\n\u00e9${x}""#, json!({"a": "q\"\\\né${x}"})),
             (
                 r#"a = "test -d ${DATA:-"/srv"}" b = "${x {"}"} \"q\"}" c = "$5 {""#,
