@@ -4,12 +4,16 @@ use std::io::Read as _;
 
 use anyhow::{Context as _, Result, bail};
 use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 
 use crate::config::os_error_text;
 
 /// Maximum number of bytes that are read from a file or from standard input.
 const INPUT_BYTES_MAX: u64 = 512 << 20;
+
+/// Go ignores the bits of the last character that belong to no byte.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 /// Reads the data of an argument: the argument itself, the file named after `@`, or standard input
 /// for `-`.
@@ -45,7 +49,7 @@ pub(super) fn decode_base64(encoded: &[u8]) -> Result<Vec<u8>, String> {
     use base64::DecodeError::{InvalidByte, InvalidLastSymbol, InvalidLength, InvalidPadding};
     let is_data = |byte: &u8| !matches!(byte, b'\r' | b'\n');
     let data: Vec<u8> = encoded.iter().copied().filter(is_data).collect();
-    BASE64_STANDARD.decode(data).map_err(|error| match error {
+    BASE64.decode(data).map_err(|error| match error {
         InvalidByte(at, _) | InvalidLastSymbol(at, _) | InvalidLength(at) => {
             let mut places = encoded.iter().enumerate().filter(|(_, byte)| is_data(byte));
             let place = places.nth(at).map_or(encoded.len(), |(place, _)| place);
@@ -65,6 +69,7 @@ mod tests {
             ("aGVsbG8=", Ok("hello")),
             ("aGVs\nbG8=\n", Ok("hello")),
             ("aGVs\r\nbG8\r\n=", Ok("hello")),
+            ("aGl=", Ok("hi")),
             ("", Ok("")),
             ("\n", Ok("")),
             ("aGVs\nb!8=", Err("illegal base64 data at input byte 6")),

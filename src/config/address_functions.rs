@@ -30,6 +30,7 @@ const INTERFACE_FLAGS: &[&str] = &["up", "broadcast", "loopback", "point-to-poin
 
 /// Properties of an address, which the filter by flags accepts as well.
 const ADDRESS_FLAGS: &[&str] = &[
+    "down",
     "forwardable",
     "global unicast",
     "interface-local multicast",
@@ -192,7 +193,9 @@ fn test(what: &str, wanted: &str) -> Result<Test, String> {
         "flag" | "flags" => flags(parts)?,
         "network" => {
             let wrong = |part: &String| format!("{part:?} is not a network");
-            let read = |part: &String| network(part).ok_or_else(|| wrong(part));
+            let single = |part: &str| part.parse().ok().map(|address| (address, width(address)));
+            let read =
+                |part: &String| network(part).or_else(|| single(part)).ok_or_else(|| wrong(part));
             let networks: Vec<Network> = parts.iter().map(read).collect::<Result<_, _>>()?;
             Box::new(move |one| networks.iter().any(|network| holds(*network, one.address)))
         }
@@ -242,6 +245,7 @@ fn has_property(one: &HostAddress, property: &str) -> bool {
     };
     let is_special = address.is_loopback() || address.is_multicast() || address.is_unspecified();
     match property {
+        "down" => !one.flags.contains(&"up"),
         "forwardable" => one.is_forwardable(),
         "global unicast" => !is_link_local && !is_special,
         "link-local unicast" => is_link_local,

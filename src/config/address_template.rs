@@ -7,6 +7,8 @@
 //!
 //! Source: go-sockaddr, "template".
 
+use std::fmt::Write as _;
+
 use super::address_functions::{Value, attribute, call};
 use super::interfaces::{HostAddress, host_addresses, mtu};
 use super::template_syntax::{Block, BlockKind, Node, Operand, Pipeline, Source, parse};
@@ -259,7 +261,11 @@ fn printf(format: &str, values: &[Value]) -> Result<String, String> {
         match letters.next() {
             Some('%') => text.push('%'),
             Some('s' | 'v' | 'd') => text.push_str(&values.next().ok_or_else(wrong)?.text()?),
-            _ => return Err(format!("the format {format:?} may only have %s, %v, %d and %%")),
+            Some('x') => match values.next() {
+                Some(Value::Number(number @ 0..)) => write!(text, "{number:x}").expect("a String"),
+                _ => return Err(format!("%x in the format {format:?} needs a number from 0")),
+            },
+            _ => return Err(format!("the format {format:?} may only have %s, %v, %d, %x and %%")),
         }
     }
     if values.next().is_some() { Err(wrong()) } else { Ok(text) }
@@ -327,6 +333,10 @@ mod tests {
             ("a {{- GetPrivateIP -}} b", "a10.0.0.5b"),
             ("{{ GetPrivateIP }}:8301", "10.0.0.5:8301"),
             ("{{ GetInterfaceIP eth0 }}", "10.0.0.5"),
+            ("{{ . | include `rfc` `4291` | join `address` ` ` }}", "::1 fe80::5"),
+            ("{{ . | include `flags` `down` | join `address` ` ` }}", "172.16.0.9"),
+            ("{{ . | include `network` `10.9.0.5` | join `address` ` ` }}", "10.9.0.5"),
+            ("{{ printf `fd00::%x` 26 }}", "fd00::1a"),
             ("{{ GetAllInterfaces | include network 10.9.0.0/16 | attr address }}", "10.9.0.5"),
         ] {
             assert_eq!(fill(template, &host()).as_deref(), Ok(chosen), "{template}");
@@ -417,7 +427,7 @@ mod tests {
             ("{{ range GetPrivateIP }}{{ end }}", "'range' needs a list of addresses"),
             ("{{ range . }}{{ .Bogus }}{{ end }}", "unknown field \"Bogus\""),
             ("{{ range . }}{{ . }}{{ end }}", "the result is an interface: add 'attr'"),
-            (r#"{{ printf "%x" 1 }}"#, "the format \"%x\" may only have %s, %v, %d and %%"),
+            (r#"{{ printf "%q" 1 }}"#, "the format \"%q\" may only have %s, %v, %d, %x and %%"),
             (r#"{{ printf "%s" }}"#, "the format \"%s\" does not fit 0 values"),
             (
                 r#"{{ . | math "address" "2" | attr "address" }}"#,

@@ -62,8 +62,8 @@ impl<R: AsyncRead + Unpin> AsyncRead for Corrected<R> {
     }
 }
 
-/// Treats later versions as HTTP/1.1, and removes spaces before the status, an empty
-/// `Content-Length`, and a `Transfer-Encoding` in HTTP/1.0.
+/// Treats later versions as HTTP/1.1, and removes spaces before the status, control characters, an
+/// empty `Content-Length`, and a `Transfer-Encoding` in HTTP/1.0.
 fn correct(head: &[u8]) -> Vec<u8> {
     let Some([major @ b'0'..=b'9', b'.', minor @ b'0'..=b'9', b' ', rest @ ..]) =
         head.strip_prefix(PROTOCOL)
@@ -75,7 +75,8 @@ fn correct(head: &[u8]) -> Vec<u8> {
     for line in rest.trim_ascii_start().split_inclusive(|byte| *byte == b'\n') {
         let lower = line.trim_ascii_end().to_ascii_lowercase();
         if lower != b"content-length:" && !(is_old && lower.starts_with(b"transfer-encoding:")) {
-            corrected.extend_from_slice(line);
+            let is_kept = |byte: &&u8| !byte.is_ascii_control() || b"\t\r\n".contains(byte);
+            corrected.extend(line.iter().filter(is_kept));
         }
     }
     corrected
@@ -100,6 +101,7 @@ mod tests {
         for (sent, expected) in [
             ("HTTP/2.0  200 OK\r\n\r\nHTTP/2.0 ", "HTTP/1.1 200 OK\r\n\r\nHTTP/2.0 "),
             ("HTTP/1.1 503\nContent-Length: \n\nx", "HTTP/1.1 503\n\nx"),
+            ("HTTP/1.1 200 O\x01K\nA: b\0c\n\n\0", "HTTP/1.1 200 OK\nA: bc\n\n\0"),
             ("HTTP/1.1  200", "HTTP/1.1  200"),
             ("SSH-2.0\n\n", "SSH-2.0\n\n"),
         ] {
