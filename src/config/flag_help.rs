@@ -53,7 +53,7 @@ pub fn flag_help(program: &str) -> String {
 
 /// The key paths that have options below them.
 fn sections() -> BTreeSet<&'static str> {
-    let above = |key: &'static str| key.match_indices('.').map(move |(dot, _)| &key[..dot]);
+    let above = |key: &'static str| key.match_indices('.').map(move |(dot, _)| key.split_at(dot).0);
     OPTIONS.iter().flat_map(|setting| above(setting.key)).collect()
 }
 

@@ -105,20 +105,16 @@ impl Overlay {
                     }
                     _ => self.compare().await,
                 };
-                let next = match outcome {
-                    Ok(done) => {
-                        last_problem.clear();
-                        compared = done;
-                        done.map_or_else(|| Instant::now() + COMPARE_INTERVAL, |done| done.next)
+                match outcome.as_ref().err().map(ToString::to_string) {
+                    Some(why) if last_problem.is_new(&why) => {
+                        tracing::warn!(why, "cannot set up the networks of containers");
                     }
-                    Err(error) => {
-                        let why = error.to_string();
-                        if last_problem.is_new(&why) {
-                            tracing::warn!(why, "cannot set up the networks of containers");
-                        }
-                        Instant::now() + RETRY_PAUSE
-                    }
-                };
+                    Some(_) => {}
+                    None => last_problem.clear(),
+                }
+                let pause = if outcome.is_ok() { COMPARE_INTERVAL } else { RETRY_PAUSE };
+                compared = outcome.unwrap_or_default();
+                let next = compared.map_or_else(|| Instant::now() + pause, |last| last.next);
                 timeout_at(next, changed).await
             };
             // Dropping a round is safe: the next one begins with what is there.
