@@ -93,6 +93,13 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
     for (line, expected) in [
         (stopped.as_str(), "systemctl status portolan"),
         ("status --jsno", "Did you mean -json"),
+        ("kv gte a", "kv get\"?"),
+        ("force-leave nosuch", "portolan members"),
+        ("health web", "portolan catalog instances NAME"),
+        ("services health", "passing"),
+        ("node rm h4", "To remove a host"),
+        ("logs", "journalctl"),
+        ("agent -dve", "agent -help"),
         ("help status", "The exit code is made for monitoring"),
         ("kv get a -recurse", "Options come before arguments"),
         ("validate", "portolan validate /etc/portolan"),
@@ -111,4 +118,36 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
         let (_, out) = command(&words, &[("CONSUL_HTTP_ADDR", &address)]).await;
         assert!(out.contains(expected), "{line}: {out}");
     }
+}
+
+#[tokio::test]
+async fn status_says_at_once_why_a_new_check_fails() {
+    if is_consul() {
+        return;
+    }
+    let _turn = beside_others().await;
+    let closed = free_address();
+    let config = format!(
+        r#"ports {{ https = 8501 }}
+        service {{ name = "web" check {{ tcp = "{closed}:1" interval = "1s" }} }}"#
+    );
+    let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[&config]);
+    agent.start();
+    let (code, out) = until_printed(&agent, "status", "connection refused").await;
+    assert!(code == 2 && out.contains("service web on n1 is critical"), "{out}");
+    assert_eq!(agent.logged("ports.https").len(), 1);
+}
+
+#[tokio::test]
+async fn a_check_of_an_unknown_service_is_named_with_its_file() {
+    if is_consul() {
+        return;
+    }
+    let _turn = beside_others().await;
+    let config = r#"check { name = "c" ttl = "5s" service_id = "nope" }"#;
+    let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[config]);
+    agent.start();
+    agent.stopped().await;
+    let error = agent.logged("unknown service \"nope\"").pop().expect("an error");
+    assert!(error.contains("definition \"c\" in "), "{error}");
 }

@@ -72,6 +72,7 @@ pub(super) struct Join {
 
 /// Prints the command with which other hosts join this cluster.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("bind", |arg| arg.hide(true)), mut_arg("no_start", |arg| arg.hide(true)))]
 pub(super) struct Token {
     #[command(flatten)]
     place: Place,
@@ -244,14 +245,18 @@ impl Place {
             bail!("This host does not run systemd. Use -no-start, and start the agent yourself");
         }
         let file = self.file();
+        let data = self.load()?.data_dir;
         if file.exists() {
+            let (file, data) = (file.display(), data.unwrap_or_default());
+            let data = data.display();
             bail!(
-                "This host is a member of a cluster already, see {}. To change that, stop the service, \
-                 and move this file and the data folder away",
-                file.display()
+                "This host is set up for a cluster already, with the key and the address in {file}. To start \
+                 over, run this and then repeat the command:\n\n  \
+                 systemctl stop portolan; mv {data} {data}.old; mv {file} {data}.old/\n\n\
+                 The host then lacks the services that were registered over HTTP, and a server its copy of \
+                 the cluster's data. Containers register again; those on networks need a restart."
             );
         }
-        let data = self.load()?.data_dir;
         let is_used = |data: &PathBuf| data.join("raft").exists() || data.join("serf").exists();
         if data.as_ref().is_some_and(is_used) {
             let data = data.unwrap_or_default();
@@ -428,7 +433,7 @@ mod tests {
         let (code, token) = run(&["cluster", "token", &folder]);
         assert_eq!((code, first.contains(&token)), (0, true), "{first}\n{token}");
         let (code, again) = run(&create);
-        assert_eq!((code, again.contains("member of a cluster already")), (1, true), "{again}");
+        assert_eq!((code, again.contains("set up for a cluster already")), (1, true), "{again}");
 
         std::fs::remove_file(&file).unwrap();
         let (code, text) = run(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);

@@ -22,6 +22,11 @@ pub(super) fn pairs(rows: &[(&str, String)]) -> String {
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// The characters of untrusted text without control characters, which could change the screen.
+pub(super) fn printable(text: &str) -> impl Iterator<Item = char> {
+    text.chars().filter(|sign| !sign.is_control())
+}
+
 /// Creates a row from its cells.
 pub(super) fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.iter().map(|&cell| cell.to_owned()).collect()

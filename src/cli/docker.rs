@@ -46,15 +46,25 @@ impl Docker {
 }
 
 fn rows(listed: &[Listed]) -> Vec<Vec<String>> {
-    let title = row(["CONTAINER", "PORT", "SERVICE", "FOUND AT", "TAGS", "ID"]);
-    let rows = listed.iter().map(|Listed { container, port, service }| match service {
+    let title = row(["CONTAINER", "PORT", "SERVICE", "FOUND AT", "CHECKS", "TAGS", "ID"]);
+    let rows = listed.iter().map(|Listed { container, port, service, checks }| match service {
         Ok(service) => {
             // Without an address, it is a port of this host.
             let place = match service.address.as_str() {
                 "" => service.port.to_string(),
                 address => host_port(address, service.port),
             };
-            row([container, port, &service.name, &place, &service.tags.join(","), &service.id])
+            let kinds: Vec<_> = checks.iter().map(|kind| kind.as_str()).collect();
+            let kinds = if kinds.is_empty() { "none".to_owned() } else { kinds.join(",") };
+            row([
+                container,
+                port,
+                &service.name,
+                &place,
+                &kinds,
+                &service.tags.join(","),
+                &service.id,
+            ])
         }
         Err(why) => row([container, port, "-", why]),
     });
@@ -64,7 +74,7 @@ fn rows(listed: &[Listed]) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Service;
+    use crate::model::{CheckKind, Service};
 
     #[test]
     fn a_port_is_a_service_or_the_reason_is_shown() {
@@ -72,6 +82,7 @@ mod tests {
             container: "shop-web-1".to_owned(),
             port: port.to_owned(),
             service,
+            checks: if port == "80/tcp" { vec![CheckKind::Http] } else { Vec::new() },
         };
         let (name, tags) = ("web".to_owned(), vec!["a".to_owned(), "b".to_owned()]);
         let service =
@@ -88,9 +99,9 @@ mod tests {
             listed("5432/tcp", Ok(inside)),
             listed("9/tcp", Err("not published".into())),
         ]);
-        let want = "CONTAINER   PORT      SERVICE  FOUND AT         TAGS  ID\n\
-                    shop-web-1  80/tcp    web      32768            a,b   w1\n\
-                    shop-web-1  5432/tcp  db       10.128.0.5:5432        d1\n\
+        let want = "CONTAINER   PORT      SERVICE  FOUND AT         CHECKS  TAGS  ID\n\
+                    shop-web-1  80/tcp    web      32768            http    a,b   w1\n\
+                    shop-web-1  5432/tcp  db       10.128.0.5:5432  none          d1\n\
                     shop-web-1  9/tcp     -        not published";
         assert_eq!(table(&rows), want);
     }

@@ -13,6 +13,12 @@ const START: &str = "\"systemctl status portolan\" and \"journalctl -u portolan\
     does not answer. On a new host, begin with \"portolan cluster create\" or \"portolan cluster join\".";
 const FOLDER: &str = "Name all files together, as in \"portolan validate /etc/portolan\".";
 const IDS: &str = "This needs the id of a service of this host. \"portolan docker ls\" shows those of containers.";
+const INSTANCES: &str =
+    "\"portolan catalog instances NAME\" shows the hosts and the health of a service.";
+const REMOVE: &str = "To remove a host, run \"portolan leave\" on that host. If it is dead, run \"portolan \
+    force-leave NAME\" on another one.";
+const NO_MEMBER: &str = "\"portolan members\" lists the names. A node without an agent is removed with \
+    PUT /v1/catalog/deregister.";
 
 /// How a command line begins, a part of its error, and the hint. The first match counts.
 const HINTS: &[(&str, &str, &str)] = &[
@@ -21,10 +27,29 @@ const HINTS: &[(&str, &str, &str)] = &[
     ("status", "does not answer", START),
     ("", "No cluster leader", "\"portolan status\" says what is wrong."),
     ("", "No known Consul servers", "\"portolan status\" says what is wrong."),
+    ("status", "Too many arguments", INSTANCES),
+    ("catalog services", "Too many arguments", INSTANCES),
     ("", "Too many arguments", "Options come before arguments. -help shows both."),
     ("", "Not enough arguments", "-help shows the arguments of this command."),
     ("", "invalid config key", "\"portolan config reference\" lists all keys."),
-    ("validate", "encrypt has invalid key", "\"portolan keygen\" prints a valid key for encrypt."),
+    ("", "check' expected a map, got 'slice'", "For several checks, name each block \"checks\"."),
+    (
+        "",
+        "service' expected a map, got 'slice'",
+        "For several services, name each block \"services\".",
+    ),
+    (
+        "logs",
+        "",
+        "\"journalctl -u portolan\" shows the log, and \"portolan monitor\" its new lines.",
+    ),
+    ("remove", "", REMOVE),
+    ("rm", "", REMOVE),
+    ("node r", "", REMOVE),
+    ("cluster r", "", REMOVE),
+    ("force-leave", "No node found", NO_MEMBER),
+    ("agent", "flag provided but not defined", "\"portolan agent -help\" lists all flags."),
+    ("", "encrypt has invalid key", "\"portolan keygen\" prints a valid key for encrypt."),
     ("validate", "Must specify", FOLDER),
     ("validate", "data_dir cannot be empty", FOLDER),
     ("maint", "No service registered", IDS),

@@ -109,6 +109,11 @@ impl Import {
                 return console.fail(failed());
             }
             console.print(format_args!("Imported: {key}"))?;
+            // Consul refuses such a key. It is written here, so that every export can be imported.
+            if key.starts_with('/') {
+                let why = "begins with a slash, which \"kv get\" and \"kv delete\" leave out";
+                console.print_error(format_args!("Warning: the key {key:?} {why}"))?;
+            }
         }
         Ok(DONE)
     }
@@ -192,6 +197,15 @@ mod tests {
         let (code, _, err, _) = run_with(&["kv", "import", &name], &[]);
         let why = "line 1 is not UTF-8 (byte 0xe9); save the file as UTF-8";
         assert_eq!((code, err), (1, format!("Cannot unmarshal data: {why}\n")));
+    }
+
+    #[test]
+    fn a_key_that_other_commands_cannot_name_is_warned_about() {
+        let (code, _, err, _) = run_with(&["kv", "import", r#"[{"key":"/a"}]"#], &[(200, "true")]);
+        assert!(
+            code == 0 && err.starts_with("Warning: the key \"/a\" begins with a slash"),
+            "{err}"
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::help_of;
 use super::path::ApiPath;
 use super::target::Target;
-use crate::model::AGENT_CHECK;
+use crate::model::{AGENT_CHECK, MemberStatus};
 
 /// What the agent's error contains if no member has the name.
 const NO_MEMBER: &str = "No node found with name";
@@ -30,7 +30,8 @@ pub(super) struct Join {
     args: Vec<String>,
 }
 
-/// Makes the agent leave the cluster and stop.
+/// Makes the agent leave the cluster and stop. It joins again at its next start, which "systemctl
+/// disable portolan" prevents.
 #[derive(Debug, clap::Args)]
 pub(super) struct Leave {
     #[command(flatten)]
@@ -113,6 +114,7 @@ impl ForceLeave {
         let query = [("prune", "1")];
         let query = if self.prune { &query[..] } else { &[] };
         let api = self.target.open()?;
+        let is_alive = is_alive(&api, name).await;
         let path = ApiPath::named("agent/force-leave/", name);
         let left = api.send(Method::PUT, path, query, Vec::new()).await;
         let left = left.context("Error force leaving")?;
@@ -125,8 +127,22 @@ impl ForceLeave {
             return Ok(DONE);
         }
         left.expect_done().context("Error force leaving")?;
+        if is_alive {
+            console.print_error(format_args!(
+                "{name} has not failed. As long as its agent runs, it stays a member: run \"portolan \
+                 leave\" there."
+            ))?;
+        }
         Ok(DONE)
     }
+}
+
+/// Whether the agent lists a living member with this name. The next request reports errors.
+async fn is_alive(api: &Api, name: &str) -> bool {
+    let members: Vec<Value> = api.get_json("agent/members", &[]).await.unwrap_or_default();
+    members
+        .iter()
+        .any(|member| member["Name"] == name && member["Status"] == MemberStatus::Alive as u8)
 }
 
 /// Removes the node of an agent that no longer exists, as after the import of a snapshot. Returns
@@ -167,7 +183,7 @@ mod tests {
 
     #[test]
     fn requests_are_sent_to_the_agent() {
-        let table: [(&[&str], &str, &str); 5] = [
+        let table: [(&[&str], &str, &str); 3] = [
             (
                 &["join", "-wan", "a"],
                 "PUT /v1/agent/join/a?wan=1",
@@ -175,8 +191,6 @@ mod tests {
             ),
             (&["leave"], "PUT /v1/agent/leave", "Graceful leave complete\n"),
             (&["reload"], "PUT /v1/agent/reload", "Configuration reload triggered\n"),
-            (&["force-leave", "n"], "PUT /v1/agent/force-leave/n", ""),
-            (&["force-leave", "-prune", "n"], "PUT /v1/agent/force-leave/n?prune=1", ""),
         ];
         for (line, request, shown) in table {
             let (code, out, err, got) = run_with(line, &[(200, "")]);
@@ -187,16 +201,30 @@ mod tests {
         let expected = "Error joining address 'a': Unexpected response code: 500 (no)\n\
                     Failed to join any nodes.\n";
         assert_eq!((code, err.as_str()), (1, expected));
+    }
+
+    #[test]
+    fn force_leave_says_what_happens_to_the_member() {
+        let members = (200, r#"[{"Name":"dead","Status":4},{"Name":"well","Status":1}]"#);
+        let (code, out, err, requests) =
+            run_with(&["force-leave", "-prune", "dead"], &[members, (200, "")]);
+        assert_eq!((code, out + &err), (0, String::new()));
+        assert_eq!(requests[1], "PUT /v1/agent/force-leave/dead?prune=1");
+        let (code, _, err, requests) = run_with(&["force-leave", "well"], &[members, (200, "")]);
+        assert!(code == 0 && err.starts_with("well has not failed."), "{err}");
+        assert_eq!(requests[1], "PUT /v1/agent/force-leave/well");
+
         let no_member = (500, "agent: No node found with name 'old'");
         let node = (200, r#"[{"Node":"old","CheckID":"serfHealth"}]"#);
         let (code, out, _, requests) =
-            run_with(&["force-leave", "old"], &[no_member, node, (200, "true")]);
+            run_with(&["force-leave", "old"], &[members, no_member, node, (200, "true")]);
         assert!(code == 0 && out.starts_with("old is no member. Removed its node"), "{out}");
-        assert_eq!(requests[2], r#"PUT /v1/catalog/deregister {"Node":"old"}"#);
-        let (code, _, _, requests) = run_with(&["force-leave", "OLD"], &[no_member, node]);
-        assert!(code == 1 && requests.len() == 2, "another name is another node: {requests:?}");
+        assert_eq!(requests[3], r#"PUT /v1/catalog/deregister {"Node":"old"}"#);
+        let (code, _, _, requests) = run_with(&["force-leave", "OLD"], &[members, no_member, node]);
+        assert!(code == 1 && requests.len() == 3, "another name is another node: {requests:?}");
         for checks in ["[]", r#"[{"Node":"old","CheckID":"disk"}]"#] {
-            let (code, _, err, _) = run_with(&["force-leave", "old"], &[no_member, (200, checks)]);
+            let (code, _, err, _) =
+                run_with(&["force-leave", "old"], &[members, no_member, (200, checks)]);
             assert!(code == 1 && err.contains("No node found with name 'old'"), "{err}");
         }
         let (code, _, err, _) = run_with(&["force-leave"], &[]);

@@ -50,6 +50,9 @@ enum Command {
     /// it: SERVICE_NAME=web, SERVICE_TAGS=a,b, SERVICE_CHECK_HTTP=/health, SERVICE_CHECK_TCP=1,
     /// SERVICE_CHECK_INTERVAL=10s, SERVICE_IGNORE=1. SERVICE_80_NAME and so on are for one port. To
     /// change them, create the container again.
+    ///
+    /// The name web.service.consul has the addresses of the hosts, so use the published port with it.
+    /// "portolan catalog instances web" shows that port.
     #[command(subcommand)]
     Docker(docker::Docker),
     Event(event::Event),
@@ -77,6 +80,8 @@ enum Command {
     Reload(membership::Reload),
     Rtt(rtt::Rtt),
     /// Registers services with the local agent, and deregisters them.
+    ///
+    /// "catalog instances" lists all services with their hosts, ports and health.
     #[command(subcommand)]
     Services(services::Services),
     /// Creates, shows, renews and destroys the sessions that hold locks.
@@ -121,23 +126,22 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     {
         return ExitCode::from(exit_code(cni::run(&environment, &mut console), &mut console));
     }
-    if let Some((word, rest)) = words.split_first()
-        && word == "agent"
-    {
-        if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
-            let shown = console.print(flag_help(program).trim_end()).map(|()| DONE);
-            return ExitCode::from(exit_code(shown, &mut console));
-        }
-        return match agent::load(rest, &mut console) {
-            Ok(config) => run_agent(config),
-            Err(code) => {
-                crate::node::close_kept_ports();
-                code
-            }
-        };
-    }
     let mut errors = Errors::new(&mut err);
-    let code = run_command_line(program, words, &mut Console { out: &mut out, err: &mut errors });
+    let mut console = Console { out: &mut out, err: &mut errors };
+    let code = match words.split_first() {
+        Some((word, rest)) if word == "agent" => {
+            if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
+                let shown = console.print(flag_help(program).trim_end()).map(|()| DONE);
+                return ExitCode::from(exit_code(shown, &mut console));
+            }
+            if let Some(config) = agent::load(rest, &mut console) {
+                return run_agent(config);
+            }
+            crate::node::close_kept_ports();
+            FAILED
+        }
+        _ => run_command_line(program, words, &mut console),
+    };
     if code != DONE && program != "consul" {
         drop(errors.print_hint(&unknown_command::meant(words))); // standard error may be closed
     }

@@ -11,7 +11,7 @@ use super::answer::Answer;
 use super::console::{Console, DONE};
 use super::path::ApiPath;
 use super::target::Servers;
-use crate::config::{api_name, parse_integer, read_services};
+use crate::config::{Definition, api_name, parse_integer, read_services};
 
 /// Sections whose field names the user chooses. These names are sent unchanged.
 const USER_NAMED: &[&str] =
@@ -93,16 +93,17 @@ impl Register {
             (Some(_), [_, ..]) => {
                 return console.fail("Service registration requires arguments or -name, not both.");
             }
-            (Some(_), []) => vec![self.request_body()?],
+            (Some(_), []) => vec![Definition { fields: self.request_body()?, file: String::new() }],
             (None, files) => read_all(files, console)?,
         };
         let api = self.target.open()?;
-        for service in services {
+        for Definition { fields: service, file } in services {
             let name = text_of(&service, "Name");
             let body = serde_json::to_vec(&service)?;
             let put = api.put("agent/service/register", &[], body).await;
+            let source = if file.is_empty() { file } else { format!(" of {file}") };
             put.and_then(Answer::expect_done)
-                .with_context(|| format!("Error registering service \"{name}\""))?;
+                .with_context(|| format!("Error registering service \"{name}\"{source}"))?;
             console.print(format_args!("Registered service: {name}"))?;
         }
         Ok(DONE)
@@ -153,7 +154,9 @@ impl Deregister {
                 return console.fail("Service deregistration requires arguments or -id, not both.");
             }
             (Some(id), []) => vec![id],
-            (None, files) => read_all(files, console)?.iter().map(id_of).collect(),
+            (None, files) => {
+                read_all(files, console)?.iter().map(|one| id_of(&one.fields)).collect()
+            }
         };
         let api = self.target.open()?;
         for id in ids {
@@ -176,11 +179,11 @@ impl Deregister {
 }
 
 /// Reads the definitions in files and folders, and prints which files were skipped.
-fn read_all(files: &[String], console: &mut Console<'_>) -> Result<Vec<Value>> {
+fn read_all(files: &[String], console: &mut Console<'_>) -> Result<Vec<Definition>> {
     let paths: Vec<_> = files.iter().map(PathBuf::from).collect();
     let (services, skipped) = read_services(&paths).context("Error")?;
     skipped.iter().try_for_each(|file| console.print_error(file))?;
-    Ok(services.iter().map(to_api).collect())
+    Ok(services.into_iter().map(|one| Definition { fields: to_api(&one.fields), ..one }).collect())
 }
 
 /// Converts the names in a definition from a file to those of the HTTP API.
@@ -277,6 +280,9 @@ mod tests {
         ]
         .concat();
         assert_eq!(requests, [format!("PUT /v1/agent/service/register {body}")]);
+        let (code, _, err, _) = run_with(&["services", "register", name], &[(400, "no")]);
+        let why = "Unexpected response code: 400 (no)";
+        assert_eq!((code, err), (1, format!("Error registering service \"w\" of {name}: {why}\n")));
         let (code, out, _, requests) = run_with(&["services", "deregister", name], &[(200, "")]);
         assert_eq!((code, out.as_str()), (0, "Deregistered service: w1\n"));
         assert_eq!(requests, ["PUT /v1/agent/service/deregister/w1"]);

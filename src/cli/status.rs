@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::api::Api;
+use super::columns::printable;
 use super::console::{Console, DONE};
 use super::target::Target;
 use crate::model::split_host_port;
@@ -16,6 +17,10 @@ use crate::model::split_host_port;
 const SHOWN_MAX: usize = 15;
 /// Maximum length of a problem on the screen, in characters.
 const PROBLEM_CHARS_MAX: usize = 400;
+
+/// The cure for an agent whose key is not that of its cluster.
+const OTHER_KEY: &str = ". \"portolan cluster token\" on another host prints a line with the key of the \
+    cluster; run that line here";
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -70,6 +75,7 @@ struct Report {
     members: Vec<Member>,
     services: usize,
     checks: Vec<Check>,
+    nodes: Vec<Node>,
     /// Why the catalog can't be read, if so.
     unreadable: Option<String>,
     /// Why the agent can't join its cluster, if so.
@@ -86,6 +92,14 @@ struct Member {
     #[serde(default)]
     tags: BTreeMap<String, String>,
     status: u8,
+}
+
+#[derive(Debug, Deserialize)]
+struct Node {
+    #[serde(rename = "Node")]
+    name: String,
+    #[serde(rename = "ID", default)]
+    id: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -136,6 +150,12 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
+            if report.checks.iter().any(|check| check.status == "critical") {
+                console.print(
+                    "DNS leaves out critical services, and those of lost hosts. \
+                     \"portolan catalog instances\" lists them.",
+                )?;
+            }
             if !report.leader.is_empty() && super::network::exists_any(&api).await {
                 console.print("Networks are not tested here: run \"portolan network check\".")?;
             }
@@ -169,22 +189,22 @@ impl Report {
         let agent: Agent = agent.context("Error asking the agent")?;
         let members = api.get_json("agent/members", &[]).await;
         let leader = api.get_json("status/leader", &[]).await;
-        let services = api.get_json::<BTreeMap<String, Vec<String>>>("catalog/services", stale);
-        let catalog = match services.await {
-            Ok(services) => {
-                let checks = api.get_json("health/state/any", stale).await;
-                checks.map(|checks| (services.len(), checks))
-            }
-            Err(error) => Err(error),
+        let catalog = async {
+            let services: BTreeMap<String, Vec<String>> =
+                api.get_json("catalog/services", stale).await?;
+            let checks = api.get_json("health/state/any", stale).await?;
+            anyhow::Ok((services.len(), checks, api.get_json("catalog/nodes", stale).await?))
         };
+        let catalog = catalog.await;
         let unreadable = catalog.as_ref().err().map(|error| format!("{error:#}"));
-        let (services, checks) = catalog.unwrap_or_default();
+        let (services, checks, nodes) = catalog.unwrap_or_default();
         Ok(Self {
             datacenter: agent.config.datacenter,
             leader: leader.unwrap_or_default(),
             members: members.context("Error reading the members")?,
             services,
             checks,
+            nodes,
             unreadable,
             join_error: agent.join_error,
             refused: agent.refused_agents,
@@ -196,7 +216,8 @@ impl Report {
         let mut problems = Vec::new();
         let mut add = |urgency, what: String| problems.push(Problem { urgency, what });
         if let Some(why) = &self.join_error {
-            let what = format!("this agent has not joined its cluster: {why}");
+            let cure = if why.contains("(option encrypt)") { OTHER_KEY } else { "" };
+            let what = format!("this agent has not joined its cluster: {why}{cure}");
             if self.leader.is_empty() {
                 // All other problems follow from this one.
                 return vec![Problem { urgency: Urgency::Critical, what }];
@@ -221,7 +242,7 @@ impl Report {
             add(
                 Urgency::Critical,
                 format!(
-                    "{kind} {} ({}) is gone, or its agent has stopped",
+                    "{kind} {} ({}) does not answer. If it runs, \"portolan status\" there says why",
                     member.name, member.addr
                 ),
             );
@@ -238,6 +259,13 @@ impl Report {
         }
         for refused in &self.refused {
             add(Urgency::Warning, format!("host {refused}"));
+        }
+        for Member { name, addr, .. } in self.members_without_their_name() {
+            let what = format!(
+                "host {name} ({addr}) can't register its services, because another node has this name \
+                 in the catalog. Give the host another node_name, or stop the other one"
+            );
+            add(Urgency::Warning, what);
         }
         let versions = self.versions();
         if versions.len() > 1 {
@@ -257,6 +285,16 @@ impl Report {
         }
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
+    }
+
+    /// The living members whose name belongs to a node with another id.
+    fn members_without_their_name(&self) -> impl Iterator<Item = &Member> {
+        let nodes = self.nodes.iter().filter(|node| !node.id.is_empty());
+        let ids: BTreeMap<_, _> = nodes.map(|node| (node.name.to_lowercase(), &node.id)).collect();
+        self.members.iter().filter(move |member| {
+            let both = ids.get(&member.name.to_lowercase()).zip(member.tags.get("id"));
+            member.is_alive() && both.is_some_and(|(holder, own)| !holder.eq_ignore_ascii_case(own))
+        })
     }
 
     /// The names of the living members by the version of their program.
@@ -358,13 +396,7 @@ fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()>
     }
     for problem in problems.iter().take(SHOWN_MAX) {
         let mark = if problem.urgency == Urgency::Critical { "CRITICAL" } else { "WARNING " };
-        // Outputs of checks are untrusted: without control characters they can't change the screen.
-        let what: String = problem
-            .what
-            .chars()
-            .filter(|sign| !sign.is_control())
-            .take(PROBLEM_CHARS_MAX)
-            .collect();
+        let what: String = printable(&problem.what).take(PROBLEM_CHARS_MAX).collect();
         console.print(format_args!("{mark}  {what}"))?;
     }
     let more = problems.len().saturating_sub(SHOWN_MAX);
@@ -386,15 +418,16 @@ mod tests {
             r#"[{{"Name":"h1","Addr":"10.0.0.1","Status":1,
                 "Tags":{{"role":"consul","port":"8300","portolan":"0.2.0"}}}},
               {{"Name":"h2","Addr":"10.0.0.2","Status":{lost},
-                "Tags":{{"role":"node","portolan":"{version}"}}}}]"#
+                "Tags":{{"role":"node","id":"2","portolan":"{version}"}}}}]"#
         )
     }
 
     fn status(line: &[&str], members: &str, leader: &str, checks: &str) -> (u8, String) {
-        let answers = [AGENT, (200, members), (200, leader), SERVICES, (200, checks)];
+        let nodes = (200, r#"[{"Node":"h1","ID":""},{"Node":"H2","ID":"2"}]"#);
+        let answers = [AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes];
         let (code, out, err, requests) = run_with(line, &answers);
         assert_eq!(err, "");
-        assert_eq!(requests.len(), 5, "{requests:?}");
+        assert_eq!(requests.len(), 6, "{requests:?}");
         (code, out)
     }
 
@@ -422,10 +455,21 @@ mod tests {
         let (code, out) = status(&["status"], &members(4, "0.2.0"), "\"\"", checks);
         let want = "dc1: 1 host with 1 server, leader none; 2 services\n\
             CRITICAL  there is no leader: nothing can be written. Are most servers running?\n\
-            CRITICAL  host h2 (10.0.0.2) is gone, or its agent has stopped\n\
+            CRITICAL  host h2 (10.0.0.2) does not answer. If it runs, \"portolan status\" there says why\n\
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
-            WARNING   host h1 is warning, check \"disk\": 90 % full\n";
+            WARNING   host h1 is warning, check \"disk\": 90 % full\n\
+            DNS leaves out critical services, and those of lost hosts. \"portolan catalog instances\" lists them.\n";
         assert_eq!((code, out.as_str()), (2, want));
+    }
+
+    #[test]
+    fn a_host_whose_name_another_node_has_is_a_warning() {
+        let members = members(1, "0.2.0").replace(r#""id":"2""#, r#""id":"3""#);
+        let (code, out) = status(&["status"], &members, "\"10.0.0.1:8300\"", "[]");
+        assert!(
+            code == 1 && out.contains("host h2 (10.0.0.2) can't register its services"),
+            "{out}"
+        );
     }
 
     #[test]

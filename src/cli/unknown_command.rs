@@ -1,6 +1,8 @@
 //! What happens to a word that names no command: some are what people call a command, and all others
 //! are named in the error, with the nearest command.
 
+use std::collections::BTreeSet;
+
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
@@ -12,6 +14,8 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["services", "ls"], &["catalog", "services"]),
     (&["service", "list"], &["catalog", "services"]),
     (&["service", "ls"], &["catalog", "services"]),
+    (&["services", "health"], &["catalog", "instances"]),
+    (&["checks"], &["catalog", "instances"]),
     (&["service"], &["services"]),
     (&["nodes"], &["catalog", "nodes"]),
     (&["node", "list"], &["catalog", "nodes"]),
@@ -28,7 +32,8 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["cluster", "status"], &["status"]),
     (&["cluster", "init"], &["cluster", "create"]),
     (&["ps"], &["docker", "ls"]),
-    (&["logs"], &["monitor"]),
+    (&["hosts"], &["members"]),
+    (&["cluster", "leave"], &["leave"]),
 ];
 
 /// Replaces the words that name no command but have an obvious meaning.
@@ -70,6 +75,12 @@ pub(super) fn nearest_flag(command: &Command, word: &str) -> Option<String> {
 }
 
 fn nearest(command: &Command, word: &str) -> Option<String> {
+    // clap suggests nothing for swapped letters in a short word, such as `gte`.
+    let letters = |word: &str| word.chars().collect::<BTreeSet<_>>();
+    let mut names = command.get_subcommands().map(Command::get_name);
+    if let Some(name) = names.find(|name| letters(name) == letters(word)) {
+        return Some(name.to_owned());
+    }
     let error = command.clone().try_get_matches_from([command.get_name(), word]).err()?;
     match error.get(ContextKind::SuggestedSubcommand)? {
         ContextValue::Strings(names) => names.first().cloned(),

@@ -57,12 +57,7 @@ impl Validate {
             return console.fail("Must specify at least one config file or directory");
         }
         let paths: Vec<_> = self.args.iter().map(PathBuf::from).collect();
-        let validated = validate(&paths, format).map_err(|error| error.to_string());
-        let validated = validated.and_then(|config| match node::validate(&config) {
-            Ok(()) => Ok(config),
-            Err(error) => Err(error.to_string()),
-        });
-        match validated {
+        match validate(&paths, format, &node::validate) {
             Err(error) => console.fail(format_args!("Config validation failed: {error}")),
             Ok(_) if self.quiet => Ok(DONE),
             Ok(config) => {

@@ -105,11 +105,10 @@ pub struct Definition {
 /// # Errors
 ///
 /// A file can't be read, is neither JSON nor HCL, or has an unknown key.
-pub fn read_services(paths: &[PathBuf]) -> Result<(Vec<Value>, Vec<String>), ConfigError> {
+pub fn read_services(paths: &[PathBuf]) -> Result<(Vec<Definition>, Vec<String>), ConfigError> {
     let mut messages = Vec::new();
     let layer = read_paths(paths, None, &mut messages)?.merged();
-    let services = layer.definitions("services").into_iter().map(|one| one.fields);
-    Ok((services.collect(), messages))
+    Ok((layer.definitions("services"), messages))
 }
 
 /// A message for each part of a service that is not registered: its sidecar, because there is no
@@ -328,6 +327,7 @@ fn normalize_object(bare: &str, value: &Value) -> Option<Value> {
             weights.extend(
                 configured
                     .iter()
+                    .filter(|(_, weight)| !weight.is_null())
                     .map(|(key, value)| (key.to_lowercase(), normalize_integer(value))),
             );
             Some(Value::Object(weights))
@@ -484,7 +484,8 @@ mod tests {
         let shown = json!({"proxy": {"DestinationServiceID": "a", "Config": {"a_b": {"c_d": 1}},
             "Upstreams": [{"LocalBindPort": 1}]}, "connect": {"Native": true}});
         assert_eq!(read("service", &configured).unwrap().0, json!([shown]));
-        let configured = json!({"connect": {"sidecar_service": {}}, "weights": {"Passing": 3}});
+        let configured =
+            json!({"connect": {"sidecar_service": {}}, "weights": {"Passing": 3, "warning": null}});
         let shown = json!({"weights": {"passing": 3, "warning": 1}});
         assert_eq!(read("service", &configured).unwrap().0, json!([shown]));
     }

@@ -18,6 +18,9 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of entries in a configuration directory.
 const FOLDER_ENTRIES_MAX: usize = 4096;
 
+/// Validates values whose rules belong to other modules, such as the key in `encrypt`.
+pub type Rules<'a> = &'a dyn Fn(&Config) -> Result<(), String>;
+
 /// The syntax of a configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
@@ -65,6 +68,15 @@ impl Config {
     ///
     /// Source: Consul agent configuration, "Configuration Files".
     pub fn load(args: &[String]) -> Result<Self, ConfigError> {
+        Self::load_checked(args, &|_| Ok(()))
+    }
+
+    /// Like [`Config::load`], with further rules.
+    ///
+    /// # Errors
+    ///
+    /// Also that of `rules`, with the file that has the invalid value.
+    pub fn load_checked(args: &[String], rules: Rules<'_>) -> Result<Self, ConfigError> {
         let flags = Flags::parse(args)?;
         let mut warnings = Vec::new();
         let (mut layer, single) = flags.values.split_lists();
@@ -75,7 +87,8 @@ impl Config {
             let name = format!("flags-{at}.hcl");
             layer.merge(parse(&name, fragment, Format::Hcl, &mut warnings)?);
         }
-        build(flags.dev, layer, warnings).map_err(|error| files.locate(error))
+        checked(build(flags.dev, layer, warnings), rules)
+            .map_err(|error| files.locate(error, rules))
     }
 }
 
@@ -83,11 +96,22 @@ impl Config {
 ///
 /// # Errors
 ///
-/// The same as for [`Config::load`].
-pub fn validate(paths: &[PathBuf], format: Option<Format>) -> Result<Config, ConfigError> {
+/// The same as for [`Config::load_checked`].
+pub fn validate(
+    paths: &[PathBuf],
+    format: Option<Format>,
+    rules: Rules<'_>,
+) -> Result<Config, ConfigError> {
     let mut warnings = Vec::new();
     let files = read_paths(paths, format, &mut warnings)?;
-    build(false, files.merged(), warnings).map_err(|error| files.locate(error))
+    checked(build(false, files.merged(), warnings), rules)
+        .map_err(|error| files.locate(error, rules))
+}
+
+fn checked(built: Result<Config, ConfigError>, rules: Rules<'_>) -> Result<Config, ConfigError> {
+    let config = built?;
+    rules(&config).map_err(ConfigError)?;
+    Ok(config)
 }
 
 /// The values of each file, in the order in which the files are merged.
@@ -104,15 +128,18 @@ impl Files {
 
     /// If there are several files, adds the name of the one that has this error by itself. Values
     /// are validated after the files are merged, because a later file may correct an earlier one.
-    fn locate(&self, error: ConfigError) -> ConfigError {
+    fn locate(&self, error: ConfigError, rules: Rules<'_>) -> ConfigError {
         let has_error = |layer: &Layer| {
             let mut alone = Layer::read(&serde_json::json!({"data_dir": "."})).unwrap_or_default();
             alone.merge(layer.clone());
-            build(false, alone, Vec::new()).is_err_and(|own| own == error)
+            checked(build(false, alone, Vec::new()), rules).is_err_and(|own| own == error)
         };
         match self.0.iter().rfind(|(_, layer)| self.0.len() > 1 && has_error(layer)) {
-            Some((file, _)) => ConfigError(format!("{error} (in {})", file.display())),
-            None => error,
+            // The error of a definition has its file already.
+            Some((file, _)) if !error.0.contains(&*file.to_string_lossy()) => {
+                ConfigError(format!("{error} (in {})", file.display()))
+            }
+            _ => error,
         }
     }
 }

@@ -50,7 +50,7 @@ pub use docker::{ContainerNaming, DockerOptions};
 pub use duration::{format as format_duration, parse as parse_duration};
 pub use environment::{CniEnvironment, Environment, cni_environment, environment, host_name};
 pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
-pub use load::{Format, os_error_text, validate};
+pub use load::{Format, Rules, os_error_text, validate};
 pub use options::{Kind, OPTIONS, Setting, Support};
 pub use own_address::{address_towards, own_address};
 pub use values::{

@@ -20,26 +20,31 @@ const TLS_DETAILS: &[&str] = &["dns_san", "ip_san", "tls_cipher_suites", "tls_mi
 ///
 /// # Errors
 ///
-/// An option asks for protection that this program doesn't have.
+/// Options ask for protection that this program doesn't have. The error names all of them.
 pub(super) fn check_unsupported(
     configured: &Layer,
     warnings: &mut Vec<String>,
 ) -> Result<(), ConfigError> {
+    let mut refused = Vec::new();
     for (setting, value) in configured.iter() {
         let key = setting.key;
         match setting.support {
-            Support::Refused if is_enabled(value) => {
-                return Err(ConfigError::new(format!(
-                    "{key} is not supported yet. Remove it to start without this protection"
-                )));
-            }
+            Support::Refused if is_enabled(value) => refused.push(key),
             Support::Warned if is_enabled(value) != ALWAYS_TRUE.contains(&key) => {
                 warnings.push(format!("config key {key} is accepted but has no effect yet"));
             }
             Support::Used | Support::Ignored | Support::Warned | Support::Refused => {}
         }
     }
-    Ok(())
+    let (verb, pronoun) = match refused.len() {
+        0 => return Ok(()),
+        1 => ("is", "it"),
+        _ => ("are", "them"),
+    };
+    Err(ConfigError::new(format!(
+        "{} {verb} not supported yet. Remove {pronoun} to start without this protection",
+        refused.join(", ")
+    )))
 }
 
 /// Returns false for a value that switches a feature off: empty, `false`, or a port below 1.
@@ -86,6 +91,8 @@ mod tests {
                 format!("{key} is not supported yet. Remove it to start without this protection");
             assert_eq!(load(hcl), Err(message), "{hcl}");
         }
+        let both = "acl.enabled, ca_file are not supported yet. Remove them to start without this protection";
+        assert_eq!(load("ca_file = \"a\" acl { enabled = true }"), Err(both.to_owned()));
         let off = "acl { enabled = false }\nencrypt = \"\"\nverify_incoming = false\n\
                    tls { defaults { verify_incoming = false } }\nports { https = -1 }";
         assert_eq!(load(off), Ok(Vec::new()));

@@ -6,7 +6,7 @@ use bollard::Docker;
 use bollard::errors::Error;
 
 use crate::agent::engine_error;
-use crate::model::Service;
+use crate::model::{CheckKind, Service};
 
 use super::container::Container;
 use super::networks::list_networks;
@@ -21,6 +21,8 @@ pub struct Listed {
     pub port: String,
     /// Its service, or why it is none.
     pub service: Result<Service, String>,
+    /// The kinds of the service's checks.
+    pub checks: Vec<CheckKind>,
 }
 
 /// Lists the ports of all running containers, ordered by container and port. Registers nothing.
@@ -47,11 +49,13 @@ pub async fn list_services(options: &Options) -> Result<Vec<Listed>, String> {
         let name = &container.name;
         if found.is_empty() {
             let (port, service) = (String::new(), Err("has no port".to_owned()));
-            listed.push(Listed { container: name.clone(), port, service });
+            listed.push(Listed { container: name.clone(), port, service, checks: Vec::new() });
         }
         listed.extend(found.into_iter().map(|(port, service)| Listed {
             container: name.clone(),
             port: port.to_string(),
+            checks:
+                service.iter().flat_map(|found| &found.checks).map(|it| it.check.kind).collect(),
             service: service.map(|found| found.service).map_err(|no| no.why),
         }));
     }

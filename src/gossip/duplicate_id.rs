@@ -229,7 +229,10 @@ impl Membership {
         }
         let named = shared.table.alive_named(&profile.member.name).into_iter();
         let duplicate = |identity: Identity| {
-            let why = format!("its name is that of another node, at {}", identity.address);
+            let why = format!(
+                "its name is that of another node, at {}; give it another node_name",
+                identity.address
+            );
             Duplicate { identity, why }
         };
         named.filter(|identity| identity.address != caller.address).map(duplicate).collect()

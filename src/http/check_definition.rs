@@ -38,7 +38,11 @@ const INVALID_STATUS_IN_SERVICE: &str = "Status for checks must 'passing', 'warn
 ///
 /// Source: Consul HTTP API, "Register Check".
 pub fn parse_check(value: &Value) -> Result<CheckSpec, String> {
-    let spec = check(value).map_err(DefinitionError::into_text)?;
+    let spec = check(value).map_err(|error| match error.into_text() {
+        // Only clients of the API compare this text.
+        text if text == INVALID_STATUS => format!("{text}: use passing, warning or critical"),
+        text => text,
+    })?;
     Ok(CheckSpec { from_file: true, ..spec })
 }
 
@@ -411,7 +415,10 @@ mod tests {
             assert_eq!(parse_service(&value).unwrap_err(), want, "{value}");
         }
         let weird = json!({"Name": "c", "HTTP": "x", "Status": "weird"});
-        assert_eq!(parse_check(&weird).unwrap_err(), "Bad check status");
+        assert_eq!(
+            parse_check(&weird).unwrap_err(),
+            "Bad check status: use passing, warning or critical"
+        );
     }
 
     #[test]

@@ -174,6 +174,25 @@ pub enum CheckKind {
     Alias,
 }
 
+impl CheckKind {
+    /// Consul's name for this kind.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "",
+            Self::Ttl => "ttl",
+            Self::Http => "http",
+            Self::Tcp => "tcp",
+            Self::Maintenance => "maintenance",
+            Self::Script => "script",
+            Self::Docker => "docker",
+            Self::Udp => "udp",
+            Self::Grpc => "grpc",
+            Self::H2ping => "h2ping",
+            Self::Alias => "alias",
+        }
+    }
+}
+
 /// How a check is run, as far as the catalog shows it. Durations are in milliseconds, and 0 means
 /// unset.
 ///

@@ -18,10 +18,13 @@ use crate::http;
 use crate::model::Service;
 
 /// The definitions of one configuration, parsed and validated.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Definitions {
     services: Vec<(Service, Vec<CheckSpec>)>,
     checks: Vec<CheckSpec>,
+    /// For the id of each service that a check refers to, the definition of the first such check. The
+    /// service may come from the HTTP API, so only the registration shows whether it exists.
+    referring: BTreeMap<String, Definition>,
 }
 
 /// The ids of the services from the configuration, as they are stored in the data folder. Checks
@@ -49,7 +52,7 @@ impl Definitions {
             return Err(NodeError::Config(why.to_owned()));
         }
         validate_meta(&config.node_meta)?;
-        let mut definitions = Self { services: Vec::new(), checks: Vec::new() };
+        let mut definitions = Self::default();
         for definition in &config.services {
             let (service, checks) =
                 http::parse_service(&definition.fields).map_err(|why| invalid(definition, &why))?;
@@ -65,6 +68,8 @@ impl Definitions {
                 return Err(invalid(definition, "CheckID missing"));
             }
             scripts.validate(&check).map_err(|why| invalid(definition, &why.to_string()))?;
+            let service = check.check.service_id.clone();
+            definitions.referring.entry(service).or_insert_with(|| definition.clone());
             definitions.checks.push(check);
         }
         Ok(definitions)
@@ -91,7 +96,13 @@ impl Definitions {
         for id in old.services.difference(&new.services) {
             ignore_unknown(agent.deregister_service(id).await).map_err(refused)?;
         }
-        agent.configure(self.services, self.checks).await.map_err(refused)?;
+        let configured = agent.configure(self.services, self.checks).await;
+        if let Err(error @ AgentError::UnknownService(id)) = &configured
+            && let Some(definition) = self.referring.get(id)
+        {
+            return Err(invalid(definition, &error.to_string()));
+        }
+        configured.map_err(refused)?;
         if old == new { Ok(()) } else { store(&path, dir, &new) }
     }
 

@@ -23,11 +23,12 @@ use crate::telemetry::{LogHandle, LogMonitor, LogOptions, LogRotation, init_logs
 ///
 /// # Errors
 ///
-/// The first [`NodeError`] with which a node would refuse to start.
-pub fn validate(config: &Config) -> Result<(), NodeError> {
-    data_dir::validate(config)?;
-    keyring::validate(config)?;
-    Definitions::read(config, Scripts::On).map(drop)
+/// The first reason for which a node would refuse to start.
+pub fn validate(config: &Config) -> Result<(), String> {
+    data_dir::validate(config)
+        .and_then(|()| keyring::validate(config))
+        .and_then(|()| Definitions::read(config, Scripts::On).map(drop))
+        .map_err(|error| error.to_string())
 }
 
 /// Runs a node until a signal stops it. `args` are the command line's arguments, from which

@@ -5,25 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
-use super::columns::{row, table};
-use super::console::{Console, DONE};
-use super::path::ApiPath;
-use super::target::Servers;
+use crate::cli::columns::{row, table};
+use crate::cli::console::{Console, DONE};
+use crate::cli::path::ApiPath;
+use crate::cli::target::Servers;
 
 /// How many characters of a node's id the short list shows.
 const ID_LETTERS: usize = 8;
 
 /// Lists the datacenters, nodes and services of the cluster.
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum Catalog {
+pub(in crate::cli) enum Catalog {
     Datacenters(Datacenters),
+    Instances(super::instances::Instances),
     Nodes(Nodes),
     Services(Services),
 }
 
 /// Lists all known datacenters.
 #[derive(Debug, clap::Args)]
-pub(super) struct Datacenters {
+pub(in crate::cli) struct Datacenters {
     #[command(flatten)]
     target: Servers,
     #[arg(hide = true)]
@@ -32,7 +33,7 @@ pub(super) struct Datacenters {
 
 /// Lists the nodes of a datacenter.
 #[derive(Debug, clap::Args)]
-pub(super) struct Nodes {
+pub(in crate::cli) struct Nodes {
     #[command(flatten)]
     target: Servers,
     /// Show full ids, tagged addresses and metadata.
@@ -54,9 +55,9 @@ pub(super) struct Nodes {
     args: Vec<String>,
 }
 
-/// Lists the registered services of a datacenter.
+/// Lists the names of the services of a datacenter. "instances" shows their hosts and health.
 #[derive(Debug, clap::Args)]
-pub(super) struct Services {
+pub(in crate::cli) struct Services {
     #[command(flatten)]
     target: Servers,
     /// Show only the services of this node.
@@ -105,16 +106,17 @@ struct NodeService {
 }
 
 impl Catalog {
-    pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let (Self::Datacenters(Datacenters { args, .. })
-        | Self::Nodes(Nodes { args, .. })
-        | Self::Services(Services { args, .. })) = &self;
-        if !args.is_empty() {
-            let got = args.len();
-            return console.wrong_number_of_arguments(0, got);
-        }
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
+            Self::Datacenters(Datacenters { args, .. })
+            | Self::Nodes(Nodes { args, .. })
+            | Self::Services(Services { args, .. })
+                if !args.is_empty() =>
+            {
+                console.wrong_number_of_arguments(0, args.len())
+            }
             Self::Datacenters(datacenters) => datacenters.run(console).await,
+            Self::Instances(instances) => instances.run(console).await,
             Self::Nodes(nodes) => nodes.run(console).await,
             Self::Services(services) => services.run(console).await,
         }
@@ -232,7 +234,7 @@ fn joined(map: Option<&BTreeMap<String, String>>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fake_agent::run_with;
+    use crate::cli::fake_agent::run_with;
 
     #[test]
     fn output_is_consuls() {

@@ -162,7 +162,7 @@ impl Inspect {
             .hosts
             .iter()
             .map(|host| row([&host.name, &host.address, &host.blocks.join(" ")]));
-        let title = row(["HOST", "ADDRESS", "CONTAINERS"]);
+        let title = row(["HOST", "ADDRESS", "ADDRESSES FOR CONTAINERS"]);
         console.print(table(&std::iter::once(title).chain(hosts).collect::<Vec<_>>()))?;
         Ok(DONE)
     }

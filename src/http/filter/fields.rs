@@ -4,7 +4,7 @@
 //! API, section "Filtering" of each endpoint. `Interval`, `Timeout` and `ExposedPort` exist since
 //! Consul 1.10.
 
-use crate::http::wire::{duration, kind_name};
+use crate::http::wire::duration;
 use crate::model::{Check, Instance, Node, Service, ServiceAddress, Weights};
 
 use super::bind::Field::{self, Bool, Computed, Integer, StringMap, Strings, Text};
@@ -80,7 +80,7 @@ pub(in crate::http) fn check(name: &str) -> Option<Field<Check>> {
         "ServiceID" => Text(|check| &check.service_id),
         "ServiceName" => Text(|check| &check.service_name),
         "ServiceTags" => Strings(|check| &check.service_tags),
-        "Type" => Text(|check| kind_name(check.kind)),
+        "Type" => Text(|check| check.kind.as_str()),
         "Interval" => Computed(|check| duration(check.definition.interval_ms).unwrap_or_default()),
         "Timeout" => Computed(|check| duration(check.definition.timeout_ms).unwrap_or_default()),
         "ExposedPort" => Integer(|_| 0),

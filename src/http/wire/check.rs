@@ -50,7 +50,7 @@ impl<'a> CheckJson<'a> {
             service_id: &check.service_id,
             service_name: &check.service_name,
             service_tags: Some(&check.service_tags),
-            kind: kind_name(check.kind),
+            kind: check.kind.as_str(),
             interval: duration(check.definition.interval_ms).unwrap_or_default(),
             timeout: duration(check.definition.timeout_ms).unwrap_or_default(),
             exposed_port: 0,
@@ -76,23 +76,6 @@ fn is_run_by_agent(check: &Check) -> bool {
     let CheckDefinition { interval_ms, timeout_ms, .. } = check.definition;
     let bare = CheckDefinition { interval_ms, timeout_ms, ..CheckDefinition::default() };
     check.kind != CheckKind::None && check.definition == bare
-}
-
-/// Consul's name for the kind of a check.
-pub(in crate::http) fn kind_name(kind: CheckKind) -> &'static str {
-    match kind {
-        CheckKind::None => "",
-        CheckKind::Ttl => "ttl",
-        CheckKind::Http => "http",
-        CheckKind::Tcp => "tcp",
-        CheckKind::Maintenance => "maintenance",
-        CheckKind::Script => "script",
-        CheckKind::Docker => "docker",
-        CheckKind::Udp => "udp",
-        CheckKind::Grpc => "grpc",
-        CheckKind::H2ping => "h2ping",
-        CheckKind::Alias => "alias",
-    }
 }
 
 /// Formats a duration as Go prints it. Returns `None` for 0.

@@ -18,7 +18,7 @@ pub(super) use catalog::{
     AgentServiceJson, CatalogServiceJson, InstanceJson, NodeJson, NodeServiceListJson,
     NodeServiceMapJson,
 };
-pub(super) use check::{CheckJson, duration, kind_name};
+pub(super) use check::{CheckJson, duration};
 pub(super) use coordinate::{CoordinateJson, DatacenterCoordinatesJson, NodeCoordinateJson};
 pub(super) use event::EventJson;
 pub(super) use kv::KvListJson;

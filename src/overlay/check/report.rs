@@ -119,7 +119,10 @@ impl CheckReport {
         let absent: Vec<_> = absent.map(|member| member.name.as_str()).collect();
         let problems = silent.into_iter().map(|host| {
             let cure = if is_down(host) {
-                format!("Start {host}, or forget it with \"portolan force-leave {host}\".")
+                format!(
+                    "If {host} runs, \"portolan status\" there says why. Otherwise start it, or forget it \
+                     with \"portolan force-leave {host}\"."
+                )
             } else {
                 format!("The agent on {host} is overloaded, or has to be updated: see its log.")
             };
