@@ -25,6 +25,7 @@ use super::validate::random_key;
 use crate::config::{Config, address_towards, own_address};
 use crate::model::split_host_port;
 use crate::node::primary_gossip_key;
+use crate::time::wall_seconds;
 
 /// How many hosts become servers.
 const SERVERS: usize = 3;
@@ -168,7 +169,12 @@ impl Join {
         };
         // A host may try again if it did not reach the cluster the first time.
         match self.place.is_server_with(&token)? {
-            None => self.place.must_be_free()?,
+            None => {
+                if self.place.has_other_key(&token)? {
+                    console.print_error("The key of this host differs from that in the token.")?;
+                }
+                self.place.must_be_free()?;
+            }
             Some(false) => {}
             Some(true) => return console.fail("This host is a server of this cluster already"),
         }
@@ -238,6 +244,11 @@ impl Place {
         Ok(is_same.then_some(config.server))
     }
 
+    /// Whether this host is set up for a cluster with a key that differs from the token's.
+    fn has_other_key(&self, token: &ClusterToken) -> Result<bool> {
+        Ok(self.file().exists() && primary_gossip_key(&self.load()?)?.as_ref() != Some(&token.key))
+    }
+
     /// Refuses a host that is a member of a cluster, or has the data of one, or can't start the
     /// service.
     fn must_be_free(&self) -> Result<()> {
@@ -245,16 +256,19 @@ impl Place {
             bail!("This host does not run systemd. Use -no-start, and start the agent yourself");
         }
         let file = self.file();
-        let data = self.load()?.data_dir;
+        let Config { data_dir: data, server, .. } = self.load()?;
         if file.exists() {
-            let (file, data) = (file.display(), data.unwrap_or_default());
-            let data = data.display();
+            let lost = if server {
+                "This host is a server. If it is the only one, the cluster's data is only in what this moves away."
+            } else {
+                "Services that were registered over HTTP have to be registered again."
+            };
             bail!(
-                "This host is set up for a cluster already, with the key and the address in {file}. To start \
-                 over, run this and then repeat the command:\n\n  \
-                 systemctl stop portolan; mv {data} {data}.old; mv {file} {data}.old/\n\n\
-                 The host then lacks the services that were registered over HTTP, and a server its copy of \
-                 the cluster's data. Containers register again; those on networks need a restart."
+                "This host is set up for a cluster already, with the key and the address in {}. To start \
+                 over, run this and then repeat the command:\n\n  {}\n\n\
+                 {lost} Containers register again; those on networks need a restart.",
+                file.display(),
+                self.start_over(&data.unwrap_or_default()),
             );
         }
         let is_used = |data: &PathBuf| data.join("raft").exists() || data.join("serf").exists();
@@ -263,6 +277,15 @@ impl Place {
             bail!("{} has the data of another cluster. Move it away first", data.display());
         }
         Ok(())
+    }
+
+    /// The line for a shell that moves `cluster.hcl` and the data folder into a new folder beside the latter.
+    fn start_over(&self, data: &Path) -> String {
+        let quoted = |path: &Path| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
+        let old = quoted(&data.with_file_name(format!("portolan-old-{}", wall_seconds())));
+        let stop = if self.no_start { "" } else { "systemctl stop portolan && " };
+        let data = if data.exists() { quoted(data) + " " } else { String::new() };
+        format!("{stop}mkdir -m 700 {old} && mv {data}{} {old}", quoted(&self.file()))
     }
 
     /// Writes `cluster.hcl`. Only its owner and group can read it, because it has the gossip key.
@@ -434,6 +457,8 @@ mod tests {
         assert_eq!((code, first.contains(&token)), (0, true), "{first}\n{token}");
         let (code, again) = run(&create);
         assert_eq!((code, again.contains("set up for a cluster already")), (1, true), "{again}");
+        let (code, text) = run(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);
+        assert_eq!((code, text.contains("key of this host differs")), (1, true), "{text}");
 
         std::fs::remove_file(&file).unwrap();
         let (code, text) = run(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);
@@ -462,6 +487,27 @@ mod tests {
         std::fs::write(data.join("serf/local.keyring"), keys).unwrap();
         let (code, text) = run(&["cluster", "token", &folder]);
         assert_eq!((code, text.contains(&format!("127.0.0.1,dc1,{second}"))), (0, true), "{text}");
+    }
+
+    #[test]
+    fn the_line_to_start_over_works() {
+        for has_data in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let (folder, data) =
+                (format!("-config-dir={}", dir.path().display()), dir.path().join("it's here"));
+            let text = format!("data_dir = \"{}/\"\nnode_name = \"n\"", data.display());
+            std::fs::write(dir.path().join("a.hcl"), text).unwrap();
+            let create = ["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1"];
+            assert_eq!(run(&create).0, 0);
+            if has_data {
+                std::fs::create_dir_all(data.join("raft")).unwrap();
+            }
+            let (_, refusal) = run(&create);
+            assert!(refusal.contains("This host is a server."), "{refusal}");
+            let line = refusal.lines().find(|line| line.starts_with("  ")).unwrap();
+            assert!(Command::new("sh").args(["-c", line]).status().unwrap().success(), "{line}");
+            assert_eq!(run(&create).0, 0, "{line}");
+        }
     }
 
     #[test]

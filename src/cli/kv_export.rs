@@ -111,7 +111,7 @@ impl Import {
             console.print(format_args!("Imported: {key}"))?;
             // Consul refuses such a key. It is written here, so that every export can be imported.
             if key.starts_with('/') {
-                let why = "begins with a slash, which \"kv get\" and \"kv delete\" leave out";
+                let why = "begins with a slash. \"kv get\" and \"kv delete\" remove that slash, and so reach another key";
                 console.print_error(format_args!("Warning: the key {key:?} {why}"))?;
             }
         }

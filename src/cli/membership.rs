@@ -30,8 +30,8 @@ pub(super) struct Join {
     args: Vec<String>,
 }
 
-/// Makes the agent leave the cluster and stop. It joins again at its next start, which "systemctl
-/// disable portolan" prevents.
+/// Makes the agent leave the cluster and stop. It joins again at its next start; "systemctl disable
+/// portolan" keeps it from starting at boot.
 #[derive(Debug, clap::Args)]
 pub(super) struct Leave {
     #[command(flatten)]

@@ -20,7 +20,7 @@ const PROBLEM_CHARS_MAX: usize = 400;
 
 /// The cure for an agent whose key is not that of its cluster.
 const OTHER_KEY: &str = ". \"portolan cluster token\" on another host prints a line with the key of the \
-    cluster; run that line here";
+    cluster. Run that line here: it says how to start over";
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -153,7 +153,8 @@ impl Status {
             if report.checks.iter().any(|check| check.status == "critical") {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \
-                     \"portolan catalog instances\" lists them.",
+                     \"portolan catalog instances\" lists them.\n\
+                     Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\".",
                 )?;
             }
             if !report.leader.is_empty() && super::network::exists_any(&api).await {
@@ -458,7 +459,8 @@ mod tests {
             CRITICAL  host h2 (10.0.0.2) does not answer. If it runs, \"portolan status\" there says why\n\
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
             WARNING   host h1 is warning, check \"disk\": 90 % full\n\
-            DNS leaves out critical services, and those of lost hosts. \"portolan catalog instances\" lists them.\n";
+            DNS leaves out critical services, and those of lost hosts. \"portolan catalog instances\" lists them.\n\
+            Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\".\n";
         assert_eq!((code, out.as_str()), (2, want));
     }
 

@@ -158,15 +158,18 @@ pub(super) fn read_listen_addresses(
         }
         Ok::<_, ConfigError>(list)
     };
+    let (client, http) = (read("client_addr", Some(0))?, read(HTTP_KEY, ports.http)?);
+    let has_socket =
+        http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_)));
     Ok(ListenAddresses {
-        client: read("client_addr", Some(0))?,
-        http: read(HTTP_KEY, ports.http)?,
+        client,
+        http,
         dns: read("addresses.dns", ports.dns)?,
-        unix_sockets: read_unix_sockets(layer)?,
+        unix_sockets: read_unix_sockets(layer, has_socket)?,
     })
 }
 
-fn read_unix_sockets(layer: &Layer) -> Result<UnixSockets, ConfigError> {
+fn read_unix_sockets(layer: &Layer, has_socket: bool) -> Result<UnixSockets, ConfigError> {
     let text = |key| Some(layer.text(key).to_owned()).filter(|text| !text.is_empty());
     let mode = text("unix_sockets.mode").map(|mode| {
         u32::from_str_radix(&mode, 8).ok().filter(|bits| *bits <= 0o7777).ok_or_else(|| {
@@ -174,7 +177,7 @@ fn read_unix_sockets(layer: &Layer) -> Result<UnixSockets, ConfigError> {
         })
     });
     // As in Consul, an invalid mode stops only an agent that has a socket.
-    let mode = mode.filter(|mode| mode.is_ok() || layer.text(HTTP_KEY).contains("unix://"));
+    let mode = mode.filter(|mode| mode.is_ok() || has_socket);
     let (user, group) = (text("unix_sockets.user"), text("unix_sockets.group"));
     Ok(UnixSockets { user, group, mode: mode.transpose()? })
 }

@@ -39,7 +39,7 @@ const INVALID_STATUS_IN_SERVICE: &str = "Status for checks must 'passing', 'warn
 /// Source: Consul HTTP API, "Register Check".
 pub fn parse_check(value: &Value) -> Result<CheckSpec, String> {
     let spec = check(value).map_err(|error| match error.into_text() {
-        // Only clients of the API compare this text.
+        // The API keeps Consul's text. An error in a file can name the valid values too.
         text if text == INVALID_STATUS => format!("{text}: use passing, warning or critical"),
         text => text,
     })?;

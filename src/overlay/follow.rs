@@ -27,7 +27,7 @@ const COMPARE_DELAY: Duration = Duration::from_secs(5);
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// What holds from one comparison with the kernel until the next.
+/// The result of the last comparison with the kernel.
 #[derive(Clone, Copy)]
 struct Compared {
     /// The longest packet that containers of this host can send to other hosts.

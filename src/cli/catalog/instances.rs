@@ -1,6 +1,6 @@
 //! `catalog instances`: lists where services run, and whether they are healthy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
@@ -9,7 +9,7 @@ use crate::cli::columns::{printable, row, table};
 use crate::cli::console::{Console, DONE};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
-use crate::model::host_port;
+use crate::model::{AGENT_CHECK, host_port};
 
 /// Lists each instance of a service with its host, address and health; without a name, those of all
 /// services. DNS leaves out instances that are critical.
@@ -51,6 +51,8 @@ struct Service {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Check {
+    #[serde(rename = "CheckID", default)]
+    id: String,
     name: String,
     status: String,
 }
@@ -58,12 +60,17 @@ struct Check {
 impl Instances {
     pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let api = self.target.open()?;
-        let names = match self.args.as_slice() {
+        let names: BTreeSet<_> = match self.args.as_slice() {
             [] => {
                 let all = api.get_stored::<BTreeMap<String, Vec<String>>>("catalog/services", &[]);
-                all.await.context("Error listing services")?.into_keys().collect()
+                // The catalog lists `web` and `Web`, and finds the instances of both under each name.
+                all.await
+                    .context("Error listing services")?
+                    .keys()
+                    .map(|name| name.to_lowercase())
+                    .collect()
             }
-            [_] => self.args.clone(),
+            [name] => [name.clone()].into(),
             more => return console.wrong_number_of_arguments(1, more.len()),
         };
         let mut rows = vec![row(["SERVICE", "HOST", "ADDRESS", "HEALTH"])];
@@ -86,10 +93,15 @@ impl Instance {
         let address = if service.address.is_empty() { &node.address } else { &service.address };
         let with = |status: &str| checks.iter().find(|check| check.status == status);
         let health = match with("critical").or_else(|| with("warning")) {
-            Some(Check { name, status }) => format!("{status}: {name}"),
+            Some(Check { id, status, .. }) if id == AGENT_CHECK => {
+                format!("{status}: the host does not answer")
+            }
+            Some(Check { name, status, .. }) => format!("{status}: {name}"),
             None => "passing".to_owned(),
         };
-        let cells = [&service.name, &node.name, &host_port(address, service.port), &health];
+        let address =
+            if service.port == 0 { address.clone() } else { host_port(address, service.port) };
+        let cells = [&service.name, &node.name, &address, &health];
         cells.into_iter().map(|cell| printable(cell).collect()).collect()
     }
 }
@@ -104,12 +116,15 @@ mod tests {
             {"Node":{"Node":"h1","Address":"10.0.0.1"},"Service":{"Service":"web","Address":"","Port":80},
              "Checks":[{"Name":"load","Status":"warning"},{"Name":"up\u001b","Status":"critical"}]},
             {"Node":{"Node":"h2","Address":"10.0.0.2"},"Service":{"Service":"web","Address":"::1","Port":81},
-             "Checks":[]}]"#;
-        let answers = [(200, r#"{"gone":[],"web":[]}"#), (200, "[]"), (200, web)];
+             "Checks":[]},
+            {"Node":{"Node":"h3","Address":"10.0.0.3"},"Service":{"Service":"web","Address":""},
+             "Checks":[{"CheckID":"serfHealth","Name":"Serf Health Status","Status":"critical"}]}]"#;
+        let answers = [(200, r#"{"Web":[],"gone":[],"web":[]}"#), (200, "[]"), (200, web)];
         let (code, out, _, _) = run_with(&["catalog", "instances"], &answers);
         let want = "SERVICE  HOST  ADDRESS      HEALTH\n\
                     web      h1    10.0.0.1:80  critical: up\n\
-                    web      h2    [::1]:81     passing\n";
+                    web      h2    [::1]:81     passing\n\
+                    web      h3    10.0.0.3     critical: the host does not answer\n";
         assert_eq!((code, out.as_str()), (0, want));
         let (code, _, err, _) = run_with(&["catalog", "instances", "wbe"], &[(200, "[]")]);
         assert_eq!((code, err.as_str()), (1, "There is no service \"wbe\"\n"));

@@ -31,7 +31,7 @@ pub(super) struct Shared {
     address: Ipv4Addr,
     pub(super) host: Namespace,
     pub(super) namespaces: Namespaces,
-    /// The networks that this program has not changed since their last repair, by number. Locked during
+    /// The last known state of each network in the kernel, by number. This is locked during
     /// all changes. A change takes its network out first, so that one that fails leaves nothing stale.
     repaired: Mutex<BTreeMap<u32, Repaired>>,
 }
