@@ -49,7 +49,11 @@ const HINTS: &[(&str, &str, &str)] = &[
     ("cluster r", "", REMOVE),
     ("force-leave", "No node found", NO_MEMBER),
     ("agent", "flag provided but not defined", "\"portolan agent -help\" lists all flags."),
-    ("", "encrypt has invalid key", "\"portolan keygen\" prints a valid key for encrypt."),
+    (
+        "",
+        "encrypt has invalid key",
+        "\"portolan keygen\" prints a valid key for encrypt. All hosts need the same key.",
+    ),
     ("validate", "Must specify", FOLDER),
     ("validate", "data_dir cannot be empty", FOLDER),
     ("maint", "No service registered", IDS),

@@ -51,8 +51,8 @@ enum Command {
     /// SERVICE_CHECK_INTERVAL=10s, SERVICE_IGNORE=1. SERVICE_80_NAME and so on are for one port. To
     /// change them, create the container again.
     ///
-    /// The name web.service.consul has the addresses of the hosts, so use the published port with it.
-    /// "portolan catalog instances web" shows that port.
+    /// The name web.service.consul can lead to a host, where the published port counts and not the one
+    /// inside the container. "portolan catalog instances web" shows each address with its port.
     #[command(subcommand)]
     Docker(docker::Docker),
     Event(event::Event),
