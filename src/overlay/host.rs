@@ -1,25 +1,22 @@
-//! The networks on this host: gives addresses to containers, connects them, and answers their
-//! questions for each other.
+//! The networks on this host: gives addresses to containers and connects them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use ipnet::Ipv4Net;
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout_at};
 
-use super::check::TEST_NAME;
 use super::cni;
 use super::directory::{Directory, DirectoryError};
 use super::journal::{Journal, LocalEndpoint, State};
 use super::kernel::{Endpoint, Host, Kernel, Network};
+use super::names::Names;
 use super::records::{HostRecord, NetworkRecord};
 use crate::netns::{Found, Visitor};
 
@@ -47,7 +44,7 @@ pub(super) struct Inner {
     pub(super) directory: Directory,
     pub(super) kernel: Kernel,
     journal: Journal,
-    state: Mutex<State>,
+    pub(super) state: Mutex<State>,
     /// All hosts, as this host last saw them. `None` until it has read them: what an earlier process
     /// has set up for them must stay until then.
     pub(super) hosts: watch::Sender<Option<Vec<(String, HostRecord)>>>,
@@ -59,15 +56,8 @@ pub(super) struct Inner {
     pub(super) has_read: AtomicBool,
     /// Notified after each change of `state`.
     pub(super) changed: Notify,
-    /// The last answers to questions for names, for the time when the store can't be reached.
-    answers: Mutex<BTreeMap<(u32, String), Vec<IpAddr>>>,
+    pub(super) names: Names,
 }
-
-/// How long the store may take to answer a question for a name. The last known answer then reaches the
-/// client before it asks again.
-const ANSWER_MAX: Duration = Duration::from_millis(800);
-/// Maximum number of names whose last addresses are kept.
-const ANSWERS_MAX: usize = 10_000;
 
 impl Overlay {
     /// # Errors
@@ -87,7 +77,7 @@ impl Overlay {
             networks_changed: Notify::new(),
             has_read: AtomicBool::new(false),
             changed: Notify::new(),
-            answers: Mutex::default(),
+            names: Names::default(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -209,68 +199,6 @@ impl Overlay {
                 hosts: others.iter().filter_map(|host| blocks_of(host, network.number)).collect(),
             })
             .collect()
-    }
-
-    /// Sets the names under which other containers find a container.
-    pub fn describe(&self, endpoint: &str, names: &BTreeSet<String>) {
-        let changed = self.change(|state| {
-            if let Some(found) = state.endpoints.get_mut(endpoint) {
-                found.names.clone_from(names);
-            }
-        });
-        if let Err(why) = changed {
-            tracing::warn!(endpoint, why, "the names of a container are lost after a restart");
-        }
-    }
-
-    /// The addresses of a name that a container asks for: `db`, or `db.shop` in the network `shop`.
-    /// Only the networks count that the container is connected to. `None` if there is no such name.
-    pub async fn addresses(&self, sandbox: &Path, name: &str) -> Option<Vec<IpAddr>> {
-        if name == TEST_NAME {
-            return Some(vec![self.inner.options.address.into()]);
-        }
-        let until = Instant::now() + ANSWER_MAX;
-        for key in self.meanings(sandbox, &name.to_ascii_lowercase()) {
-            let found = timeout_at(until, self.inner.directory.addresses(key.0, &key.1)).await;
-            let found = if let Ok(Ok(found)) = found {
-                self.remember(key, &found);
-                found
-            } else {
-                // The store can't be reached, so the last known answer has to do.
-                self.inner.answers.lock().get(&key).cloned().unwrap_or_default()
-            };
-            if !found.is_empty() {
-                return Some(found);
-            }
-        }
-        None
-    }
-
-    fn remember(&self, key: (u32, String), addresses: &[IpAddr]) {
-        let mut answers = self.inner.answers.lock();
-        if addresses.is_empty() {
-            answers.remove(&key);
-        } else if answers.len() < ANSWERS_MAX || answers.contains_key(&key) {
-            answers.insert(key, addresses.to_vec());
-        }
-    }
-
-    /// What a name can mean for a container: networks, each with the name of a container there.
-    fn meanings(&self, sandbox: &Path, name: &str) -> Vec<(u32, String)> {
-        let state = self.inner.state.lock();
-        let own = state.endpoints.values().filter(|it| it.sandbox.as_deref() == Some(sandbox));
-        let own: Vec<_> = own.filter_map(|endpoint| state.network(endpoint.network)).collect();
-        let (container, network) = name.rsplit_once('.').unwrap_or((name, ""));
-        let hosts = self.inner.hosts.borrow();
-        let is_dotted_name =
-            || hosts.iter().flatten().any(|(_, host)| host.dotted_names.contains(name));
-        let mut meanings = Vec::new();
-        if network.is_empty() || is_dotted_name() {
-            meanings.extend(own.iter().map(|it| (it.number, name.to_owned())));
-        }
-        let named = own.iter().filter(|it| it.name.eq_ignore_ascii_case(network));
-        meanings.extend(named.map(|it| (it.number, container.to_owned())));
-        meanings
     }
 }
 

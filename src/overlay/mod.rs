@@ -27,6 +27,7 @@ pub mod kernel;
 mod lease;
 mod leftovers;
 mod mac;
+mod names;
 mod plugin;
 mod records;
 mod subnets;
