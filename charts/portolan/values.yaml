@@ -16,6 +16,8 @@ config: {}
 server:
   # An odd number. The cluster works while more than half of the servers do.
   replicas: 3
+  # Allows an upgrade that stops a server while another one is down. Of three servers, that stops all writes for a while.
+  upgradeWhileDown: false
   # Options for servers only. They override those of `config`.
   config: {}
   storage:

@@ -1,5 +1,6 @@
 {{- $name := include "portolan.name" . -}}
 {{- $server := dict "root" $ "role" "server" -}}
+{{- include "portolan.checkUpgrade" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -34,10 +35,12 @@ metadata:
   name: {{ $name }}-server
   labels:
     {{- include "portolan.labels" $server | nindent 4 }}
+  annotations:
+    checksum/pods: {{ include "portolan.serverChecksum" . }}
 spec:
   serviceName: {{ $name }}-server
   replicas: {{ .Values.server.replicas }}
-  # The first election needs all servers, so none may wait until another one is ready.
+  # The first election needs all servers, so none may wait until another one is ready. See also _upgrade.tpl.
   podManagementPolicy: Parallel
   # A new server votes after it was healthy for ten seconds.
   minReadySeconds: 15
