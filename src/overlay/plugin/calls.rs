@@ -1,119 +1,29 @@
-//! Docker's protocol for drivers of networks and addresses.
-//!
-//! The Engine sends each call as a POST request with JSON to a socket. It waits for the answer, and
-//! holds locks meanwhile, so nothing here may ask the Engine. Source: Docker, "Docker network driver
-//! plugins"; libnetwork, "Remote Drivers" and "IPAM driver".
+//! Carries out the calls of the Engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::net::UnixListener;
 
-use super::addresses::Family;
-use super::directory::NewNetwork;
-use super::host::{Overlay, kernel_endpoint, text};
-use super::journal::LocalEndpoint;
-use super::records::NetworkRecord;
-use super::{cni, ipv6, mac, subnets};
-use crate::lifecycle::Shutdown;
+use crate::overlay::addresses::Family;
+use crate::overlay::directory::NewNetwork;
+use crate::overlay::host::{Overlay, kernel_endpoint, text};
+use crate::overlay::journal::LocalEndpoint;
+use crate::overlay::records::NetworkRecord;
+use crate::overlay::{cni, ipv6, mac, subnets};
 
 /// The name of the driver, which is also the name of its socket.
 pub const DRIVER: &str = "portolan";
 /// The option with which an agent tells its own driver which network it means.
 pub const NETWORK_OPTION: &str = "network";
-/// Where the Engine looks for drivers.
-const FOLDER: &str = "/run/docker/plugins";
 /// The addresses that Docker chose itself, because the network has no driver for addresses.
 const DOCKERS_ADDRESSES: &str = "LocalDefault";
 const GATEWAY: &str = "com.docker.network.gateway";
-
-/// Answers the Engine until the shutdown. `socket` is one that systemd has opened, so that the Engine
-/// can start before this program.
-pub async fn serve_plugin(overlay: Overlay, socket: Option<net::UnixListener>, shutdown: Shutdown) {
-    if let Err(error) = serve(overlay, socket, shutdown).await {
-        tracing::warn!(%error, "the Docker Engine can't use the networks of the cluster");
-    }
-}
-
-async fn serve(
-    overlay: Overlay,
-    socket: Option<net::UnixListener>,
-    shutdown: Shutdown,
-) -> io::Result<()> {
-    let socket = socket.map_or_else(open_socket, Ok)?;
-    let router = Router::new().fallback(answer).with_state(overlay);
-    listen(socket, router, shutdown).await
-}
-
-/// Refuses everything that the Engine asks, until the shutdown. Without an answer, the Engine would
-/// wait for ever.
-pub async fn refuse_plugin(socket: net::UnixListener, shutdown: Shutdown) {
-    let why = "this host's agent has no networks: its log says why, or docker.networks is off";
-    // The Engine would remember an answer without an error as that of a driver without functions.
-    let answer = move || async move { (StatusCode::INTERNAL_SERVER_ERROR, refusal(why)) };
-    let router = Router::new().fallback(answer);
-    if let Err(error) = listen(socket, router, shutdown).await {
-        tracing::warn!(%error, "cannot answer the Docker Engine");
-    }
-}
-
-async fn listen(
-    socket: net::UnixListener,
-    router: Router,
-    mut shutdown: Shutdown,
-) -> io::Result<()> {
-    socket.set_nonblocking(true)?;
-    let listener = UnixListener::from_std(socket)?;
-    axum::serve(listener, router).with_graceful_shutdown(async move { shutdown.wait().await }).await
-}
-
-/// Only root may use the socket, as with that of the Engine.
-fn open_socket() -> io::Result<net::UnixListener> {
-    let socket = Path::new(FOLDER).join(format!("{DRIVER}.sock"));
-    fs::create_dir_all(FOLDER)?;
-    match fs::remove_file(&socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = net::UnixListener::bind(&socket)?;
-    fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
-    Ok(listener)
-}
-
-async fn answer(State(overlay): State<Overlay>, call: Uri, body: Bytes) -> Response {
-    let call = call.path().trim_start_matches('/');
-    let Some(result) = overlay.carry_out(call, &body).await else {
-        // This tells the Engine that the call does not exist here.
-        return StatusCode::NOT_FOUND.into_response();
-    };
-    let reply = match result {
-        Ok(reply) => reply.to_string(),
-        Err(why) => {
-            tracing::warn!(call, why, "cannot do what the Docker Engine asks");
-            refusal(&why)
-        }
-    };
-    reply.into_response()
-}
-
-/// Each kind of driver has its own name for the error.
-fn refusal(why: &str) -> String {
-    json!({"Err": why, "Error": why}).to_string()
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -206,7 +116,7 @@ impl Pool {
     }
 }
 
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+pub(in crate::overlay) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     if body.is_empty() {
         // The Engine repeats a request without its content.
         return Err("the agent has ended during the request; try again".to_owned());
@@ -216,7 +126,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
 
 impl Overlay {
     /// Carries out a call. `None` if there is no such call.
-    async fn carry_out(&self, call: &str, body: &[u8]) -> Option<Outcome> {
+    pub(super) async fn carry_out(&self, call: &str, body: &[u8]) -> Option<Outcome> {
         Some(match call {
             "Plugin.Activate" => Ok(json!({"Implements": ["NetworkDriver", "IpamDriver"]})),
             "NetworkDriver.GetCapabilities" => {
@@ -458,7 +368,7 @@ impl Overlay {
     /// publishes its ports.
     async fn join(&self, body: &[u8]) -> Outcome {
         let request: EndpointRequest = parse(body)?;
-        let sandbox = fs::canonicalize(&request.sandbox).unwrap_or(request.sandbox.into());
+        let sandbox = without_links(Path::new(&request.sandbox));
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
         let _lock = self.inner.kernel_lock.lock().await;
         let endpoint = self.change(|state| {
@@ -507,4 +417,14 @@ fn routes(prefix: Ipv6Net) -> Value {
         {"Destination": format!("{gateway}/128"), "RouteType": CONNECTED},
         {"Destination": prefix, "RouteType": NEXT_HOP, "NextHop": gateway},
     ])
+}
+
+/// Resolves links such as `/var/run` in the path of a network namespace. Engines before 28 connect a
+/// container before this file exists.
+fn without_links(path: &Path) -> PathBuf {
+    match (fs::canonicalize(path), path.parent(), path.file_name()) {
+        (Ok(found), _, _) => found,
+        (Err(_), Some(folder), Some(name)) => without_links(folder).join(name),
+        (Err(_), _, _) => path.to_owned(),
+    }
 }

@@ -1,0 +1,12 @@
+//! Docker's protocol for drivers of networks and addresses.
+//!
+//! The Engine sends each call as a POST request with JSON to a socket. It waits for the answer, and
+//! holds locks meanwhile, so nothing here may ask the Engine. Source: Docker, "Docker network driver
+//! plugins"; libnetwork, "Remote Drivers" and "IPAM driver".
+
+mod calls;
+mod socket;
+
+pub(super) use calls::parse;
+pub use calls::{DRIVER, NETWORK_OPTION};
+pub use socket::{refuse_plugin, serve_plugin};

@@ -1,0 +1,96 @@
+//! The socket on which the Engine calls the driver.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net;
+use std::path::Path;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use serde_json::json;
+use tokio::net::UnixListener;
+
+use super::calls::DRIVER;
+use crate::lifecycle::Shutdown;
+use crate::overlay::host::Overlay;
+
+/// Where the Engine looks for drivers.
+const FOLDER: &str = "/run/docker/plugins";
+
+/// Answers the Engine until the shutdown. `socket` is one that systemd has opened, so that the Engine
+/// can start before this program.
+pub async fn serve_plugin(overlay: Overlay, socket: Option<net::UnixListener>, shutdown: Shutdown) {
+    if let Err(error) = serve(overlay, socket, shutdown).await {
+        tracing::warn!(%error, "the Docker Engine can't use the networks of the cluster");
+    }
+}
+
+async fn serve(
+    overlay: Overlay,
+    socket: Option<net::UnixListener>,
+    shutdown: Shutdown,
+) -> io::Result<()> {
+    let socket = socket.map_or_else(open_socket, Ok)?;
+    let router = Router::new().fallback(answer).with_state(overlay);
+    listen(socket, router, shutdown).await
+}
+
+/// Refuses everything that the Engine asks, until the shutdown. Without an answer, the Engine would
+/// wait for ever.
+pub async fn refuse_plugin(socket: net::UnixListener, shutdown: Shutdown) {
+    let why = "this host's agent has no networks: its log says why, or docker.networks is off";
+    // The Engine would remember an answer without an error as that of a driver without functions.
+    let answer = move || async move { (StatusCode::INTERNAL_SERVER_ERROR, refusal(why)) };
+    let router = Router::new().fallback(answer);
+    if let Err(error) = listen(socket, router, shutdown).await {
+        tracing::warn!(%error, "cannot answer the Docker Engine");
+    }
+}
+
+async fn listen(
+    socket: net::UnixListener,
+    router: Router,
+    mut shutdown: Shutdown,
+) -> io::Result<()> {
+    socket.set_nonblocking(true)?;
+    let listener = UnixListener::from_std(socket)?;
+    axum::serve(listener, router).with_graceful_shutdown(async move { shutdown.wait().await }).await
+}
+
+/// Only root may use the socket, as with that of the Engine.
+fn open_socket() -> io::Result<net::UnixListener> {
+    let socket = Path::new(FOLDER).join(format!("{DRIVER}.sock"));
+    fs::create_dir_all(FOLDER)?;
+    match fs::remove_file(&socket) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let listener = net::UnixListener::bind(&socket)?;
+    fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+async fn answer(State(overlay): State<Overlay>, call: Uri, body: Bytes) -> Response {
+    let call = call.path().trim_start_matches('/');
+    let Some(result) = overlay.carry_out(call, &body).await else {
+        // This tells the Engine that the call does not exist here.
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let reply = match result {
+        Ok(reply) => reply.to_string(),
+        Err(why) => {
+            tracing::warn!(call, why, "cannot do what the Docker Engine asks");
+            refusal(&why)
+        }
+    };
+    reply.into_response()
+}
+
+/// Each kind of driver has its own name for the error.
+fn refusal(why: &str) -> String {
+    json!({"Err": why, "Error": why}).to_string()
+}
