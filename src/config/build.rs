@@ -194,10 +194,11 @@ fn read_check_output_max_size(
     Ok(size.min(CHECK_OUTPUT_BYTES_MAX))
 }
 
-/// Reads the node name. If no name is configured, the host name is used. A name that can't be found
-/// through DNS only causes a warning, as in Consul.
+/// Reads the node name. If no name is configured, the host name is used. As in Consul, blanks
+/// around it are cut off, and a name that can't be found through DNS only causes a warning.
 fn parse_node_name(text: &str, warnings: &mut Vec<String>) -> Result<String, ConfigError> {
     let name = if text.is_empty() { host_name().unwrap_or_default() } else { text.to_owned() };
+    let name = name.trim().to_owned();
     if name.is_empty() {
         return Err(ConfigError::new("node_name cannot be empty"));
     }
@@ -376,6 +377,15 @@ mod tests {
         assert_eq!(config.limits.kv_max_value_size, limits::VALUE_BYTES_MAX);
         assert_eq!(config.limits.http_max_conns_per_client, limits::HTTP_CONNECTIONS_A_CLIENT);
         assert_eq!(config.session_ttl_min, limits::SESSION_TTL_MIN);
+    }
+
+    #[test]
+    fn blanks_around_the_node_name_are_cut_off() {
+        let config = load(r#"node_name = " \tn1 \n""#).unwrap();
+        assert_eq!((config.node_name.as_str(), config.warnings.len()), ("n1", 0));
+        assert_eq!(load(r#"node_name = " a b ""#).unwrap().node_name, "a b");
+        let error = load(r#"node_name = " ""#).unwrap_err();
+        assert_eq!(error.to_string(), "node_name cannot be empty");
     }
 
     #[test]
