@@ -62,6 +62,8 @@ mod pool;
 #[cfg(test)]
 mod pressure;
 #[cfg(test)]
+mod quorum;
+#[cfg(test)]
 mod real_clients;
 #[cfg(test)]
 mod recover;

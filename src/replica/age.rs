@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use raft::BarrierError;
 use tokio::time::Instant;
 
 use super::handle::Inner;
@@ -48,15 +49,28 @@ impl StateAge {
     }
 }
 
+impl Inner {
+    /// Records that the barrier that was started at `asked` has passed.
+    pub(super) fn barrier_passed(&self, asked: Instant) {
+        self.state_age.record(asked);
+        self.unconfirmed.clear();
+    }
+}
+
 /// Runs a barrier each second until the shutdown, so that most stale reads with a maximum age do
 /// not have to wait for a barrier.
 pub(super) async fn run_barriers(inner: Arc<Inner>, mut shutdown: Shutdown) {
     let barriers = async {
         loop {
-            let asked = time::now();
+            let (asked, leadership) = (time::now(), *inner.raft.leadership().borrow());
             match inner.raft.read_barrier(limits::CONFIRM_PERIOD).await {
-                Ok(()) => inner.state_age.record(asked),
-                Err(error) => tracing::trace!(%error, "a read barrier failed"),
+                Ok(()) => inner.barrier_passed(asked),
+                // The leader has confirmed the barrier, but this server lags behind.
+                Err(BarrierError::Timeout) => inner.unconfirmed.clear(),
+                Err(error) => {
+                    inner.unconfirmed.record(leadership, asked);
+                    tracing::trace!(%error, "a read barrier failed");
+                }
             }
             tokio::time::sleep_until(asked + limits::CONFIRM_PERIOD).await;
         }

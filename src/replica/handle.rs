@@ -16,6 +16,7 @@ use super::clock::Clock;
 use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::machine::Replaced;
+use super::quorum::Unconfirmed;
 use super::renewals::Renewals;
 use super::shared::SharedReads;
 use super::start::Options;
@@ -57,6 +58,7 @@ pub(super) struct Inner {
     pub(super) failed: FailedSince,
     pub(super) bootstrap_promise: BootstrapPromise,
     pub(super) state_age: StateAge,
+    pub(super) unconfirmed: Unconfirmed,
 }
 
 /// What this server knows about the cluster without asking another server.
@@ -64,9 +66,10 @@ pub(super) struct Inner {
 pub struct ClusterStatus {
     /// The id of this server.
     pub id: String,
-    /// Whether this server leads.
+    /// Whether this server leads and has a quorum.
     pub is_leader: bool,
-    /// The leader's `host:port` in the peer protocol; `None` if this server knows no leader.
+    /// The leader's `host:port` in the peer protocol; `None` if this server knows no leader that has
+    /// a quorum.
     pub leader: Option<String>,
     /// All servers, by name.
     pub servers: Vec<Server>,
@@ -125,6 +128,7 @@ impl Replica {
             failed: FailedSince::default(),
             bootstrap_promise: BootstrapPromise::default(),
             state_age: StateAge::default(),
+            unconfirmed: Unconfirmed::default(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -175,6 +179,7 @@ impl Replica {
     /// What this server knows about the cluster.
     pub fn status(&self) -> ClusterStatus {
         let status = self.inner.raft.now();
+        let leader = status.leader.filter(|_| self.inner.has_leader());
         let mut servers: Vec<Server> = status
             .peers
             .iter()
@@ -182,16 +187,17 @@ impl Replica {
                 id: peer.id.clone(),
                 name: peer.name.clone(),
                 address: peer.address.clone(),
-                leader: status.leader == Some(*node),
+                leader: leader == Some(*node),
                 voter: status.settled_voters.contains(node),
             })
             .collect();
         servers.sort_by(|one, two| one.name.cmp(&two.name));
-        let leader = status.leader.and_then(|leader| status.peers.get(&leader));
         ClusterStatus {
             id: self.inner.options.id.clone(),
-            is_leader: status.is_leader,
-            leader: leader.map(|peer| peer.address.clone()),
+            is_leader: status.is_leader && leader.is_some(),
+            leader: leader
+                .and_then(|leader| status.peers.get(&leader))
+                .map(|peer| peer.address.clone()),
             servers,
             term: status.term,
             last_log: status.last_log,
@@ -310,13 +316,14 @@ impl Replica {
     }
 
     /// Waits until the leader has removed this server from Raft's membership. Returns at once if
-    /// there is no other voter. Before this call, gossip must have announced that this server
+    /// no other server can take over. Before this call, gossip must have announced that this server
     /// leaves. The future may be dropped at any time.
     pub async fn leave(&self) {
         let number = self.inner.node;
         loop {
             let status = self.inner.raft.now();
-            if status.voters.iter().all(|voter| *voter == number) {
+            let is_only_voter = status.voters.iter().all(|voter| *voter == number);
+            if is_only_voter && !autopilot::has_heir(&self.inner) {
                 return;
             }
             if status.is_leader {

@@ -23,6 +23,8 @@ mod inbound;
 mod leader;
 mod leader_requests;
 mod machine;
+mod outages;
+mod quorum;
 mod read;
 mod renewals;
 mod requests;

@@ -28,7 +28,7 @@ impl Inner {
         Ok(Read {
             answer: evaluated.answer,
             index: evaluated.index,
-            known_leader: self.raft.leader().0.is_some(),
+            known_leader: barrier || self.has_leader(),
             last_contact,
         })
     }
@@ -66,7 +66,7 @@ impl Inner {
             let left = until.saturating_duration_since(asked);
             match self.raft.read_barrier(left).await {
                 Ok(()) => {
-                    self.state_age.record(asked);
+                    self.barrier_passed(asked);
                     return Ok(());
                 }
                 Err(raft::BarrierError::Stopped) => {

@@ -14,6 +14,7 @@ use super::handle::Replica;
 use super::inbound::RequestHandler;
 use super::leader;
 use super::machine::{Machine, Replaced};
+use super::outages;
 use crate::lifecycle::Tasks;
 use crate::model::{Autopilot, MemberList};
 use crate::store::Store;
@@ -116,6 +117,7 @@ pub async fn start(
     tasks.spawn(autopilot::follow_members(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(autopilot::bootstrap(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(age::run_barriers(Arc::clone(inner), tasks.shutdown()));
+    tasks.spawn(outages::log_outages(Arc::clone(inner), tasks.shutdown()));
     Ok(replica)
 }
 

@@ -127,6 +127,15 @@ async fn a_blocking_read_that_is_behind_returns_at_once() {
     server.end().await;
 }
 
+/// The write waits for the election, so it is ahead of the leader's own first commands.
+#[tokio::test]
+async fn the_first_write_has_a_higher_index_than_the_empty_store() {
+    let server = Alone::start().await;
+    let first = server.set("a", "1").await;
+    assert!(first.shown() > Index(0).shown(), "{first:?}");
+    server.end().await;
+}
+
 /// As during an upgrade from the first release, whose servers announce no number of commands.
 #[tokio::test]
 async fn a_cluster_gets_its_id_when_all_servers_can_read_the_command() {

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use raft::{CallError, ProposeError};
 use tokio::time::Instant;
 
+use super::autopilot;
 use super::handle::Inner;
 use super::leader_requests::{LeaderRequest, LeaderResponse as Response};
 use super::requests::STOPPING;
-use crate::model::{Command, Envelope, Renewal, Unavailable, Written};
+use crate::model::{Command, Envelope, Index, Renewal, Unavailable, Written};
 use crate::{codec, limits, time};
 
 impl Inner {
@@ -103,6 +104,33 @@ impl Inner {
 
     /// Proposes an encoded command on this server, with the cluster time and these renewals.
     pub(super) async fn propose_with(&self, renewals: Vec<Renewal>, command: Bytes) -> Response {
+        if self.view.index() == Index(0)
+            && let Some(failure) = Box::pin(self.initialize_store()).await
+        {
+            self.renewals.put_back(&renewals);
+            return failure;
+        }
+        self.append(renewals, command).await
+    }
+
+    /// Stores the initial settings, so that they get the index 1. Clients see that index on an
+    /// empty store too ([`Index::shown`]), so they would not notice a write that got it. The store
+    /// itself can't skip it: servers of all versions must give a command the same index.
+    ///
+    /// After a failure, returns the response for the command that had to wait.
+    async fn initialize_store(&self) -> Option<Response> {
+        let settings = codec::to_bytes(&autopilot::initial_settings(self));
+        match self.append(Vec::new(), settings).await {
+            Response::Written(_) => None,
+            Response::Unavailable(Unavailable::Unknown(why)) => {
+                Some(Response::Unavailable(Unavailable::NotApplied(why)))
+            }
+            failure => Some(failure),
+        }
+    }
+
+    /// Appends a command to the log, and waits until it is applied.
+    async fn append(&self, renewals: Vec<Renewal>, command: Bytes) -> Response {
         let at = self.clock.now(self.view.clock());
         let envelope = Envelope { at, renewals, command };
         let payload = codec::to_bytes(&envelope);

@@ -12,7 +12,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, fmt, reload};
 
-use super::monitor::{LogMonitor, RAFT_CRATE, VERBOSE_CRATES};
+use super::monitor::{LogMonitor, RETRYING_MODULES, VERBOSE_CRATES};
 use super::rotate::{LogRotation, Rotating};
 
 /// Maximum length of the text of a level, in bytes.
@@ -124,10 +124,9 @@ fn directives(level: &str) -> String {
         higher => higher,
     };
     let lines = VERBOSE_CRATES.iter().map(|library| format!(",{library}={library_level}"));
-    // A busy host misses single heartbeats. Other lines report a server that stays away.
-    let heartbeats =
-        matches!(level, "info" | "warn").then(|| format!(",{RAFT_CRATE}::core::heartbeat=error"));
-    std::iter::once(level.to_owned()).chain(lines).chain(heartbeats).collect()
+    let quiet = RETRYING_MODULES.iter().filter(|_| matches!(level, "info" | "warn"));
+    let retries = quiet.map(|module| format!(",{module}=error"));
+    std::iter::once(level.to_owned()).chain(lines).chain(retries).collect()
 }
 
 #[cfg(test)]

@@ -155,7 +155,22 @@ struct Wanted(LogMonitor);
 pub(super) const VERBOSE_CRATES: [&str; 7] =
     ["bollard", "h2", "hyper", "hyper_util", "reqwest", "rustls", RAFT_CRATE];
 /// The library for Raft, as the targets of its log lines begin.
-pub(super) const RAFT_CRATE: &str = "openraft";
+const RAFT_CRATE: &str = "openraft";
+/// The modules that warn of each failed attempt to reach a server, several times a second. Their
+/// warnings are shown from the level `debug` on. The replica logs such a server once a minute.
+pub(super) const RETRYING_MODULES: [&str; 4] = [
+    "openraft::core::heartbeat",
+    "openraft::core::raft_core",
+    "openraft::engine::handler::replication_handler",
+    "openraft::replication",
+];
+
+/// The level that a subscriber needs to get an event.
+fn needed_level(metadata: &Metadata<'_>) -> Level {
+    let is_retry = *metadata.level() == Level::WARN
+        && RETRYING_MODULES.iter().any(|module| metadata.target().starts_with(module));
+    if is_retry { Level::DEBUG } else { *metadata.level() }
+}
 
 impl Wanted {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
@@ -184,7 +199,7 @@ struct Sender(LogMonitor);
 
 impl<S: Subscriber> Layer<S> for Sender {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let level = *event.metadata().level();
+        let level = needed_level(event.metadata());
         let (mut text, mut json) = (None, None);
         for subscriber in self.0.subscribers.read().iter().filter(|it| level <= it.level) {
             let line = match subscriber.form {

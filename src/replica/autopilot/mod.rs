@@ -11,6 +11,10 @@
 //! to be removed. If a removed server comes back, the leader adds it as a learner again. Until
 //! then, the removed server answers no linearizable read, because it knows no leader.
 //!
+//! Two voters stop at the loss of either, so they are less available than one. A server that
+//! expects three or more (`bootstrap_expect`) therefore stays a learner beside a single voter, until
+//! a third server is ready or the voter leaves.
+//!
 //! Servers are identified by their numbers and reached at the addresses that gossip reports
 //! (`addresses`), also without a leader. A whole cluster may therefore restart with new addresses.
 //!
@@ -30,5 +34,6 @@ pub(super) use bootstrap::{BootstrapPromise, bootstrap};
 pub(super) use catalog::keep_nodes;
 pub(super) use health::Health;
 pub(super) use servers::{
-    Leavers, bounded, keep_servers, may_be_removed, server_health, successor, watch_servers,
+    Leavers, bounded, has_heir, initial_settings, keep_servers, may_be_removed, server_health,
+    successor, watch_servers,
 };

@@ -53,8 +53,8 @@ pub(super) enum Step {
     Add(NodeId, Peer),
     /// Records the new name or address of a server.
     Update(NodeId, Peer),
-    /// Makes a learner a voter.
-    Promote(NodeId),
+    /// Makes these learners voters, in one change.
+    Promote(Vec<NodeId>),
     /// Removes a server.
     Remove(NodeId, RemovalReason),
 }
@@ -127,6 +127,17 @@ pub(super) fn successor(cluster: &ClusterView<'_>) -> Option<NodeId> {
     })
 }
 
+/// Whether a learner answers the leader and stays in the cluster.
+pub(super) fn has_heir(cluster: &ClusterView<'_>) -> bool {
+    cluster.raft.learners.iter().any(|node| cluster.answers(*node) && cluster.may_vote(*node))
+}
+
+/// Whether the server with this number has announced that it leaves.
+pub(super) fn is_leaving(members: &[Arc<Member>], node: NodeId) -> bool {
+    let leaves = |status| matches!(status, MemberStatus::Leaving | MemberStatus::Left);
+    members.iter().any(|member| member.raft == node && leaves(member.status))
+}
+
 impl ClusterView<'_> {
     /// The member with this number in Raft.
     pub(super) fn member(&self, node: NodeId) -> Option<&Arc<Member>> {
@@ -165,6 +176,18 @@ impl ClusterView<'_> {
         let voters = self.raft.voters.iter().chain([&node]);
         let there = voters.filter(|voter| self.answers(**voter)).count();
         there > self.raft.voters.len().saturating_add(1) / 2
+    }
+
+    /// Whether a server is a living member that owns its name.
+    fn may_vote(&self, node: NodeId) -> bool {
+        self.member(node).is_some_and(|member| {
+            member.status == MemberStatus::Alive && !self.names.refuses(member)
+        })
+    }
+
+    /// Whether a learner expects three servers or more, and would be the second voter.
+    fn waits_for_third(&self, node: NodeId) -> bool {
+        self.raft.voters.len() == 1 && self.member(node).is_some_and(|member| member.expect > 2)
     }
 
     /// Why a server that does not answer counts as lost; `None` if it may come back.
@@ -227,7 +250,8 @@ impl ClusterView<'_> {
 
 /// The steps for lost servers. A server that left, or that joined again with a new disk, is removed
 /// at once. A dead voter is removed if there are at least four voters, and if at least `MinQuorum`
-/// voters are left without the dead one.
+/// voters are left without the dead one. A dead learner is removed, unless it waits for a third
+/// server: its host has a place in the cluster, and must be reported as failed like any other.
 fn removals(cluster: &ClusterView<'_>) -> Vec<Step> {
     let peers = cluster.raft.voters.len();
     let keeps = usize::try_from(cluster.settings.min_quorum).unwrap_or(usize::MAX);
@@ -235,8 +259,12 @@ fn removals(cluster: &ClusterView<'_>) -> Vec<Step> {
     let goes = |(node, why): &(NodeId, RemovalReason)| match why {
         RemovalReason::Replaced | RemovalReason::Left => cluster.can_remove(*node),
         RemovalReason::Failed | RemovalReason::Unknown => {
-            let votes = cluster.raft.voters.contains(node);
-            cluster.settings.cleanup_dead_servers && (!votes || (few && cluster.can_remove(*node)))
+            let is_spare = if cluster.raft.voters.contains(node) {
+                few && cluster.can_remove(*node)
+            } else {
+                !cluster.waits_for_third(*node)
+            };
+            cluster.settings.cleanup_dead_servers && is_spare
         }
     };
     let lost = cluster.lost().into_iter().filter(goes);
@@ -255,16 +283,19 @@ fn additions(cluster: &ClusterView<'_>) -> Vec<Step> {
     new.map(|member| Step::Add(member.raft, peer_of(member))).collect()
 }
 
-/// The steps for learners that have been healthy for long enough to become voters.
+/// The steps for learners that have been healthy for long enough to become voters. Beside a
+/// single voter, two learners get their votes together, so that there are never just two voters.
 fn promotions(cluster: &ClusterView<'_>) -> Vec<Step> {
-    let ready = cluster.raft.learners.iter().filter(|node| {
-        let member = cluster.member(**node);
-        let alive = |member: &Arc<Member>| {
-            member.status == MemberStatus::Alive && !cluster.names.refuses(member)
-        };
-        cluster.stable.contains(node) && member.is_some_and(alive) && cluster.can_promote(**node)
+    let ready = cluster.raft.learners.iter().copied().filter(|node| {
+        cluster.stable.contains(node) && cluster.may_vote(*node) && cluster.can_promote(*node)
     });
-    ready.map(|node| Step::Promote(*node)).collect()
+    let ready: Vec<NodeId> = ready.collect();
+    if let (1, [second, third, ..]) = (cluster.raft.voters.len(), ready.as_slice()) {
+        return vec![Step::Promote(vec![*second, *third])];
+    }
+    let takes_over = is_leaving(cluster.members, cluster.raft.node);
+    let due = ready.into_iter().filter(|node| takes_over || !cluster.waits_for_third(*node));
+    due.map(|node| Step::Promote(vec![node])).collect()
 }
 
 /// The entry of a member in Raft's membership.
@@ -294,13 +325,24 @@ mod tests {
         settings: Autopilot,
         settled: bool,
         joint: bool,
+        /// The `bootstrap_expect` of all servers.
+        expect: u32,
     }
 
     impl Case {
         fn new(servers: &'static str, gossip: &'static str) -> Self {
             let settings = Autopilot::default();
             let (stable, leavers): (&[NodeId], &[NodeId]) = (&[], &[]);
-            Self { servers, gossip, stable, leavers, settings, settled: true, joint: false }
+            Self {
+                servers,
+                gossip,
+                stable,
+                leavers,
+                settings,
+                settled: true,
+                joint: false,
+                expect: 0,
+            }
         }
 
         fn stable(self, stable: &'static [NodeId]) -> Self {
@@ -334,12 +376,13 @@ mod tests {
             raft.learners = learners.into();
             let members: Vec<Arc<Member>> = marks(self.gossip)
                 .map(|(node, kind)| {
-                    Arc::new(match kind {
+                    let member = match kind {
                         'f' => numbered(node, MemberStatus::Failed),
                         'l' => numbered(node, MemberStatus::Left),
                         'r' => Member { raft: node + 100, ..numbered(node, MemberStatus::Alive) },
                         _ => numbered(node, MemberStatus::Alive),
-                    })
+                    };
+                    Arc::new(Member { expect: self.expect, ..member })
                 })
                 .collect();
             ask(&ClusterView {
@@ -362,7 +405,9 @@ mod tests {
                 Step::Settle => "=".to_owned(),
                 Step::Add(node, _) => format!("+{node}"),
                 Step::Update(node, _) => format!("~{node}"),
-                Step::Promote(node) => format!("^{node}"),
+                Step::Promote(nodes) => {
+                    nodes.iter().map(|node| format!("^{node}")).collect::<Vec<_>>().concat()
+                }
                 Step::Remove(node, _) => format!("-{node}"),
             };
             self.ask(|cluster| steps(cluster).iter().map(short).collect::<Vec<_>>().join(" "))
@@ -396,6 +441,31 @@ mod tests {
             (Case { joint: true, ..Case::new("1+ 2+ 3+", "1a 2a 3a") }, "="),
         ] {
             assert_eq!(case.steps(), want, "{} / {}", case.servers, case.gossip);
+        }
+    }
+
+    #[test]
+    fn a_second_server_that_expects_three_waits_for_the_third() {
+        for (expect, case, want) in [
+            (3, Case::new("1+ 2l", "1a 2a").stable(&[2]), ""),
+            (3, Case::new("1+ 2l 3l", "1a 2a 3a").stable(&[2]), ""),
+            (3, Case::new("1+ 2l 3l", "1a 2a 3a").stable(&[2, 3]), "^2^3"),
+            (3, Case::new("1+ 2l 3x", "1a 2a 3a").stable(&[2, 3]), ""),
+            // It takes over from a voter that leaves.
+            (3, Case::new("1+ 2l", "1l 2a").stable(&[2]), "^2"),
+            // It stays while it is failed, until there are three voters without it.
+            (3, Case::new("1+ 2x", "1a 2f"), ""),
+            (3, Case::new("1+ 2x", "1a 2l"), "-2"),
+            (3, Case::new("1+ 2x 3+ 4+", "1a 2f 3a 4a"), "-2"),
+            // Two voters stay voters, and a third one joins them.
+            (3, Case::new("1+ 2+", "1a 2a"), ""),
+            (3, Case::new("1+ 2+ 3l", "1a 2a 3a").stable(&[3]), "^3"),
+            // Other servers vote as in Consul.
+            (2, Case::new("1+ 2l", "1a 2a").stable(&[2]), "^2"),
+            (0, Case::new("1+ 2l", "1a 2a").stable(&[2]), "^2"),
+        ] {
+            let case = Case { expect, ..case };
+            assert_eq!(case.steps(), want, "{expect}: {} / {}", case.servers, case.gossip);
         }
     }
 

@@ -78,9 +78,14 @@ pub(in crate::replica) async fn watch_servers(inner: &Inner) {
 /// Stores the initial autopilot settings of a new cluster.
 async fn store_initial_settings(inner: &Inner) {
     if matches!(&*inner.view.query(&Query::Autopilot).answer, Answer::Autopilot(None)) {
-        let settings = Box::new(inner.options.autopilot.clone());
-        leader::propose(inner, &Command::Autopilot { settings, index: Some(Index(0)) }).await;
+        leader::propose(inner, &initial_settings(inner)).await;
     }
+}
+
+/// The command that stores the configured autopilot settings, unless there are settings already.
+pub(in crate::replica) fn initial_settings(inner: &Inner) -> Command {
+    let settings = Box::new(inner.options.autopilot.clone());
+    Command::Autopilot { settings, index: Some(Index(0)) }
 }
 
 /// Gives the cluster an id, by which members recognize another cluster ([`crate::gossip`] compares
@@ -120,7 +125,9 @@ fn with_view<T>(inner: &Inner, settled: bool, ask: impl FnOnce(&ClusterView<'_>)
     let members = inner.members();
     let names = Names::of(&members, |name| super::catalog::id_of(inner, name));
     let (raft, contacts, settings) = (inner.raft.now(), inner.raft.contacts(), settings(inner));
-    let span = Duration::from_millis(settings.stabilization_ms);
+    // The only voter has no time to wait when it leaves.
+    let is_urgent = raft.voters.len() == 1 && plan::is_leaving(&members, raft.node);
+    let span = Duration::from_millis(if is_urgent { 0 } else { settings.stabilization_ms });
     let now = time::now();
     let stable = {
         let health = inner.health.lock();
@@ -171,9 +178,9 @@ async fn carry_out(inner: &Inner, step: &Step) -> Result<(), String> {
             Step::Settle => raft.settle().await,
             Step::Add(node, peer) => raft.add_learner(*node, peer.clone()).await,
             Step::Update(node, peer) => raft.update_peer(*node, peer.clone()).await,
-            Step::Promote(node) => {
+            Step::Promote(nodes) => {
                 let mut voters = BTreeSet::clone(&raft.now().voters);
-                voters.insert(*node);
+                voters.extend(nodes);
                 raft.change_voters(voters).await
             }
             Step::Remove(node, _) => raft.remove(*node).await,
@@ -210,9 +217,10 @@ fn log_step(inner: &Inner, step: &Step, before: &Status) {
             let (server, id, address) = (&peer.name, &peer.id, &peer.address);
             tracing::info!(server, id, address, old, "server has a new name or address");
         }
-        Step::Promote(node) => {
-            let peer = before.peers.get(node).cloned().unwrap_or_default();
-            tracing::info!(server = peer.name, id = peer.id, "server is now a voter");
+        Step::Promote(nodes) => {
+            for peer in nodes.iter().filter_map(|node| before.peers.get(node)) {
+                tracing::info!(server = peer.name, id = peer.id, "server is now a voter");
+            }
         }
         Step::Remove(node, why) => {
             let peer = before.peers.get(node).cloned().unwrap_or_default();
@@ -239,6 +247,11 @@ pub(in crate::replica) fn successor(inner: &Inner) -> Option<NodeId> {
     with_view(inner, false, plan::successor)
 }
 
+/// Whether this server leads, and has a learner that can take over when this server leaves.
+pub(in crate::replica) fn has_heir(inner: &Inner) -> bool {
+    with_view(inner, false, plan::has_heir)
+}
+
 /// The health of all servers, ordered by name. Only valid on the leader, because the other servers
 /// do not record the health.
 pub(in crate::replica) fn server_health(inner: &Inner) -> Vec<ServerHealth> {
@@ -263,7 +276,7 @@ fn health_of(inner: &Inner, cluster: &ClusterView<'_>, node: NodeId) -> ServerHe
         id: peer.id,
         name: peer.name,
         address: peer.address,
-        leader,
+        leader: leader && inner.has_leader(),
         // This is for operators. A server does not count as a voter yet if that depends on an
         // unfinished membership change.
         voter: cluster.raft.settled_voters.contains(&node),
