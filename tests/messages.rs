@@ -44,6 +44,52 @@ async fn status_says_why_an_agent_has_not_joined() {
 }
 
 #[tokio::test]
+async fn status_has_advice_for_a_wrong_key() {
+    if is_consul() {
+        return;
+    }
+    let _turn = beside_others().await;
+    let server = Agent::dev_with(&[r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==""#]).await;
+    for (address, is_key) in [(server.address(), true), (free_address(), false)] {
+        let shape = Shape::Client { join: vec![address] };
+        let key = r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==""#;
+        let mut agent = Agent::new("h2", free_address(), &shape, &[key]);
+        agent.start();
+        let (code, out) = until_printed(&agent, "status", "has not joined").await;
+        assert_eq!((code, out.contains("the key of the cluster")), (2, is_key), "{out}");
+    }
+}
+
+#[tokio::test]
+async fn reload_names_the_options_that_it_does_not_apply() {
+    if is_consul() {
+        return;
+    }
+    let _turn = beside_others().await;
+    let file = tempfile::Builder::new().suffix(".hcl").tempfile().unwrap();
+    let at_start = r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==" bootstrap = true"#;
+    std::fs::write(&file, at_start).unwrap();
+    let shape = Shape::Joining { join: Vec::new() };
+    let mut agent = Agent::new("h1", free_address(), &shape, &[]).with_file(file.path());
+    agent.start();
+    agent.serving().await;
+    let changed = r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==" log_level = "warn" domain = "x"
+        ports { dns = 8653 } autopilot { min_quorum = 3 }"#;
+    let advice = "The keys of a cluster change only with \"portolan keyring\": encrypt\n\
+        These changed options need a restart of the agent: domain, ports.dns\n\
+        These options change only with \"portolan operator autopilot set-config\": autopilot.min_quorum\n";
+    // A second reload still compares with the options of the start.
+    for (text, advice) in [(changed, advice), (changed, advice), (at_start, "")] {
+        std::fs::write(&file, text).unwrap();
+        let printed = until_printed(&agent, "reload", "").await;
+        assert_eq!(printed, (0, format!("Configuration reload triggered\n{advice}")));
+        let reply = agent.http().put("/v1/agent/reload", "").await;
+        assert_eq!((reply.status, reply.text().as_str()), (200, ""));
+    }
+    assert!(!agent.logged("need a restart of the agent: domain, ports.dns").is_empty());
+}
+
+#[tokio::test]
 async fn a_member_that_was_replaced_under_its_name_is_listed_once() {
     if is_consul() {
         return;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::lifecycle::Tasks;
@@ -28,6 +29,7 @@ pub struct Agent {
     pub(super) events: Arc<Events>,
     pub(super) scripts: Scripts,
     pub(super) tasks: Tasks,
+    pub(super) unapplied_options: Arc<Mutex<Vec<String>>>,
 }
 
 impl fmt::Debug for Agent {
@@ -40,6 +42,16 @@ impl Agent {
     /// Sets whether new outputs of checks are discarded. Existing outputs stay.
     pub fn discard_output(&self, discard: bool) {
         self.state.registry().discard_output = discard;
+    }
+
+    /// A sentence about each kind of changed option that the last reload could not apply.
+    pub fn unapplied_options(&self) -> Vec<String> {
+        self.unapplied_options.lock().clone()
+    }
+
+    /// Replaces what [`Agent::unapplied_options`] returns.
+    pub fn set_unapplied_options(&self, sentences: Vec<String>) {
+        *self.unapplied_options.lock() = sentences;
     }
 
     /// Which checks may run programs. This never changes while the agent runs.

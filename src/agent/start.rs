@@ -90,7 +90,14 @@ impl Agent {
         let state = Arc::new(LocalState::new(registry, disk));
         let checker = Checker::new(Arc::clone(&state), tasks.clone(), client, output_max)?;
         checker.start_all(starts);
-        Ok(Self { state, checker, events: Arc::default(), scripts, tasks: tasks.clone() })
+        Ok(Self {
+            state,
+            checker,
+            events: Arc::default(),
+            scripts,
+            tasks: tasks.clone(),
+            unapplied_options: Arc::default(),
+        })
     }
 }
 

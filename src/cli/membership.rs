@@ -53,7 +53,7 @@ pub(super) struct ForceLeave {
     args: Vec<String>,
 }
 
-/// Makes the agent read its configuration again. Most options change only with a restart.
+/// Makes the agent read its configuration again, and names the changed options that need a restart.
 #[derive(Debug, clap::Args)]
 pub(super) struct Reload {
     #[command(flatten)]
@@ -161,9 +161,16 @@ async fn remove_node(api: &Api, name: &str) -> Result<bool> {
 
 impl Reload {
     pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let reloaded = self.target.open()?.put("agent/reload", &[], Vec::new()).await;
+        let api = self.target.open()?;
+        let reloaded = api.put("agent/reload", &[], Vec::new()).await;
         reloaded.and_then(Answer::expect_done).context("Error reloading")?;
         console.print("Configuration reload triggered")?;
+        // The answer to a reload is empty, as clients of Consul expect.
+        let agent: Value = api.get_json("agent/self", &[]).await.unwrap_or_default();
+        let unapplied = agent["UnappliedOptions"].as_array().into_iter().flatten();
+        for sentence in unapplied.filter_map(Value::as_str) {
+            console.print_error(sentence)?;
+        }
         Ok(DONE)
     }
 }

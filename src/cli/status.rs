@@ -80,6 +80,10 @@ struct Report {
     unreadable: Option<String>,
     /// Why the agent can't join its cluster, if so.
     join_error: Option<String>,
+    /// Whether that is because the cluster has another key.
+    is_key_refused: bool,
+    /// The servers in Raft. They are only read if there is no leader, or if there are two.
+    peers: Vec<Peer>,
     /// A sentence about each agent that this one has refused.
     refused: Vec<String>,
 }
@@ -92,6 +96,19 @@ struct Member {
     #[serde(default)]
     tags: BTreeMap<String, String>,
     status: u8,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Peers {
+    servers: Vec<Peer>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Peer {
+    node: String,
+    voter: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -121,6 +138,8 @@ struct Check {
 struct Agent {
     config: AgentConfig,
     join_error: Option<String>,
+    #[serde(default)]
+    join_key_refused: bool,
     #[serde(default)]
     refused_agents: Vec<String>,
 }
@@ -199,15 +218,25 @@ impl Report {
         let catalog = catalog.await;
         let unreadable = catalog.as_ref().err().map(|error| format!("{error:#}"));
         let (services, checks, nodes) = catalog.unwrap_or_default();
+        let leader: String = leader.unwrap_or_default();
+        let members: Vec<Member> = members.context("Error reading the members")?;
+        let servers = members.iter().filter(|member| member.is_server() && member.is_alive());
+        let peers: Peers = if leader.is_empty() || servers.count() == 2 {
+            api.get_json("operator/raft/configuration", stale).await.unwrap_or_default()
+        } else {
+            Peers::default()
+        };
         Ok(Self {
             datacenter: agent.config.datacenter,
-            leader: leader.unwrap_or_default(),
-            members: members.context("Error reading the members")?,
+            leader,
+            members,
+            peers: peers.servers,
             services,
             checks,
             nodes,
             unreadable,
             join_error: agent.join_error,
+            is_key_refused: agent.join_key_refused,
             refused: agent.refused_agents,
         })
     }
@@ -217,7 +246,7 @@ impl Report {
         let mut problems = Vec::new();
         let mut add = |urgency, what: String| problems.push(Problem { urgency, what });
         if let Some(why) = &self.join_error {
-            let cure = if why.contains("(option encrypt)") { OTHER_KEY } else { "" };
+            let cure = if self.is_key_refused { OTHER_KEY } else { "" };
             let what = format!("this agent has not joined its cluster: {why}{cure}");
             if self.leader.is_empty() {
                 // All other problems follow from this one.
@@ -226,8 +255,7 @@ impl Report {
             add(Urgency::Warning, what);
         }
         if self.leader.is_empty() {
-            let what = "there is no leader: nothing can be written. Are most servers running?";
-            add(Urgency::Critical, what.to_owned());
+            add(Urgency::Critical, self.why_no_leader());
         }
         if let Some(why) = &self.unreadable {
             add(Urgency::Critical, format!("the services can't be read: {why}"));
@@ -279,13 +307,44 @@ impl Report {
                 .collect();
             add(Urgency::Warning, format!("versions differ: {}", versions.join(", ")));
         }
-        let servers = self.servers().count();
-        if servers == 2 {
-            let what = "with two servers, the loss of either stops all writes; add a third";
-            add(Urgency::Warning, what.to_owned());
+        if self.servers().count() == 2 && !self.leader.is_empty() {
+            add(Urgency::Warning, self.risk_of_two_servers());
         }
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
+    }
+
+    /// The names of the servers that vote.
+    fn voters(&self) -> Vec<&str> {
+        self.peers.iter().filter(|peer| peer.voter).map(|peer| peer.node.as_str()).collect()
+    }
+
+    fn why_no_leader(&self) -> String {
+        let mut missing = self.voters();
+        let voters = missing.len();
+        missing.retain(|name| !self.servers().any(|server| server.name == *name));
+        let (running, needed) = (voters - missing.len(), voters / 2 + 1);
+        if missing.is_empty() || running >= needed {
+            return "there is no leader: nothing can be written. A quorum, more than half of the \
+                    servers, must run and reach each other"
+                .to_owned();
+        }
+        format!(
+            "there is no leader, because the quorum is lost: nothing can be written. It takes \
+             {needed} of {voters} voting servers. Start {}; for servers that are lost for good, see \
+             \"portolan operator recover -help\"",
+            missing.join(" or ")
+        )
+    }
+
+    fn risk_of_two_servers(&self) -> String {
+        match self.voters().as_slice() {
+            [only] => format!(
+                "only server {only} votes, so its loss stops all writes. The second server has a \
+                 copy of the data, and gets its vote together with a third; add one"
+            ),
+            _ => "with two servers, the loss of either stops all writes; add a third".to_owned(),
+        }
     }
 
     /// The living members whose name belongs to a node with another id.
@@ -455,7 +514,7 @@ mod tests {
             {"Node":"h2","CheckID":"d","Name":"lost with its host","Status":"critical"}]"#;
         let (code, out) = status(&["status"], &members(4, "0.2.0"), "\"\"", checks);
         let want = "dc1: 1 host with 1 server, leader none; 2 services\n\
-            CRITICAL  there is no leader: nothing can be written. Are most servers running?\n\
+            CRITICAL  there is no leader: nothing can be written. A quorum, more than half of the servers, must run and reach each other\n\
             CRITICAL  host h2 (10.0.0.2) does not answer. If it runs, \"portolan status\" there says why\n\
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
             WARNING   host h1 is warning, check \"disk\": 90 % full\n\

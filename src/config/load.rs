@@ -77,6 +77,22 @@ impl Config {
     ///
     /// Also that of `rules`, with the file that has the invalid value.
     pub fn load_checked(args: &[String], rules: Rules<'_>) -> Result<Self, ConfigError> {
+        let Sources { dev, layer, files, warnings } = Sources::read(args)?;
+        checked(build(dev, layer, warnings), rules).map_err(|error| files.locate(error, rules))
+    }
+}
+
+/// What the flags and the files set, before it is validated.
+pub(super) struct Sources {
+    pub(super) dev: bool,
+    /// The merged values, without defaults.
+    pub(super) layer: Layer,
+    files: Files,
+    warnings: Vec<String>,
+}
+
+impl Sources {
+    pub(super) fn read(args: &[String]) -> Result<Self, ConfigError> {
         let flags = Flags::parse(args)?;
         let mut warnings = Vec::new();
         let (mut layer, single) = flags.values.split_lists();
@@ -87,8 +103,7 @@ impl Config {
             let name = format!("flags-{at}.hcl");
             layer.merge(parse(&name, fragment, Format::Hcl, &mut warnings)?);
         }
-        checked(build(flags.dev, layer, warnings), rules)
-            .map_err(|error| files.locate(error, rules))
+        Ok(Self { dev: flags.dev, layer, files, warnings })
     }
 }
 

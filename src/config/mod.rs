@@ -4,15 +4,15 @@
 //! there are, their types, defaults and help. Each source becomes a [`layer`] of checked values;
 //! [`load`] merges the layers in their order, and [`build`] turns the result into a [`Config`].
 //!
-//! The keys and flags are Consul's, so that a migration can start with the existing files;
-//! [`unsupported`] handles the options without support. Only `node` and `cli` may use this module.
-//! All others define options of their own, so that they don't depend on where a value came from.
+//! The keys and flags are Consul's; [`unsupported`] handles those without support. Only `node` and
+//! `cli` may use this module. All others define options of their own, wherever the values come from.
 
 mod address_functions;
 mod address_template;
 mod addresses;
 mod autopilot;
 mod build;
+mod changes;
 mod definitions;
 mod dns;
 mod docker;
@@ -44,6 +44,7 @@ mod watches;
 pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};
 pub use self::{encoding::decode_text, flag_help::flag_help, reference::reference};
 pub use self::{encrypt::EncryptOptions, integer::parse_integer, layer::ConfigError};
+pub(crate) use changes::OptionValues;
 pub use definitions::{Definition, api_name, read_services};
 pub use dns::{DnsOptions, RecursorStrategy, Soa};
 pub use docker::{ContainerNaming, DockerOptions};
@@ -53,8 +54,7 @@ pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
 pub use load::{Format, Rules, os_error_text, validate};
 pub use options::{Kind, OPTIONS, Setting, Support};
 pub use own_address::{address_towards, own_address};
-pub use values::{
-    Config, LimitOptions, LogRotationOptions, PerformanceOptions, Ports, TelemetryOptions,
-};
+pub use values::{Config, LimitOptions, LogRotationOptions};
+pub use values::{PerformanceOptions, Ports, TelemetryOptions};
 pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};

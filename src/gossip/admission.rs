@@ -55,6 +55,8 @@ pub(super) struct Admission {
     logged_at: Option<Instant>,
     /// Why the last attempt to join the configured addresses has failed.
     pub(super) join_error: Option<String>,
+    /// Whether a member has ended that attempt in the way that it treats an unknown key.
+    pub(super) is_key_refused: bool,
 }
 
 /// The other agent with this member's id.

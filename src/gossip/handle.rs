@@ -200,6 +200,11 @@ impl Gossip {
         error.filter(|_| self.inner.is_alone())
     }
 
+    /// Whether the reason of [`Gossip::join_error`] is that the members have another key, or none.
+    pub fn is_key_refused(&self) -> bool {
+        self.inner.admission.lock().is_key_refused
+    }
+
     /// A sentence about each agent that this member has refused lately.
     pub fn refused_agents(&self) -> Vec<String> {
         self.inner.refused.lock().recent(time::now())

@@ -15,6 +15,7 @@ use super::merge::Scope;
 use super::persist;
 use crate::lifecycle::Shutdown;
 use crate::model::host_port;
+use crate::seal::UnsealError;
 use crate::time;
 
 /// The time between two warnings that this agent has not joined.
@@ -26,6 +27,8 @@ struct Calls {
     answered: usize,
     /// The reasons of the calls that failed.
     errors: Vec<String>,
+    /// Whether a call has failed because the member has another key, or none.
+    is_key_refused: bool,
 }
 
 impl Calls {
@@ -68,6 +71,7 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
             reminded = time::now();
             tracing::warn!(error, "this agent has still not joined the cluster; trying again");
         }
+        inner.admission.lock().is_key_refused = calls.is_key_refused;
         inner.admission.lock().join_error = error;
         if let Err(error) = calls.into_result() {
             attempts += 1;
@@ -112,7 +116,7 @@ async fn call_all(inner: &Arc<Inner>, addresses: &[String]) -> Calls {
     if inner.is_alone()
         && let Err(why) = admission::check_own_id(inner, &targets).await
     {
-        return Calls { answered: 0, errors: vec![why] };
+        return Calls { answered: 0, errors: vec![why], is_key_refused: false };
     }
     let calls = futures::stream::iter(targets).map(|target| async move {
         let called = call_within(inner, &target, (Scope::Everything, None), JOIN_TIMEOUT).await;
@@ -120,12 +124,19 @@ async fn call_all(inner: &Arc<Inner>, addresses: &[String]) -> Calls {
             if error.kind() == REFUSED {
                 inner.admission.lock().log_refusal(&error.to_string(), time::now());
             }
-            dial_error(&target, &error)
+            (dial_error(&target, &error), is_about_the_key(&error))
         })
     });
-    let results: Vec<Result<(), String>> = calls.buffered(CALLS_MAX).collect().await;
+    let results: Vec<Result<(), (String, bool)>> = calls.buffered(CALLS_MAX).collect().await;
     let answered = results.iter().filter(|result| result.is_ok()).count();
-    Calls { answered, errors: results.into_iter().filter_map(Result::err).collect() }
+    let (errors, keys): (Vec<_>, Vec<_>) = results.into_iter().filter_map(Result::err).unzip();
+    Calls { answered, errors, is_key_refused: keys.contains(&true) }
+}
+
+/// Whether a call has failed in the handshake, in which both sides prove that they have the key.
+fn is_about_the_key(error: &Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<UnsealError>());
+    matches!(cause, Some(UnsealError::Ended | UnsealError::WrongKey))
 }
 
 /// Describes a failed call with the text of Go's dialer, which users of Consul search for.

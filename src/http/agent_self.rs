@@ -50,13 +50,18 @@ pub(super) async fn own(call: Call) -> Outcome {
         "Stats": stats(&call, status.as_ref(), &members),
         "Meta": call.backends.agent.node().meta,
     });
-    // These two fields are extensions of Consul's API.
+    // These fields are extensions of Consul's API.
     let refused = call.backends.gossip.refused_agents();
     if !refused.is_empty() {
         shown["RefusedAgents"] = refused.into();
     }
     if let Some(error) = call.backends.gossip.join_error() {
         shown["JoinError"] = error.into();
+        shown["JoinKeyRefused"] = call.backends.gossip.is_key_refused().into();
+    }
+    let unapplied = call.backends.agent.unapplied_options();
+    if !unapplied.is_empty() {
+        shown["UnappliedOptions"] = unapplied.into();
     }
     Ok(call.json(&shown))
 }

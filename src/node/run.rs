@@ -11,6 +11,7 @@ use super::definitions::Definitions;
 use super::local::LocalNode;
 use super::lock::FolderLock;
 use super::pid_file::PidFile;
+use super::reload::Reloading;
 use super::start::Node;
 use super::{NodeError, identity, keyring, options, systemd};
 use crate::agent::{Scripts, raise_open_files_limit};
@@ -94,6 +95,7 @@ async fn run_until_stopped(
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    let reloading = Reloading::new(logs, args, &config);
     raise_open_files_limit();
     data_dir::validate(&config)?;
     let definitions = Definitions::read(&config, options::scripts(&config))?;
@@ -104,7 +106,7 @@ async fn run_until_stopped(
     let node = Node::start(&local, definitions, monitor).await?;
     let pid_file = PidFile::write(local.config.pid_file.as_deref())?;
     systemd::report_ready();
-    let outcome = node.serve(&logs, args).await;
+    let outcome = node.serve(&reloading).await;
     drop(pid_file);
     outcome
 }

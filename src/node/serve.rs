@@ -8,12 +8,12 @@
 
 use std::time::Duration;
 
+use super::reload::Reloading;
 use super::signals::{Received, Signals};
 use super::start::Node;
 use super::{NodeError, systemd};
 use crate::http::LeaveRequest;
 use crate::limits::LEAVE_GRACE;
-use crate::telemetry::LogHandle;
 
 /// How long the HTTP API and the DNS server may take to finish their last requests.
 pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);
@@ -33,15 +33,10 @@ enum End {
 impl Node {
     /// Waits until there is a reason to stop the node. If a signal or a request asks the node to
     /// leave the cluster, leaves the cluster first. Then stops the node. Returns an error if the
-    /// node could not continue. `args` are the command line's arguments, which a reload reads
-    /// again.
-    pub(super) async fn serve(
-        mut self,
-        logs: &LogHandle,
-        args: &[String],
-    ) -> Result<(), NodeError> {
+    /// node could not continue.
+    pub(super) async fn serve(mut self, reloading: &Reloading<'_>) -> Result<(), NodeError> {
         let mut signals = Signals::new().map_err(|error| NodeError::Fault(error.to_string()))?;
-        let (leave, request, outcome) = match self.wait_for_end(&mut signals, logs, args).await {
+        let (leave, request, outcome) = match self.wait_for_end(&mut signals, reloading).await {
             End::Signal(Received::Interrupt) => (self.leave_on_interrupt, None, Ok(())),
             End::Signal(_) => (self.leave_on_terminate, None, Ok(())),
             End::Leave(request) => (true, Some(request), Ok(())),
@@ -59,19 +54,14 @@ impl Node {
         outcome
     }
 
-    async fn wait_for_end(
-        &mut self,
-        signals: &mut Signals,
-        logs: &LogHandle,
-        args: &[String],
-    ) -> End {
+    async fn wait_for_end(&mut self, signals: &mut Signals, reloading: &Reloading<'_>) -> End {
         loop {
             // Every branch is safe to cancel: signals and channels keep what was not received.
             tokio::select! {
                 signal = signals.next() => {
                     let stop = match signal {
                         // Nobody waits for the outcome of this reload, which is also logged.
-                        Received::Reload => self.reload_until_stop(signals, logs, args).await.err(),
+                        Received::Reload => self.reload_until_stop(signals, reloading).await.err(),
                         signal => Some(signal),
                     };
                     if let Some(signal) = stop {
@@ -79,7 +69,7 @@ impl Node {
                     }
                 }
                 Some(request) = self.reload_requests.recv() => {
-                    match self.reload_until_stop(signals, logs, args).await {
+                    match self.reload_until_stop(signals, reloading).await {
                         Ok(outcome) => drop(request.send(outcome)), // the caller may have hung up
                         Err(signal) => return End::Signal(signal),
                     }
