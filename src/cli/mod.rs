@@ -12,7 +12,6 @@ mod autopilot;
 mod catalog;
 mod child;
 mod cluster;
-mod cluster_token;
 mod cni;
 mod columns;
 mod completions;

@@ -1,46 +1,28 @@
-//! `cluster`: makes this host the first of a new cluster, or a member of an existing one.
-//!
-//! The commands write the file `cluster.hcl` beside the other configuration files, and start the
-//! service that the package has installed. The first three hosts become servers. For that, a new
-//! host first joins as an agent. Then it takes a lock in the cluster, looks how many servers there
-//! are, and becomes one if there are fewer than three. So twelve hosts can join at the same time.
+//! The commands `cluster create`, `join` and `token`, and the file `cluster.hcl` that they write.
 
 use std::io::Write as _;
 use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::api::Api;
-use super::cluster_token::ClusterToken;
-use super::console::{Console, DONE};
-use super::path::ApiPath;
-use super::target::Target;
-use super::validate::random_key;
+use super::servers::{ANSWER_MAX, PAUSE, SERVERS, release, take_lock, wait_until_server};
+use super::token::ClusterToken;
+use crate::cli::api::Api;
+use crate::cli::console::{Console, DONE};
+use crate::cli::target::Target;
+use crate::cli::validate::random_key;
 use crate::config::{Config, address_towards, own_address};
-use crate::model::split_host_port;
 use crate::node::primary_gossip_key;
 use crate::time::wall_seconds;
 
-/// How many hosts become servers.
-const SERVERS: usize = 3;
-/// How long the service may take until it answers, and the cluster until it has a leader.
-const ANSWER_MAX: Duration = Duration::from_mins(1);
-/// How long a host waits for others that become servers at the same time.
-const TURN_MAX: Duration = Duration::from_mins(3);
-/// The pause between two questions.
-const PAUSE: Duration = Duration::from_millis(200);
-/// The key of the lock that hosts hold while they become servers. It is deleted after that.
-const LOCK: &str = "kv/portolan/becoming-a-server";
-
 /// Makes this host the first of a new cluster, or a member of an existing one.
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum Cluster {
+pub(in crate::cli) enum Cluster {
     Create(Create),
     Join(Join),
     Token(Token),
@@ -48,7 +30,7 @@ pub(super) enum Cluster {
 
 /// Starts a new cluster on this host, and prints the command for the other hosts.
 #[derive(Debug, clap::Args)]
-pub(super) struct Create {
+pub(in crate::cli) struct Create {
     #[command(flatten)]
     place: Place,
     /// Name of the datacenter.
@@ -59,9 +41,10 @@ pub(super) struct Create {
 }
 
 /// Makes this host a member of the cluster that has printed the token; `-` reads the token from
-/// standard input. The first three hosts of a cluster become servers.
+/// standard input, which keeps its key out of the list of processes. The host becomes a server if
+/// fewer than three are alive.
 #[derive(Debug, clap::Args)]
-pub(super) struct Join {
+pub(in crate::cli) struct Join {
     #[command(flatten)]
     place: Place,
     /// Join as an agent, even if the cluster has fewer than three servers.
@@ -74,7 +57,7 @@ pub(super) struct Join {
 /// Prints the command with which other hosts join this cluster.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("bind", |arg| arg.hide(true)), mut_arg("no_start", |arg| arg.hide(true)))]
-pub(super) struct Token {
+pub(in crate::cli) struct Token {
     #[command(flatten)]
     place: Place,
     #[arg(hide = true)]
@@ -115,8 +98,16 @@ enum Role {
     Agent,
 }
 
+/// The member in the token has ended the handshake.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "The host in the token does not accept the key at the token's end, or it is just stopping. \
+     \"portolan cluster token\" on any host of the cluster prints a line with the present key"
+)]
+struct KeyRefused;
+
 impl Cluster {
-    pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
             Self::Create(create) => create.run(console).await,
             Self::Join(join) => join.run(console).await,
@@ -160,15 +151,16 @@ impl Join {
             return console.fail("Exactly one token is needed: portolan cluster join TOKEN");
         };
         let token = match token.as_str() {
-            "-" => std::io::read_to_string(std::io::stdin())?,
-            token => token.to_owned(),
+            "-" => ClusterToken::from_input().context("Error reading the token")?,
+            token => token.parse(),
         };
-        let token: ClusterToken = match token.parse() {
+        let token = match token {
             Ok(token) => token,
             Err(why) => return console.fail(why),
         };
-        // A host may try again if it did not reach the cluster the first time.
-        match self.place.is_server_with(&token)? {
+        // A host may try again if it did not reach the cluster, also through another member.
+        let earlier = self.place.is_server_with(&token)?;
+        match earlier {
             None => {
                 if self.place.has_other_key(&token)? {
                     console.print_error("The key of this host differs from that in the token.")?;
@@ -189,16 +181,25 @@ impl Join {
             return self.place.print_start(console, &membership.token);
         }
         start_service()?;
-        let api = self.place.wait_for_leader().await?;
+        let api = match self.place.wait_for_leader().await {
+            Err(error) if error.is::<KeyRefused>() && earlier.is_none() => {
+                self.place.undo_join()?;
+                return Err(error);
+            }
+            api => api?,
+        };
         let lock = if self.agent_only { None } else { take_lock(&api).await? };
         if let Some(session) = lock {
             membership.role = Role::Server;
             self.place.write(&membership)?;
             start_service()?;
             let api = self.place.wait_for_leader().await?;
-            wait_until_server(&api, bind).await?;
+            let servers = wait_until_server(&api).await?;
             release(&api, &session).await?;
             console.print(format_args!("This host is a server of the cluster, at {bind}."))?;
+            if servers < SERVERS {
+                console.print("With a third server, the cluster survives the loss of any one.")?;
+            }
         } else {
             console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
         }
@@ -233,14 +234,14 @@ impl Place {
         Ok(Config::load(&[folder])?)
     }
 
-    /// Whether this host is a server, if it has joined, or tried to join, with this token.
+    /// Whether this host is a server, if it has joined, or tried to join, the token's cluster.
     fn is_server_with(&self, token: &ClusterToken) -> Result<Option<bool>> {
         if !self.file().exists() {
             return Ok(None);
         }
         let config = self.load()?;
-        let is_same = config.encrypt.key.as_ref() == Some(&token.key)
-            && config.retry_join.contains(&token.address.to_string());
+        let is_same = primary_gossip_key(&config)?.as_ref() == Some(&token.key)
+            || config.encrypt.key.as_ref() == Some(&token.key);
         Ok(is_same.then_some(config.server))
     }
 
@@ -305,24 +306,47 @@ impl Place {
         written().with_context(|| format!("Error writing {}", file.display()))
     }
 
-    /// Waits until the agent answers and its cluster has a leader.
+    /// Stops the service of a host that no member has admitted, and removes the key from its files, so
+    /// that the host can join with another token.
+    fn undo_join(&self) -> Result<()> {
+        let (file, data) = (self.file(), self.load()?.data_dir);
+        std::fs::remove_file(&file)
+            .with_context(|| format!("Error removing {}", file.display()))?;
+        systemctl(&["disable", "stop"])?;
+        // `must_be_free` has found no such folder before the start.
+        let Some(keys) = data.map(|data| data.join("serf")).filter(|keys| keys.exists()) else {
+            return Ok(());
+        };
+        std::fs::remove_dir_all(&keys).with_context(|| format!("Error removing {}", keys.display()))
+    }
+
+    /// Waits until the agent answers and its cluster has a leader. Fails at once with [`KeyRefused`].
     async fn wait_for_leader(&self) -> Result<Api> {
         let api = self.target.open()?;
         let until = Instant::now() + ANSWER_MAX;
         loop {
             let leader = api.get_json::<String>("status/leader", &[]).await;
-            match leader {
-                Ok(leader) if !leader.is_empty() => return Ok(api),
-                _ if Instant::now() < until => sleep(PAUSE).await,
-                Ok(_) => {
-                    bail!("The agent runs, but reaches no leader. Is port 8300 and 8301 open?")
-                }
-                Err(error) => {
-                    return Err(
-                        error.context("The agent does not answer; see journalctl -u portolan")
-                    );
-                }
+            if leader.is_ok_and(|leader| !leader.is_empty()) {
+                return Ok(api);
             }
+            let agent = api.get_json::<Value>("agent/self", &[]).await;
+            if agent.as_ref().is_ok_and(|agent| agent["JoinKeyRefused"] == true) {
+                return Err(KeyRefused.into());
+            }
+            if Instant::now() >= until {
+                let agent =
+                    agent.context("The agent does not answer; see journalctl -u portolan")?;
+                let Some(why) = agent["JoinError"].as_str() else {
+                    bail!(
+                        "The agent runs, but reaches no leader. Is port 8300 open? See \"portolan status\""
+                    );
+                };
+                bail!(
+                    "The agent runs, but has not joined: {why}\nIs port 8301 open? If that host is gone, \
+                     use the line that \"portolan cluster token\" prints on another one."
+                );
+            }
+            sleep(PAUSE).await;
         }
     }
 
@@ -337,10 +361,12 @@ impl Place {
 impl Membership {
     fn to_hcl(&self) -> String {
         let Self { token: ClusterToken { address, datacenter, key }, bind, role } = self;
+        // A server that expects three gets no vote as the second one.
+        let server = format!("server = true\nbootstrap_expect = {SERVERS}\n");
         let role = match role {
             Role::First => "server = true\nbootstrap = true\n".to_owned(),
-            Role::Server if address == bind => "server = true\n".to_owned(),
-            Role::Server => format!("server = true\nretry_join = [\"{address}\"]\n"),
+            Role::Server if address == bind => server,
+            Role::Server => format!("{server}retry_join = [\"{address}\"]\n"),
             Role::Agent => format!("retry_join = [\"{address}\"]\n"),
         };
         format!(
@@ -359,7 +385,11 @@ fn print_join(console: &mut Console<'_>, token: &ClusterToken) -> Result<u8> {
 
 /// Starts the service with its present configuration, also at each boot.
 fn start_service() -> Result<()> {
-    for verb in ["enable", "restart"] {
+    systemctl(&["enable", "restart"])
+}
+
+fn systemctl(verbs: &[&str]) -> Result<()> {
+    for &verb in verbs {
         let status = Command::new("systemctl").args([verb, "--quiet", "portolan.service"]).status();
         if !status.context("Error running systemctl")?.success() {
             bail!("systemctl {verb} portolan.service failed; see journalctl -u portolan");
@@ -368,75 +398,10 @@ fn start_service() -> Result<()> {
     Ok(())
 }
 
-/// The addresses of the cluster's servers.
-async fn servers(api: &Api) -> Result<Vec<String>> {
-    let answer: Value = api.get_json("operator/raft/configuration", &[]).await?;
-    let servers = answer["Servers"].as_array().into_iter().flatten();
-    let host = |server: &Value| {
-        let address = server["Address"].as_str().unwrap_or_default();
-        split_host_port(address).0.to_owned()
-    };
-    Ok(servers.map(host).collect())
-}
-
-/// Takes the lock under which this host becomes a server. Returns the session that holds the lock,
-/// or `None` if the cluster has enough servers.
-async fn take_lock(api: &Api) -> Result<Option<String>> {
-    if servers(api).await?.len() >= SERVERS {
-        return Ok(None);
-    }
-    let request = json!({"Name": "portolan cluster join", "TTL": "120s", "Behavior": "delete",
-        "LockDelay": "0s"});
-    let answered_until = Instant::now() + ANSWER_MAX;
-    let session: Value = loop {
-        let body = request.to_string().into_bytes();
-        match api.put("session/create", &[], body).await {
-            Ok(session) => break session.json()?,
-            // The catalog gets a new node a moment after it has joined.
-            Err(_) if Instant::now() < answered_until => sleep(PAUSE).await,
-            Err(error) => return Err(error),
-        }
-    };
-    let session = session["ID"].as_str().unwrap_or_default().to_owned();
-    let until = Instant::now() + TURN_MAX;
-    while Instant::now() < until {
-        let is_taken = api.put(LOCK, &[("acquire", &session)], Vec::new()).await?.flag()?;
-        if servers(api).await?.len() >= SERVERS {
-            break;
-        }
-        if is_taken {
-            return Ok(Some(session));
-        }
-        api.put(ApiPath::named("session/renew/", &session), &[], Vec::new()).await?;
-        sleep(PAUSE).await;
-    }
-    release(api, &session).await?;
-    Ok(None)
-}
-
-/// Ends the session, which also deletes the lock.
-async fn release(api: &Api, session: &str) -> Result<()> {
-    api.put(ApiPath::named("session/destroy/", session), &[], Vec::new()).await.map(drop)
-}
-
-/// Waits until the leader has added this host to the servers.
-async fn wait_until_server(api: &Api, own: IpAddr) -> Result<()> {
-    let until = Instant::now() + ANSWER_MAX;
-    while !servers(api).await?.contains(&own.to_string()) {
-        if Instant::now() > until {
-            bail!(
-                "The leader has not added this server yet; `portolan operator raft list-peers` shows it"
-            );
-        }
-        sleep(PAUSE).await;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::fake_agent::run;
     use super::*;
+    use crate::cli::fake_agent::run;
 
     const TOKEN: &str = "10.99.0.1,dc1,WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
 
@@ -463,8 +428,14 @@ mod tests {
         std::fs::remove_file(&file).unwrap();
         let (code, text) = run(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);
         assert_eq!(code, 0, "{text}");
-        let config = Config::load(&[folder]).unwrap();
+        let config = Config::load(std::slice::from_ref(&folder)).unwrap();
         assert_eq!((config.server, config.retry_join), (false, vec!["10.99.0.1".to_owned()]));
+
+        let of_another_member = TOKEN.replace("10.99.0.1", "10.99.0.2");
+        let (code, text) =
+            run(&["cluster", "join", flags[0], flags[1], flags[2], &of_another_member]);
+        assert_eq!(code, 0, "{text}");
+        assert_eq!(Config::load(&[folder]).unwrap().retry_join, ["10.99.0.2"]);
     }
 
     #[test]
@@ -483,7 +454,7 @@ mod tests {
 
         let second = "WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
         std::fs::create_dir_all(data.join("serf")).unwrap();
-        let keys = json!([second, first]).to_string();
+        let keys = serde_json::json!([second, first]).to_string();
         std::fs::write(data.join("serf/local.keyring"), keys).unwrap();
         let (code, text) = run(&["cluster", "token", &folder]);
         assert_eq!((code, text.contains(&format!("127.0.0.1,dc1,{second}"))), (0, true), "{text}");
