@@ -5,6 +5,8 @@
 //! successful write. So every answer must have the form that Consul's API always uses: the body is
 //! JSON, `true`, `false` or empty. An answer with data that the servers store also has an index.
 
+use std::fmt;
+
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde::de::DeserializeOwned;
 
@@ -32,11 +34,12 @@ impl Answer {
             200 => Ok(self),
             404 if !is_endpoint => Err(self.foreign("there is no such endpoint")),
             // Consul rejects a path with an unprintable character, and gives no reason.
-            400 if self.body.is_empty() => bail!(
-                "Unexpected response code: 400 (the name may contain a character that cannot be \
-                 printed, which the agent does not accept in a path)"
-            ),
-            status => bail!(status_error(status, &self.body)),
+            400 if self.body.is_empty() => {
+                let why = "the name may contain a character that cannot be printed, which the agent \
+                           does not accept in a path";
+                bail!(StatusError::new(400, why.as_bytes()))
+            }
+            status => bail!(StatusError::new(status, &self.body)),
         }
     }
 
@@ -102,13 +105,33 @@ pub(super) fn foreign(url: &str, status: u16, why: &str) -> anyhow::Error {
     )
 }
 
-/// The error for an answer whose status is not 200, with the text that Consul's command line shows.
-pub(super) fn status_error(status: u16, body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(body.get(..ERROR_BYTES_MAX).unwrap_or(body));
-    if text.is_empty() {
-        return format!("Unexpected response code: {status}");
+/// An answer whose status is not 200. It is shown as Consul's command line shows it.
+#[derive(Debug)]
+pub(super) struct StatusError {
+    pub(super) status: u16,
+    /// The agent's reason.
+    pub(super) text: String,
+}
+
+impl StatusError {
+    fn new(status: u16, body: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(body.get(..ERROR_BYTES_MAX).unwrap_or(body));
+        Self { status, text: text.into_owned() }
     }
-    format!("Unexpected response code: {status} ({text})")
+}
+
+impl fmt::Display for StatusError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Unexpected response code: {}", self.status)?;
+        if self.text.is_empty() { Ok(()) } else { write!(f, " ({})", self.text) }
+    }
+}
+
+impl std::error::Error for StatusError {}
+
+/// The text of a [`StatusError`].
+pub(super) fn status_error(status: u16, body: &[u8]) -> String {
+    StatusError::new(status, body).to_string()
 }
 
 #[cfg(test)]

@@ -212,7 +212,7 @@ impl Command {
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
-            Self::Network(network) => network.run(console).await,
+            Self::Network(network) => network.run(console).await.map_err(network::plain_error),
             Self::Operator(operator) => operator.run(console).await,
             Self::Reload(reload) => reload.run(console).await,
             Self::Rtt(rtt) => rtt.run(console).await,

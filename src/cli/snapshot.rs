@@ -1,6 +1,7 @@
 //! `snapshot`: saves, restores, imports and inspects all data of the cluster.
 
 use std::io::{Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
@@ -29,7 +30,7 @@ pub(super) enum Snapshot {
     Inspect(Inspect),
 }
 
-/// Saves all data of the cluster to a file, and verifies the file.
+/// Saves all data of the cluster to a file that only its owner may read, and verifies the file.
 #[derive(Debug, clap::Args)]
 pub(super) struct Save {
     #[command(flatten)]
@@ -105,7 +106,7 @@ impl Save {
         }
         // The file gets its name only after its content was verified.
         let unverified = PathBuf::from(format!("{file}.unverified.tmp{}", std::process::id()));
-        let mut target = std::fs::File::create(&unverified)
+        let mut target = create_private(&unverified)
             .map_err(|error| anyhow!("open {}: {}", unverified.display(), os_error_text(&error)))
             .context("Error writing unverified snapshot file")?;
         let saved = async {
@@ -197,6 +198,13 @@ fn open(file: &str) -> Result<std::fs::File> {
     let opened = std::fs::File::open(file);
     let opened = opened.map_err(|error| anyhow!("open {file}: {}", os_error_text(&error)));
     opened.context("Error opening snapshot file")
+}
+
+/// Creates a file that only its owner may read, because a snapshot has all secrets of the store. A file
+/// or link that is there already might belong to somebody else, so it is never written to.
+fn create_private(path: &Path) -> std::io::Result<std::fs::File> {
+    drop(std::fs::remove_file(path)); // if it stays, the next line reports that
+    std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
 fn verify_file(path: &Path) -> Result<Meta> {

@@ -2,6 +2,8 @@
 
 mod attach;
 mod check;
+mod errors;
 mod networks;
 
+pub(super) use errors::plain_error;
 pub(super) use networks::{Network, exists_any};
