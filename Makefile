@@ -82,6 +82,8 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/services target/release/portolan
 	tests/hosts/check target/release/portolan
 	tests/hosts/attach target/release/portolan
+	tests/hosts/guards target/release/portolan
+	tests/hosts/recipes target/release/portolan
 	tests/hosts/cni target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture

@@ -34,6 +34,8 @@ mod endpoints;
 #[cfg(test)]
 mod failpoints;
 #[cfg(test)]
+mod guards;
+#[cfg(test)]
 mod harness;
 #[cfg(test)]
 mod identity;

@@ -64,7 +64,7 @@ impl Agent {
         checks: Vec<CheckSpec>,
         replace_checks: ReplaceChecks,
     ) -> Result<(), AgentError> {
-        checks.iter().try_for_each(|check| self.scripts.validate(check))?;
+        checks.iter().try_for_each(|check| self.validate_check(check))?;
         let agent = self.clone();
         self.finish(async move {
             let _guard = agent.state.lock_changes().await;

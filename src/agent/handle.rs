@@ -5,14 +5,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::lifecycle::Tasks;
-use crate::model::{Check, Event, Node, Service};
+use crate::limits::META_VALUE_BYTES_MAX;
+use crate::model::{Check, Event, Node, PROBLEM_META, Service};
 
 use super::checks::Checker;
+use super::error::AgentError;
 use super::events::{self, EventError, Events};
 use super::plan::maintenance_id;
 use super::spec::{CheckSpec, Scripts};
@@ -28,6 +31,8 @@ pub struct Agent {
     pub(super) checker: Checker,
     pub(super) events: Arc<Events>,
     pub(super) scripts: Scripts,
+    /// Whether containers may ask for checks that run a program in them, whatever `scripts` is.
+    pub(super) container_commands: Arc<AtomicBool>,
     pub(super) tasks: Tasks,
     pub(super) unapplied_options: Arc<Mutex<Vec<String>>>,
 }
@@ -59,9 +64,55 @@ impl Agent {
         self.scripts
     }
 
-    /// Replaces the metadata of the node, and pushes it to the catalog soon.
-    pub fn set_node_meta(&self, meta: BTreeMap<String, String>) {
-        self.state.registry().describe_node(meta);
+    /// Sets whether a container may ask for a check that runs a program in this container, even if
+    /// [`Agent::scripts`] allows no programs.
+    pub fn allow_container_commands(&self, is_allowed: bool) {
+        self.container_commands.store(is_allowed, Ordering::Relaxed);
+    }
+
+    /// Validates that this check may run.
+    ///
+    /// # Errors
+    ///
+    /// [`AgentError::ScriptsOff`] if the check runs a program and the agent does not allow that.
+    pub fn validate_check(&self, check: &CheckSpec) -> Result<(), AgentError> {
+        match self.scripts.validate(check) {
+            Err(_) if check.is_container_command() => {
+                let why = "SERVICE_CHECK_CMD needs the option docker.command_checks";
+                let is_allowed = self.container_commands.load(Ordering::Relaxed);
+                if is_allowed { Ok(()) } else { Err(AgentError::ScriptsOff(why)) }
+            }
+            other => other,
+        }
+    }
+
+    /// Replaces the metadata of the node, except for its problems, and pushes it to the catalog soon.
+    pub fn set_node_meta(&self, mut meta: BTreeMap<String, String>) {
+        let mut registry = self.state.registry();
+        let problems = registry.node.meta.iter().filter(|(key, _)| key.starts_with(PROBLEM_META));
+        meta.extend(problems.map(|(key, what)| (key.clone(), what.clone())));
+        registry.describe_node(meta);
+    }
+
+    /// Replaces the problems of this host, each of which is a kind and a sentence. They are metadata
+    /// of the node, under [`PROBLEM_META`]. If they are new, waits for the push like
+    /// [`Agent::register_service`].
+    pub async fn set_problems(&self, problems: Vec<(&str, String)>) {
+        let node = self.node();
+        let is_new = {
+            let mut registry = self.state.registry();
+            let mut meta = registry.node.meta.clone();
+            meta.retain(|key, _| !key.starts_with(PROBLEM_META));
+            for (kind, mut what) in problems {
+                what.truncate(what.floor_char_boundary(META_VALUE_BYTES_MAX));
+                meta.insert(format!("{PROBLEM_META}{kind}"), what);
+            }
+            registry.describe_node(meta);
+            registry.node.meta != node.meta
+        };
+        if is_new {
+            self.state.push_and_wait().await;
+        }
     }
 
     /// This node as it is registered.
@@ -88,8 +139,12 @@ impl Agent {
     /// The check that represents maintenance mode of a service; `None` if the mode is off.
     /// [`Agent::register_service`] accepts it, so that a service can return in maintenance mode.
     pub fn maintenance_of(&self, service: &str) -> Option<CheckSpec> {
-        let registry = self.state.registry();
-        registry.checks.get(&maintenance_id(Some(service))).map(|entry| entry.spec.clone())
+        self.check_spec(&maintenance_id(Some(service)))
+    }
+
+    /// The definition of the local check with this id; `None` if there is none.
+    pub fn check_spec(&self, id: &str) -> Option<CheckSpec> {
+        self.state.registry().checks.get(id).map(|entry| entry.spec.clone())
     }
 
     /// The local checks by id, as the catalog shows them: their definitions contain only the

@@ -18,11 +18,11 @@
 //!   and URLs may hold secrets.
 //! - After a restart a check is critical until it passes, because its old result may be out of
 //!   date. The check runs at once, so a healthy service is critical for a moment only.
-//! - This module does not import the store, the replica or a protocol module.
 
 mod anti_entropy;
 mod bounds;
 mod changes;
+mod check_log;
 mod checks;
 mod containers;
 mod coordinates;
@@ -47,6 +47,7 @@ mod tests;
 mod watches;
 
 pub use changes::ReplaceChecks;
+pub use checks::{is_check, is_own_container_check};
 pub use containers::{ContainerError, RunningContainer};
 pub use coordinates::publish_coordinates;
 pub use engine_error::engine_error;

@@ -12,6 +12,7 @@ use crate::limits;
 use crate::model::{Check, CheckKind, CheckStatus, Node, Service};
 
 use super::changes::ReplaceChecks;
+use super::check_log::{Lines, Logged};
 use super::checks::Runner;
 use super::disk::{CheckResult, Stored};
 use super::error::AgentError;
@@ -49,6 +50,8 @@ pub(super) struct Registry {
     service_changes: watch::Sender<()>,
     /// The number of the last started run of a check.
     runs: u64,
+    /// The lines that were logged about all checks.
+    pub(super) log_lines: Lines,
 }
 
 /// A registered service.
@@ -75,6 +78,7 @@ pub(super) struct CheckEntry {
     pub(super) critical_since: Option<Instant>,
     /// When to push the new output of the check; `None` if no output waits.
     pub(super) output_due: Option<Instant>,
+    pub(super) logged: Logged,
 }
 
 /// A check that must be started. The task that runs the check is attached with
@@ -107,6 +111,7 @@ impl Registry {
             generation: 0,
             service_changes: watch::Sender::new(()),
             runs: 0,
+            log_lines: Lines::default(),
         }
     }
 
@@ -302,6 +307,7 @@ impl Registry {
             entry.set_result(result, now);
             entry.critical_since = old.critical_since;
             entry.output_due = old.output_due;
+            entry.logged = old.logged;
             let ttl = entry.spec.check.kind == CheckKind::Ttl;
             if same_run(&old.spec, &entry.spec) && !ttl {
                 kept = old.runner.map(|runner| (old.run, runner));
@@ -445,7 +451,8 @@ impl CheckEntry {
     fn new(spec: CheckSpec, now: Instant) -> Self {
         let shown = Arc::new(shown(&spec));
         let critical_since = (shown.status == CheckStatus::Critical).then_some(now);
-        Self { spec, shown, run: 0, runner: None, critical_since, output_due: None }
+        let logged = Logged::default();
+        Self { spec, shown, run: 0, runner: None, critical_since, output_due: None, logged }
     }
 
     pub(super) fn result(&self) -> CheckResult {

@@ -1,4 +1,4 @@
-//! Records the results of checks in the registry (pure).
+//! Records the results of checks in the registry, and logs their changes.
 //!
 //! Results come from the checks that this host runs, from clients that renew a TTL check, and from
 //! other checks that an alias check follows. A new status is pushed at once. If only the output is
@@ -106,6 +106,7 @@ impl Registry {
         let fits = result.output.floor_char_boundary(bounds::CHECK_WORDS_BYTES_MAX);
         result.output.truncate(if self.discard_output { 0 } else { fits });
         let entry = self.checks.get_mut(id).expect("the caller looked it up");
+        entry.logged.log(&entry.shown, &result.status, &mut self.log_lines, when.now);
         let service = entry.spec.check.service_id.clone();
         let change = if entry.shown.status != result.status {
             ResultChange::Status

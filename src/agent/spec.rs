@@ -62,8 +62,17 @@ pub struct CheckRun {
     /// the host. Only this agent sets it, from what the container engine reports: a definition that
     /// comes over HTTP or from a file can't choose a namespace.
     pub namespace: Option<PathBuf>,
-    /// Whether the check ignores the proxies of this program's environment, as those of containers do.
+    /// Whether the check reaches only its own target, as those of containers do: it ignores the
+    /// proxies of this program's environment, and follows no redirect to another address or port.
+    /// Only this agent sets it.
     pub is_direct: bool,
+}
+
+impl CheckSpec {
+    /// Whether a container has asked for this check, which runs a program in that container.
+    pub(super) fn is_container_command(&self) -> bool {
+        self.check.kind == CheckKind::Docker && self.how.is_direct
+    }
 }
 
 /// Which checks may run programs, on this host or in a Docker container.

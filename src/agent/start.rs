@@ -95,6 +95,7 @@ impl Agent {
             checker,
             events: Arc::default(),
             scripts,
+            container_commands: Arc::default(),
             tasks: tasks.clone(),
             unapplied_options: Arc::default(),
         })
@@ -102,18 +103,19 @@ impl Agent {
 }
 
 /// Opens the directory and loads the registrations. A check is removed if it runs a program and
-/// `scripts` no longer allows that, as in Consul.
+/// `scripts` no longer allows that, as in Consul. The command of a container stays until the
+/// container is looked at, because another option may allow it.
 fn open(dir: &Path, scripts: Scripts) -> Result<(Option<Disk>, Stored), AgentError> {
     let failed = |error: io::Error| AgentError::Disk(error.to_string());
     let (disk, mut stored) = Disk::open(dir).map_err(failed)?;
     let mut removed_checks = Vec::new();
     stored.checks.retain(|(spec, _)| match scripts.validate(spec) {
-        Ok(()) => true,
-        Err(error) => {
+        Err(error) if !spec.is_container_command() => {
             tracing::warn!(check = spec.check.id, %error, "removed a stored check");
             removed_checks.push(spec.check.id.clone());
             false
         }
+        _ => true,
     });
     disk.write(&Batch { removed_checks, ..Batch::default() }).map_err(failed)?;
     Ok((Some(disk), stored))

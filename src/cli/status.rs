@@ -11,7 +11,7 @@ use super::api::Api;
 use super::columns::printable;
 use super::console::{Console, DONE};
 use super::target::Target;
-use crate::model::split_host_port;
+use crate::model::{PROBLEM_META, split_host_port};
 
 /// Maximum number of problems that the screen shows. `-json` has them all.
 const SHOWN_MAX: usize = 15;
@@ -117,6 +117,8 @@ struct Node {
     name: String,
     #[serde(rename = "ID", default)]
     id: String,
+    #[serde(rename = "Meta")]
+    meta: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -310,6 +312,7 @@ impl Report {
         if self.servers().count() == 2 && !self.leader.is_empty() {
             add(Urgency::Warning, self.risk_of_two_servers());
         }
+        problems.extend(self.problems_of_hosts());
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
     }
@@ -345,6 +348,19 @@ impl Report {
             ),
             _ => "with two servers, the loss of either stops all writes; add a third".to_owned(),
         }
+    }
+
+    /// What the agents that answer report about their hosts, such as a stopped Docker.
+    fn problems_of_hosts(&self) -> impl Iterator<Item = Problem> {
+        let alive = self.members.iter().filter(|member| member.is_alive());
+        let alive: BTreeSet<_> = alive.map(|member| &member.name).collect();
+        self.nodes.iter().filter(move |node| alive.contains(&node.name)).flat_map(|node| {
+            let meta = node.meta.iter().flatten();
+            meta.filter(|(key, _)| key.starts_with(PROBLEM_META)).map(|(_, what)| Problem {
+                urgency: Urgency::Critical,
+                what: format!("host {}: {what}", node.name),
+            })
+        })
     }
 
     /// The living members whose name belongs to a node with another id.

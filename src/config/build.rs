@@ -16,7 +16,7 @@ use super::dns::read_dns;
 use super::docker::read_docker;
 use super::encrypt::read_encrypt;
 use super::environment::host_name;
-use super::http::read_http;
+use super::http::{read_allowed_hosts, read_http};
 use super::layer::{ConfigError, Layer};
 use super::listen::read_listen_addresses;
 use super::unsupported::check_unsupported;
@@ -112,6 +112,7 @@ pub(super) fn build(
         enable_local_script_checks: enable_script_checks
             || layer.switch("enable_local_script_checks"),
         docker: read_docker(&layer)?,
+        docker_command_checks: layer.switch("docker.command_checks"),
         discard_check_output: layer.switch("discard_check_output"),
         check_output_max_size: read_check_output_max_size(&layer, &mut warnings)?,
         dns: read_dns(&layer)?,
@@ -134,6 +135,7 @@ pub(super) fn build(
             metrics_prefix: layer.text("telemetry.metrics_prefix").to_owned(),
         },
         http: read_http(&layer)?,
+        http_allowed_hosts: read_allowed_hosts(&layer)?,
         encrypt: read_encrypt(&layer),
         autopilot: read_autopilot(&layer),
         warnings,

@@ -42,6 +42,15 @@ pub struct Environment {
     pub docker_host: Option<String>,
 }
 
+impl Environment {
+    /// Whether a program is in the search path, or in a folder in which packages install it.
+    pub fn has_program(program: &str) -> bool {
+        let path = variable("PATH").unwrap_or_default();
+        let mut folders = path.split(':').chain(["/usr/bin", "/usr/sbin", "/usr/local/bin"]);
+        folders.any(|folder| std::path::Path::new(folder).join(program).is_file())
+    }
+}
+
 /// What a container runtime tells this program if it starts it as a plugin of CNI. An empty text is a
 /// variable that is not set.
 ///

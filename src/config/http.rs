@@ -51,6 +51,22 @@ pub(super) fn read_http(layer: &Layer) -> Result<HttpOptions, ConfigError> {
     })
 }
 
+/// Reads `http_config.allowed_hosts`.
+///
+/// # Errors
+///
+/// An item is no host name, so that it would never match.
+pub(super) fn read_allowed_hosts(layer: &Layer) -> Result<Vec<String>, ConfigError> {
+    let is_allowed = |one: char| one.is_ascii_alphanumeric() || matches!(one, '-' | '_' | '.');
+    let read = |item: &String| match item.trim_end_matches('.') {
+        name if !name.is_empty() && name.chars().all(is_allowed) => Ok(name.to_owned()),
+        _ => Err(ConfigError::new(format!(
+            "http_config.allowed_hosts: {item:?} is not a host name without scheme and port"
+        ))),
+    };
+    layer.list("http_config.allowed_hosts").iter().map(read).collect()
+}
+
 /// Whether a text can be the name of a header. Source: RFC 9110, "Tokens".
 fn is_token(name: &str) -> bool {
     let marks = "!#$%&'*+-.^_`|~";

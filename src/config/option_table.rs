@@ -232,6 +232,8 @@ pub const OPTIONS: &[Setting] = &[
         .help("Resolves the names of services inside the containers of this host, if docker.register is on."),
     used("docker.networks", Switch, "true")
         .help("Connects containers on all hosts to the networks of `portolan network`, if docker.register is on."),
+    used("docker.command_checks", Switch, "false")
+        .help("Lets a container ask for a check that runs a command in this container: SERVICE_CHECK_CMD."),
     used("discard_check_output", Switch, "false")
         .reload()
         .help("Discards the output of all checks."),
@@ -474,6 +476,8 @@ pub const OPTIONS: &[Setting] = &[
     used("http_config.allow_write_http_from", List, "")
         .flag(&["allow-write-http-from"])
         .help("Lists the networks that may write over HTTP. An empty list allows all."),
+    used("http_config.allowed_hosts", List, "")
+        .help("Lists further names by which a browser may call the HTTP API at a loopback address, such as that of a proxy."),
     used("http_config.response_headers", Map, "")
         .help("Adds headers to every answer of the HTTP API."),
     used("http_config.use_cache", Switch, "true")

@@ -104,6 +104,8 @@ pub struct Config {
     pub enable_local_script_checks: bool,
     /// The section `docker`.
     pub docker: DockerOptions,
+    /// True if a container may ask for a check that runs a command in this container.
+    pub docker_command_checks: bool,
     /// True if the agent stores no output of checks.
     pub discard_check_output: bool,
     /// Maximum number of bytes that are stored of a check's output; above zero.
@@ -135,6 +137,8 @@ pub struct Config {
     pub telemetry: TelemetryOptions,
     /// The section `http_config`.
     pub http: HttpOptions,
+    /// Further names by which a browser may call the HTTP API at a loopback address.
+    pub http_allowed_hosts: Vec<String>,
     /// How the traffic between agents is encrypted.
     pub encrypt: EncryptOptions,
     /// The autopilot configuration that a new cluster starts with.

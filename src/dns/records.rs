@@ -7,7 +7,7 @@ use hickory_proto::rr::{Name, RData, Record};
 
 use super::context::AnswerContext;
 use super::options::seconds;
-use crate::model::Node;
+use crate::model::{Node, PROBLEM_META};
 
 /// Maximum length of a string in a TXT record, in bytes. Source: RFC 1035, section 3.3.
 const TXT_STRING_BYTES_MAX: usize = 255;
@@ -35,7 +35,8 @@ pub(super) fn metadata_records(owner: &Name, ttl: u32, node: &Node) -> Vec<Recor
         }
         Record::from_rdata(owner.clone(), ttl, RData::TXT(TXT::from_bytes(strings)))
     };
-    node.meta.iter().map(record).collect()
+    // The sentences about problems would take the room of addresses in an answer.
+    node.meta.iter().filter(|(key, _)| !key.starts_with(PROBLEM_META)).map(record).collect()
 }
 
 /// `key=value`, with special characters quoted by a grave accent. Source: RFC 1464, section 2.

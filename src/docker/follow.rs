@@ -25,6 +25,7 @@ use crate::time;
 
 use super::container::{Container, short_id};
 use super::register::Registrar;
+use super::scripts::{SCRIPT_OF_IMAGE, remove_scripts_of_image};
 use super::service::Options;
 
 /// The pause before the next attempt to reach the Engine.
@@ -39,8 +40,10 @@ pub(super) const ANSWER_MAX: Duration = Duration::from_secs(20);
 const EVENTS_BEFORE_SECONDS: u64 = 10;
 /// The events that may change a registration. There are many more, and some come in floods, such as
 /// those of the programs that health checks run.
-const EVENTS: [&str; 9] = [
+const EVENTS: [&str; 11] = [
     "start",
+    "stop",
+    "destroy",
     "die",
     "kill",
     "pause",
@@ -90,29 +93,33 @@ pub async fn follow_engine(
     networking: Networking,
     mut shutdown: Shutdown,
 ) {
-    let registrar = Registrar::new(agent, options);
+    let registrar = Registrar::new(agent.clone(), options);
     let mut known = BTreeMap::new();
     let (mut last_problem, mut had_file) = (LastProblem::default(), false);
-    loop {
-        let attempt = async {
+    let attempts = async {
+        loop {
             // systemd starts a stopped Engine as soon as somebody connects to its socket.
             let was_stopped = had_file && !Path::new(ENGINE_RUNS).exists();
-            if !was_stopped {
+            if was_stopped {
+                registrar.problems.engine_fails("it is stopped");
+            } else {
                 let Err(error) =
                     Follower::run(&registrar, &networking, &mut known, &mut had_file).await;
                 let why = engine_error(&error);
+                registrar.problems.engine_fails(&why);
                 if last_problem.is_new(&why) {
                     tracing::warn!(why, "cannot follow the Docker Engine; will try again");
                 }
             }
             withdraw_ended(&registrar, &mut known).await;
             sleep(RETRY_PAUSE).await;
-        };
-        // Dropping an attempt is safe: the agent completes each change that it has begun.
-        tokio::select! {
-            () = attempt => {}
-            () = shutdown.wait() => return,
         }
+    };
+    // Dropping these is safe: the agent completes each change that it has begun.
+    tokio::select! {
+        () = attempts => {}
+        never = registrar.problems.report(&agent) => match never {},
+        () = shutdown.wait() => {}
     }
 }
 
@@ -220,6 +227,7 @@ impl Follower<'_> {
         };
         follower.look_at_all().await?;
         *had_file = Path::new(ENGINE_RUNS).exists();
+        registrar.problems.engine_answers();
         tracing::info!("following the Docker Engine");
         let mut ticks = interval_at(Instant::now() + COMPARE_INTERVAL, COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -249,6 +257,9 @@ impl Follower<'_> {
             return;
         }
         let Some(id) = actor.id.as_deref().map(short_id) else { return };
+        if matches!(event.action.as_deref(), Some("stop" | "destroy")) {
+            return self.registrar.problems.forget(id);
+        }
         let known = self.known.entry(id.to_owned()).or_default();
         // What has happened before the connection is out of date: the container may have started
         // again since.
@@ -298,7 +309,7 @@ impl Follower<'_> {
             let container = if is_over {
                 Ok(None)
             } else {
-                inspect(engine, inspections, networking, &id).await
+                inspect(engine, inspections, registrar, networking, &id).await
             };
             let seen = match container.map(|found| found.filter(|container| container.runs)) {
                 Ok(Some(container)) => {
@@ -347,13 +358,21 @@ impl Follower<'_> {
 async fn inspect(
     engine: &Docker,
     inspections: &Semaphore,
+    registrar: &Registrar,
     networking: &Networking,
     id: &str,
 ) -> Result<Option<Container>, String> {
     let _permit = inspections.acquire().await.expect("the semaphore is never closed");
     match timeout(ANSWER_MAX, engine.inspect_container(id, None)).await {
         Ok(Ok(found)) => {
-            Ok(Some(Container::new(found, |network| networking.is_of_cluster(network))))
+            registrar.problems.observe(&found, Instant::now());
+            let image = found.image.clone().unwrap_or_default();
+            let mut container = Container::new(found, |network| networking.is_of_cluster(network));
+            let removed = remove_scripts_of_image(engine, &mut container, &image).await;
+            if removed.map_err(|error| engine_error(&error))? {
+                registrar.log(&container, "its image", SCRIPT_OF_IMAGE.to_owned());
+            }
+            Ok(Some(container))
         }
         Ok(Err(Error::DockerResponseServerError { status_code: 404, .. })) => Ok(None),
         Ok(Err(error)) => Err(engine_error(&error)),

@@ -10,6 +10,7 @@ use crate::model::{CheckKind, Service};
 
 use super::container::Container;
 use super::networks::list_networks;
+use super::scripts::remove_scripts_of_image;
 use super::service::{Options, services};
 
 /// A port of a running container.
@@ -38,12 +39,15 @@ pub async fn list_services(options: &Options) -> Result<Vec<Listed>, String> {
     let mut listed = Vec::new();
     for container in engine.list_containers(None).await.map_err(failed)? {
         let id = container.id.unwrap_or_default();
-        let container = match engine.inspect_container(&id, None).await {
-            Ok(container) => Container::new(container, |network| networks.contains(network)),
+        let found = match engine.inspect_container(&id, None).await {
+            Ok(found) => found,
             // It has ended in the meantime.
             Err(Error::DockerResponseServerError { status_code: 404, .. }) => continue,
             Err(error) => return Err(failed(error)),
         };
+        let image = found.image.clone().unwrap_or_default();
+        let mut container = Container::new(found, |network| networks.contains(network));
+        remove_scripts_of_image(&engine, &mut container, &image).await.map_err(failed)?;
         let mut found = services(&container, options);
         found.sort_by(|(one, _), (other, _)| one.cmp(other));
         let name = &container.name;

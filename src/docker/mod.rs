@@ -12,17 +12,23 @@
 //!
 //! `networks` keeps the Engine's networks equal to those of the cluster.
 //!
+//! `problems` reports a stopped Engine and containers that restart in a loop.
+//!
 //! Names, tags and checks come from variables and labels that start with `SERVICE_` (`settings`),
 //! as with Registrator. Start reading at `follow`.
 
+mod check;
 mod container;
 mod follow;
 mod list;
 mod networks;
 mod place;
+mod problems;
 mod register;
+mod scripts;
 mod service;
 mod settings;
+mod traefik;
 
 pub use follow::{Networking, follow_engine};
 pub use list::{Listed, list_services};

@@ -8,16 +8,19 @@ use crate::agent::{Agent, AgentError, CheckSpec, ReplaceChecks};
 use crate::config::ContainerNaming;
 use crate::lifecycle::Shutdown;
 use crate::limits::STOPPED_MAINTENANCE_MAX;
-use crate::model::{CONTAINER_META, CheckStatus};
+use crate::model::{CONTAINER_META, CheckStatus, Service};
 
 use super::container::Container;
-use super::service::{Definition, Options, services};
+use super::problems::Problems;
+use super::service::{Definition, Options, check_id, services};
 
 /// The containers' services of one agent.
 pub(super) struct Registrar {
     agent: Agent,
     options: Options,
     state: Mutex<State>,
+    /// What is wrong with the Engine and its containers.
+    pub(super) problems: Problems,
 }
 
 #[derive(Default)]
@@ -61,7 +64,7 @@ impl Registrar {
                 state.take(&id, container);
             }
         }
-        Self { agent, options, state: Mutex::new(state) }
+        Self { agent, options, state: Mutex::new(state), problems: Problems::default() }
     }
 
     /// The short ids of the containers that have services.
@@ -105,7 +108,7 @@ impl Registrar {
     /// container has its id.
     async fn put(&self, container: &Container, mut definition: Definition) -> bool {
         let id = definition.service.id.clone();
-        definition.checks.retain(|check| match self.agent.scripts().validate(check) {
+        definition.checks.retain(|check| match self.agent.validate_check(check) {
             Ok(()) => true,
             Err(error) => {
                 self.log(container, &id, format!("a check is left out: {error}"));
@@ -122,24 +125,27 @@ impl Registrar {
             self.log(container, &id, why);
             return false;
         };
-        let health = definition.health.clone();
+        let results = definition.results.clone();
         let mut outcome = Ok(());
         if is_new {
-            if !self.may_take(&id) {
-                let why = "somebody else has registered a service of this id with the agent";
+            if !self.may_take(&definition) {
+                let why =
+                    "somebody else has registered a service or check of this id with the agent";
                 self.log(container, &id, why.to_owned());
                 return true;
             }
             self.state.lock().take(&id, container.short_id());
             let (service, mut checks) = (definition.service.clone(), definition.checks.clone());
             checks.extend(self.state.lock().maintenance(&id, container.short_id()).cloned());
-            outcome = self.agent.register_service(service, checks, ReplaceChecks::No).await;
+            outcome = self.register_anew(service, checks).await;
             if outcome.is_ok() {
                 self.state.lock().registered(&id, definition);
             }
         }
-        if let (Ok(()), Some(health)) = (&outcome, health) {
-            outcome = self.agent.update_ttl(&health.check, health.status, health.output).await;
+        for result in results {
+            if outcome.is_ok() {
+                outcome = self.agent.update_ttl(&result.check, result.status, result.output).await;
+            }
         }
         if let Err(error) = outcome {
             self.log(container, &id, format!("cannot register it: {error}"));
@@ -147,8 +153,31 @@ impl Registrar {
         true
     }
 
-    /// Whether the agent has no service of this id, or one that Registrator has left behind.
-    fn may_take(&self, id: &str) -> bool {
+    /// Registers a service. Checks that others have added stay, but not one that the container has
+    /// asked for earlier and that is left out now.
+    async fn register_anew(
+        &self,
+        service: Service,
+        checks: Vec<CheckSpec>,
+    ) -> Result<(), AgentError> {
+        let asked = check_id(&service.id);
+        let is_own = |old: CheckSpec| old.how.is_direct && old.check.service_id == service.id;
+        if checks.iter().all(|check| check.check.id != asked)
+            && self.agent.check_spec(&asked).is_some_and(is_own)
+        {
+            self.agent.deregister_check(&asked).await?;
+        }
+        self.agent.register_service(service, checks, ReplaceChecks::No).await
+    }
+
+    /// Whether the agent has no service of this id, or one that Registrator has left behind. A
+    /// container chooses the id, so its checks must not replace those of other services either.
+    fn may_take(&self, definition: &Definition) -> bool {
+        let id = definition.service.id.as_str();
+        let present = definition.checks.iter().filter_map(|it| self.agent.check_spec(&it.check.id));
+        if present.map(|present| present.check.service_id).any(|service| service != id) {
+            return false;
+        }
         let Some(present) = self.agent.service(id) else { return true };
         let of_registrator = self.options.naming == ContainerNaming::Registrator
             && id.strip_prefix(&self.options.host_name).is_some_and(|rest| rest.starts_with(':'));
@@ -174,7 +203,7 @@ impl Registrar {
     }
 
     /// Logs a problem with a container, but not again each time that it is looked at.
-    fn log(&self, container: &Container, what: &str, why: String) {
+    pub(super) fn log(&self, container: &Container, what: &str, why: String) {
         let key = (container.short_id().to_owned(), what.to_owned());
         let mut state = self.state.lock();
         if state.logged.get(&key) != Some(&why) {

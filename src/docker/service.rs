@@ -8,20 +8,20 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::agent::CheckSpec;
 use crate::config::ContainerNaming;
 use crate::http;
 use crate::limits::{BODY_BYTES_MAX, META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
-use crate::model::{CONTAINER_META, CheckKind, CheckStatus, Service, host_port};
+use crate::model::{CONTAINER_META, CheckKind, CheckStatus, Service};
 
+use super::check::Target;
 use super::container::{Container, ContainerPort};
 use super::place::{NoService, Place, Places};
 use super::settings::{Settings, split_list};
+use super::traefik::{self, Registered};
 
-/// How often a check runs if the container sets no interval. Source: Registrator.
-const INTERVAL: &str = "10s";
 /// The agent sets the status of these checks itself, so they must never expire.
 const NEVER: &str = "87600h";
 
@@ -41,13 +41,14 @@ pub struct Options {
 pub(super) struct Definition {
     pub(super) service: Service,
     pub(super) checks: Vec<CheckSpec>,
-    /// The result of the container's own health check, if it has one.
-    pub(super) health: Option<ContainerHealth>,
+    /// The results that the agent sets itself: that of the container's own health check, and the
+    /// reason why a check was refused.
+    pub(super) results: Vec<KnownResult>,
 }
 
-/// The result of a container's own health check, and the check of its service that shows it.
+/// The result of a check that the agent doesn't run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ContainerHealth {
+pub(super) struct KnownResult {
     /// The id of the service's check.
     pub(super) check: String,
     pub(super) status: CheckStatus,
@@ -62,46 +63,66 @@ pub(super) fn services(
     let places = Places::new(container, options.naming);
     let ports = container.ports.iter().map(|(inside, published)| {
         let place = places.find(inside, published);
-        let service = place.and_then(|place| Port { container, inside, place, options }.service());
-        (inside.clone(), service)
+        (inside, place.and_then(|place| Port::new(container, inside, place, options)))
     });
-    ports.collect()
+    let ports: Vec<_> = ports.collect();
+    let registered = ports.iter().filter_map(|(_, port)| port.as_ref().ok().map(Port::registered));
+    let mut tags = traefik::tags(&container.labels, &registered.collect::<Vec<_>>()).into_iter();
+    let services = ports.into_iter().map(|(inside, port)| {
+        (inside.clone(), port.and_then(|port| port.service(tags.next().unwrap_or_default())))
+    });
+    services.collect()
 }
 
-/// A port of a container that others can reach.
+/// The id of the check that a container asks for with `SERVICE_CHECK_…`.
+pub(super) fn check_id(service: &str) -> String {
+    format!("service:{service}")
+}
+
+/// A port of a container that is a service.
 struct Port<'a> {
     container: &'a Container,
     inside: &'a ContainerPort,
     place: Place,
     options: &'a Options,
+    settings: Settings,
+    /// The name of the service.
+    name: String,
 }
 
-impl Port<'_> {
-    fn service(&self) -> Result<Definition, NoService> {
-        let settings = Settings::new(&self.container.settings, self.inside.number);
+impl<'a> Port<'a> {
+    fn new(
+        container: &'a Container,
+        inside: &'a ContainerPort,
+        place: Place,
+        options: &'a Options,
+    ) -> Result<Self, NoService> {
+        let settings = Settings::new(&container.settings, inside.number);
         if settings.get("ignore").is_some() {
             return Err(NoService::intended("the container sets SERVICE_IGNORE".to_owned()));
         }
-        let mut name = settings.get("name").map_or_else(|| self.default_name(), str::to_owned);
-        if self.place.is_one_of_several && !settings.is_of_port("name") {
-            name = format!("{name}-{}", self.inside.number);
+        let default = || default_name(container, options.naming);
+        let mut name = settings.get("name").map_or_else(default, str::to_owned);
+        if place.is_one_of_several && !settings.is_of_port("name") {
+            name = format!("{name}-{}", inside.number);
         }
-        let id = settings.get("id").map_or_else(|| self.id(), str::to_owned);
-        let health = self.container.health.clone().map(|(status, output)| {
-            let check = format!("{id}:health");
-            ContainerHealth { check, status, output }
-        });
-        let mut checks: Vec<Value> = self.check(&id, &settings).into_iter().collect();
-        checks.extend(health.iter().map(|health| {
-            let status = health.status.as_str();
-            json!({"CheckID": health.check, "Name": "Docker", "TTL": NEVER, "Status": status})
-        }));
+        Ok(Self { container, inside, place, options, settings, name })
+    }
+
+    fn registered(&self) -> Registered<'_> {
+        let is_named = self.settings.get("name").is_some();
+        Registered { inside: self.inside, name: &self.name, is_named, port: self.place.port }
+    }
+
+    fn service(&self, traefik_tags: Vec<String>) -> Result<Definition, NoService> {
+        let id = self.settings.get("id").map_or_else(|| self.id(), str::to_owned);
+        let (checks, results) = self.checks(&id);
         let definition = json!({
             "ID": id,
-            "Name": name,
+            "Name": self.name,
             "Port": self.place.port,
             "Address": if is_unspecified(&self.place.address) { "" } else { &self.place.address },
-            "Tags": self.tags(&settings),
+            "Tags": self.tags(traefik_tags),
             "Meta": self.meta(),
             "Checks": checks,
         });
@@ -122,22 +143,7 @@ impl Port<'_> {
                 check.how.namespace.clone_from(&self.place.namespace);
             }
         }
-        Ok(Definition { service, checks, health })
-    }
-
-    /// The name of the Compose service. A container without one has the name of its image, without
-    /// registry, folder and tag.
-    fn default_name(&self) -> String {
-        let Container { image, labels, name, .. } = self.container;
-        let image = image.rsplit('/').next().unwrap_or_default();
-        let image = image.split(':').next().unwrap_or_default();
-        if self.options.naming == ContainerNaming::Registrator {
-            return image.to_owned();
-        }
-        let is_digest = self.container.image.starts_with("sha256:") || image.is_empty();
-        let other =
-            if is_digest { name.as_str() } else { image.split('@').next().unwrap_or(image) };
-        labels.get("com.docker.compose.service").map_or(other, String::as_str).to_owned()
+        Ok(Definition { service, checks, results })
     }
 
     fn id(&self) -> String {
@@ -150,8 +156,8 @@ impl Port<'_> {
         format!("{first}:{}:{number}{protocol}", self.container.name)
     }
 
-    fn tags(&self, settings: &Settings) -> Vec<String> {
-        let mut tags = split_list(settings.get("tags").unwrap_or_default());
+    fn tags(&self, traefik_tags: Vec<String>) -> Vec<String> {
+        let mut tags = split_list(self.settings.get("tags").unwrap_or_default());
         if self.options.naming == ContainerNaming::Registrator {
             tags.reverse(); // Registrator registers them in this order
         }
@@ -161,23 +167,9 @@ impl Port<'_> {
         if self.options.naming == ContainerNaming::Compose {
             let labels = &self.container.labels;
             tags.extend(labels.get("com.docker.compose.project").cloned());
-            tags.extend(self.traefik_tags());
+            tags.extend(traefik_tags);
         }
         tags
-    }
-
-    /// The labels for Traefik. Its Docker provider reads the port inside the container from a label,
-    /// if there are several. Its Consul provider would take that for the port of the host.
-    fn traefik_tags(&self) -> Vec<String> {
-        const PORT: &str = ".loadbalancer.server.port";
-        let labels = &self.container.labels;
-        let labels = labels.iter().filter(|(name, _)| name.starts_with("traefik."));
-        let (ports, others): (Vec<_>, Vec<_>) = labels.partition(|(name, _)| name.ends_with(PORT));
-        let own = self.inside.number.to_string();
-        if !ports.is_empty() && !ports.iter().any(|(_, port)| **port == own) {
-            return Vec::new();
-        }
-        others.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
     /// The container's id, its Compose project and service, and its own further settings. Everybody
@@ -213,52 +205,46 @@ impl Port<'_> {
         meta
     }
 
-    /// The check that the container asks for with `SERVICE_CHECK_…`, as the agent's API takes it.
-    fn check(&self, id: &str, settings: &Settings) -> Option<Value> {
-        let get = |name: &str| settings.get(&format!("check_{name}"));
-        let unspecified = is_unspecified(&self.place.address);
-        let host = if unspecified { &self.options.address } else { &self.place.address };
-        let at = host_port(host, self.place.port);
-        let mut check = Map::from_iter([("CheckID".to_owned(), json!(format!("service:{id}")))]);
-        let mut set = |name: &str, value: Value| drop(check.insert(name.to_owned(), value));
-        if let Some(path) = get("http") {
-            set("HTTP", json!(format!("http://{at}{path}")));
-            set("Method", json!(get("http_method").unwrap_or_default()));
-        } else if let Some(path) = get("https") {
-            set("HTTP", json!(format!("https://{at}{path}")));
-            set("Method", json!(get("https_method").unwrap_or_default()));
-        } else if let Some(command) = get("cmd") {
-            set("DockerContainerID", json!(self.container.id));
-            set("Args", json!(["sh", "-c", command]));
-        } else if let Some(script) = get("script") {
-            let port = self.place.port.to_string();
-            let script = script.replace("$SERVICE_IP", host).replace("$SERVICE_PORT", &port);
-            set("Args", json!(["sh", "-c", script]));
-        } else if let Some(ttl) = get("ttl") {
-            set("TTL", json!(ttl));
-        } else if get("tcp").is_some() {
-            set("TCP", json!(at));
-        } else if get("grpc").is_some() {
-            set("GRPC", json!(at));
-            set("GRPCUseTLS", json!(get("grpc_use_tls").is_some()));
-        } else {
-            return None;
+    /// The checks of the service as the agent's API takes them, and the results that are known. A
+    /// check that is refused is critical, so that nobody takes the service for healthy.
+    fn checks(&self, id: &str) -> (Vec<Value>, Vec<KnownResult>) {
+        let Self { container, inside, place, options, .. } = self;
+        let host = if is_unspecified(&place.address) { &options.address } else { &place.address };
+        let (mut checks, mut results) = (Vec::new(), Vec::new());
+        let check = check_id(id);
+        match (Target { container, inside, place, host }).check(&self.settings) {
+            Ok(None) => {}
+            Ok(Some(mut asked)) => {
+                asked.insert("CheckID".to_owned(), json!(check));
+                checks.push(Value::Object(asked));
+            }
+            Err(refused) => {
+                checks.push(json!({"CheckID": check, "TTL": NEVER}));
+                let output = format!("the check is refused: {refused}");
+                results.push(KnownResult { check, status: CheckStatus::Critical, output });
+            }
         }
-        if !check.contains_key("TTL") {
-            check.insert("Interval".to_owned(), json!(get("interval").unwrap_or(INTERVAL)));
+        if let Some((status, output)) = container.health.clone() {
+            let (check, first) = (format!("{id}:health"), status.as_str());
+            checks.push(json!({"CheckID": check, "Name": "Docker", "TTL": NEVER, "Status": first}));
+            results.push(KnownResult { check, status, output });
         }
-        for (name, field) in [
-            ("timeout", "Timeout"),
-            ("initial_status", "Status"),
-            ("deregister_after", "DeregisterCriticalServiceAfter"),
-        ] {
-            check.extend(get(name).map(|value| (field.to_owned(), json!(value))));
-        }
-        if get("tls_skip_verify").is_some() {
-            check.insert("TLSSkipVerify".to_owned(), json!(true));
-        }
-        Some(Value::Object(check))
+        (checks, results)
     }
+}
+
+/// The name of the Compose service. A container without one has the name of its image, without
+/// registry, folder and tag.
+fn default_name(container: &Container, naming: ContainerNaming) -> String {
+    let Container { image, labels, name, .. } = container;
+    let image = image.rsplit('/').next().unwrap_or_default();
+    let image = image.split(':').next().unwrap_or_default();
+    if naming == ContainerNaming::Registrator {
+        return image.to_owned();
+    }
+    let is_digest = container.image.starts_with("sha256:") || image.is_empty();
+    let other = if is_digest { name.as_str() } else { image.split('@').next().unwrap_or(image) };
+    labels.get("com.docker.compose.service").map_or(other, String::as_str).to_owned()
 }
 
 fn is_unspecified(address: &str) -> bool {
@@ -442,7 +428,8 @@ mod tests {
         ];
         let ports = [("80/tcp", "0.0.0.0"), ("81/tcp", "0.0.0.0")];
         let want = [
-            "docker:shop-web-1:80 nginx-80 30080 traefik.http.routers.web.rule=Host(`a`)",
+            "docker:shop-web-1:80 nginx-80 30080 traefik.http.routers.web.rule=Host(`a`),\
+             traefik.http.services.web.loadbalancer.server.port=30080",
             "docker:shop-web-1:81 nginx-81 30081",
         ];
         assert_eq!(found(&container(&[], &labels, &ports), ContainerNaming::Compose), want);
@@ -481,6 +468,26 @@ mod tests {
         let want = ["compose-project=shop", "docker-container=0123456789ab", "region=eu"];
         assert_eq!(meta(ContainerNaming::Compose), want);
         assert!(meta(ContainerNaming::Registrator).contains(&"password=secret".to_owned()));
+    }
+
+    #[test]
+    fn a_check_that_could_reach_somebody_else_is_refused() {
+        let (tcp, udp) = (("80/tcp", "0.0.0.0"), ("80/udp", "0.0.0.0"));
+        for (kind, value, ports, is_refused) in [
+            ("HTTP", "@127.0.0.1:8500/v1/kv/a", &[tcp][..], true),
+            ("HTTPS", "0/", &[tcp], true),
+            ("HTTP", "/@127.0.0.1:8500/", &[tcp], false),
+            ("HTTP", "/", &[udp], true),
+            ("TCP", "1", &[("80/tcp", ""), udp], true),
+            ("GRPC", "1", &[udp], true),
+            ("TCP", "1", &[tcp, udp], false),
+        ] {
+            let one = container(&[(&format!("SERVICE_CHECK_{kind}"), value)], &[], ports);
+            let found =
+                services(&one, &options(ContainerNaming::Compose)).pop().unwrap().1.unwrap();
+            let shown = (found.checks[0].check.kind == CheckKind::Ttl, found.results.len());
+            assert_eq!(shown, (is_refused, usize::from(is_refused)), "{kind}={value} {ports:?}");
+        }
     }
 
     #[test]

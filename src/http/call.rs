@@ -30,6 +30,7 @@ use super::load::offload;
 use super::load::quota::{Quota, Reserved};
 use super::params::{self, Params, ReadDefaults, ReadPlan};
 use super::response::{self, Encoded};
+use super::server::Peer;
 
 /// A request whose route was found. Its path, query string and headers are parsed; its body is not
 /// read yet.
@@ -50,6 +51,8 @@ pub(super) struct Call {
     pub headers: HeaderMap,
     /// The address of the client, and the threads and memory that its requests may use.
     pub quota: Arc<Quota>,
+    /// The other end of the connection.
+    pub peer: Peer,
     /// The permit that counts this request against the limit of requests in progress. It is `None`
     /// while the request waits for its body. It is also `None` for blocking reads: they have a
     /// separate limit, because they do nothing most of the time.

@@ -83,6 +83,16 @@ pub struct Options {
     pub serf_wan_port: Option<u16>,
 }
 
+/// The settings for requests that not every client may send.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Guards {
+    /// Further names by which a browser may call a loopback address.
+    pub allowed_hosts: Vec<String>,
+    /// The socket of the Docker Engine. Its users may attach containers; without one, only root may.
+    pub engine_socket: Option<PathBuf>,
+}
+
 /// The modules that do the work of the handlers. Cheap to clone.
 #[derive(Clone)]
 pub struct Backends {
@@ -136,15 +146,21 @@ pub(super) struct ListenerState {
     pub encodings: Encodings,
     /// The queries whose last answer was large.
     pub large_queries: LargeQueries,
+    /// One permit for the request whose caller is being looked up, which may search all processes.
+    pub callers: Arc<Semaphore>,
+    /// The settings for requests that not every client may send.
+    pub guards: Guards,
 }
 
-impl Default for ListenerState {
-    fn default() -> Self {
+impl ListenerState {
+    pub(super) fn new(guards: Guards) -> Self {
         Self {
             requests: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
             archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
             encodings: Encodings::default(),
             large_queries: LargeQueries::default(),
+            callers: Arc::new(Semaphore::new(1)),
+            guards,
         }
     }
 }

@@ -14,19 +14,20 @@ use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 
+use crate::agent::is_own_container_check;
 use crate::lifecycle::Tasks;
 use crate::time;
 
 use super::call::{Call, Outcome, Output};
-use super::context::{Backends, ListenerState, Options};
+use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
-use super::head::{self, RequestLog, path};
+use super::head::{self, Browsers, RequestLog, path};
 use super::load::offload;
 use super::load::quota::Quota;
 use super::params::Params;
 use super::response::{Extras, plain_text, redirect, respond, response};
 use super::routes::{self, Found, Handler, HandlerFuture};
-use super::server;
+use super::server::{self, Peer};
 
 /// The answer to an unknown path. Source: Consul since 1.11.
 const UNKNOWN_PATH: &str = "Invalid URL path: not a recognized HTTP API endpoint";
@@ -44,13 +45,25 @@ pub enum Listener {
 ///
 /// Call this once for each listener. Each listener counts only its own connections.
 pub async fn serve(listener: Listener, options: Arc<Options>, backends: Backends, tasks: &Tasks) {
+    serve_guarded(listener, options, Guards::default(), backends, tasks).await;
+}
+
+/// Like [`serve`], with other guards than the default ones.
+pub async fn serve_guarded(
+    listener: Listener,
+    options: Arc<Options>,
+    guards: Guards,
+    backends: Backends,
+    tasks: &Tasks,
+) {
     let limits = server::Limits {
         connections_a_client: Arc::clone(&options.connections_a_client),
         ..server::Limits::default()
     };
     let metrics = backends.metrics.clone();
-    let context = Context { options, backends: Arc::new(backends), shared: Arc::default() };
-    let answer = move |request, client| answer(request, client, context.clone());
+    let shared = Arc::new(ListenerState::new(guards));
+    let context = Context { options, backends: Arc::new(backends), shared };
+    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
     match listener {
         Listener::Tcp(listener) => server::run(listener, limits, metrics, answer, tasks).await,
         Listener::Unix(listener) => server::run(listener, limits, metrics, answer, tasks).await,
@@ -69,13 +82,14 @@ struct Context {
 fn answer(
     request: Request<Body>,
     client: Arc<Quota>,
+    peer: Peer,
     context: Context,
 ) -> impl Future<Output = Response<Body>> + Send + 'static {
     let began = time::now();
     let metrics = context.backends.metrics.clone();
     let method = method_label(request.method());
     let log = RequestLog::of(&request, client.address);
-    let dispatched = dispatch(request, &client, context);
+    let dispatched = dispatch(request, &client, peer, context);
     async move {
         let (route, response) = match dispatched {
             Dispatched::Response(route, response) => (route, response),
@@ -120,7 +134,12 @@ enum Dispatched {
 }
 
 /// Checks a request, and starts the handler of its route.
-fn dispatch(request: Request<Body>, client: &Arc<Quota>, context: Context) -> Dispatched {
+fn dispatch(
+    request: Request<Body>,
+    client: &Arc<Quota>,
+    peer: Peer,
+    context: Context,
+) -> Dispatched {
     let (head, body) = request.into_parts();
     let Context { options, backends, shared } = context;
     let (route, mut path) = match find_route(&head, options.unprintable_paths) {
@@ -136,6 +155,9 @@ fn dispatch(request: Request<Body>, client: &Arc<Quota>, context: Context) -> Di
         return answered(Ok(not_allowed(route, &head.method)));
     };
     if let Err(failure) = options.access.write(&head.method, client.address) {
+        return answered(Err(failure));
+    }
+    if let Err(failure) = check_sender(&head, peer, &options, &shared.guards) {
         return answered(Err(failure));
     }
     let Some(params) = Params::parse(head.uri.query()) else {
@@ -155,12 +177,37 @@ fn dispatch(request: Request<Body>, client: &Arc<Quota>, context: Context) -> Di
         params,
         headers: head.headers,
         quota: Arc::clone(client),
+        peer,
         permit: None,
         body_memory: None,
         answer_memory: Mutex::new(None),
         body: Mutex::new(body),
     };
     start(handler, call, extras, waits)
+}
+
+/// Refuses what a web page or an image makes a program of this host send.
+fn check_sender(
+    head: &Parts,
+    peer: Peer,
+    options: &Options,
+    guards: &Guards,
+) -> Result<(), Failure> {
+    // A container with the host's network can name this agent's port as its own. It may also be this
+    // agent, so it may ask for the status.
+    if is_own_container_check(&head.headers) && !head.uri.path().starts_with("/v1/status/") {
+        let why = "This port belongs to the agent, and not to the container that is checked";
+        return Err(Failure::new(StatusCode::FORBIDDEN, why));
+    }
+    let browsers = Browsers {
+        node_name: &options.node_name,
+        names: &guards.allowed_hosts,
+        response_headers: &options.response_headers,
+    };
+    if peer.is_at_loopback() {
+        browsers.host(&head.headers)?;
+    }
+    browsers.origin(&head.method, &head.headers)
 }
 
 /// The result of the search for the route of a request.

@@ -14,6 +14,7 @@ mod archive;
 mod autopilot;
 mod cache;
 mod call;
+mod caller;
 mod catalog;
 mod check_definition;
 mod consul_state;
@@ -54,7 +55,6 @@ mod unsupported;
 mod wire;
 
 pub use self::{cache::Cache, check_definition::parse_check, service_definition::parse_service};
-pub use context::{Backends, LeaveRequest, Options, ReloadRequest};
-pub use dispatch::{Listener, serve};
-pub use head::{Access, Network};
-pub use routes::{RouteText, routes};
+pub use self::{head::Access, head::Network, routes::RouteText, routes::routes};
+pub use context::{Backends, Guards, LeaveRequest, Options, ReloadRequest};
+pub use dispatch::{Listener, serve, serve_guarded};

@@ -66,6 +66,9 @@ pub struct ServiceKey {
 /// The metadata of a service that names the container to which it belongs.
 pub const CONTAINER_META: &str = "docker-container";
 
+/// How the keys of a node's metadata begin under which its agent reports a problem of its host.
+pub const PROBLEM_META: &str = "portolan-problem-";
+
 /// An instance of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Service {

@@ -33,7 +33,7 @@ pub use autopilot::{Autopilot, ServerHealth};
 pub use backup::Backup;
 pub use catalog::{
     CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
-    Service, ServiceAddress, ServiceKey, Weights,
+    PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
 };
 pub use command::{
     COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,

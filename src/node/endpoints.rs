@@ -37,6 +37,7 @@ pub(super) enum Sockets {
 /// What answers at the endpoints.
 pub(super) struct Servers {
     pub(super) http: Arc<http::Options>,
+    pub(super) guards: http::Guards,
     pub(super) backends: Backends,
     pub(super) dns: DnsServer,
     pub(super) own_api: OwnAddresses,
@@ -100,9 +101,9 @@ impl Servers {
             Sockets::Http(listener, file) => {
                 let address = self.own_api.add(&listener);
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
-                let serving = tasks.clone();
+                let (guards, serving) = (self.guards.clone(), tasks.clone());
                 tasks.spawn(async move {
-                    http::serve(listener, options, backends, &serving).await;
+                    http::serve_guarded(listener, options, guards, backends, &serving).await;
                     drop((file, address));
                 });
             }

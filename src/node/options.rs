@@ -378,6 +378,16 @@ pub(super) fn http(local: &LocalNode) -> http::Options {
     }
 }
 
+/// The settings for requests that not every client may send.
+pub(super) fn guards(config: &Config) -> http::Guards {
+    let engine = environment().docker_host;
+    let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
+    http::Guards {
+        allowed_hosts: config.http_allowed_hosts.clone(),
+        engine_socket: engine.strip_prefix("unix://").map(PathBuf::from),
+    }
+}
+
 /// Which requests the HTTP API refuses because of their path or their network.
 fn access(config: &HttpOptions) -> http::Access {
     let networks = config.allow_write_http_from.iter();

@@ -147,8 +147,8 @@ impl Node {
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
-        let servers =
-            Servers { http, backends, dns: dns.clone(), own_api: OwnAddresses::default() };
+        let (guards, own_api) = (options::guards(config), OwnAddresses::default());
+        let servers = Servers { http, guards, backends, dns: dns.clone(), own_api };
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
@@ -181,6 +181,7 @@ fn register_containers(
     dns: &DnsServer,
 ) {
     let agent = core.agent.clone();
+    agent.allow_container_commands(local.config.docker_command_checks);
     if local.config.docker.register {
         let networking = start_networking(local, core, networks, dns);
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());

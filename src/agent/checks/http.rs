@@ -78,6 +78,13 @@ impl HttpClient {
             }
             let response = &answer.response;
             match request.redirected(response.status(), response.headers())? {
+                Some(next) if spec.how.is_direct && !next.has_target_of(&request) => {
+                    return Err(format!(
+                        "redirected to {}, but the check of a container stays at its address and \
+                         port: choose a path that answers itself",
+                        next.url.origin().ascii_serialization()
+                    ));
+                }
                 Some(next) => request = next,
                 None => return Ok(answer),
             }

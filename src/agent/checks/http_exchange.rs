@@ -22,6 +22,7 @@ use super::super::bounds;
 use super::super::spec::CheckSpec;
 use super::http_head::with_corrected_head;
 use super::http_request::{HttpRequest, credentials};
+use super::mark::mark;
 use super::tcp::{dial, tls_options};
 use super::tls::{Stream, Tls, TlsOptions};
 use super::words::{plain, reason};
@@ -98,7 +99,8 @@ pub(super) async fn exchange(
         let stream_with_tls = tls.handshake(stream, &address, tls_options(spec), false).await;
         stream = stream_with_tls.map_err(|error| plain(&error))?;
     }
-    let message = request.message(proxy.filter(|_| !with_tls))?;
+    let mut message = request.message(proxy.filter(|_| !with_tls))?;
+    mark(message.headers_mut(), url.path(), spec);
     let mut builder = Builder::new();
     builder
         .title_case_headers(true)

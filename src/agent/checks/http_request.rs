@@ -119,6 +119,12 @@ impl HttpRequest {
         Ok(Some(next))
     }
 
+    /// Whether both requests go to the same address and port.
+    pub(super) fn has_target_of(&self, other: &Self) -> bool {
+        self.url.host_str() == other.url.host_str()
+            && self.url.port_or_known_default() == other.url.port_or_known_default()
+    }
+
     /// Whether the host in `url` may get the credentials.
     fn trusts(&self, url: &Url) -> bool {
         let (Some(host), Some(trusted)) = (url.host_str(), &self.trusted) else { return false };

@@ -13,6 +13,7 @@ mod http_exchange;
 mod http_head;
 mod http_request;
 mod lookup;
+mod mark;
 mod run;
 mod script;
 mod streak;
@@ -25,6 +26,7 @@ mod watch_client;
 mod words;
 
 pub(super) use alias::evaluate as alias_result;
+pub use mark::{is_check, is_own_container_check};
 pub(super) use run::{Checker, Runner};
 pub(super) use script::{read_rest, start as start_program};
 pub(super) use tail::Tail;

@@ -5,6 +5,7 @@
 //! depend on these checks too.
 
 mod access;
+mod browser;
 mod go;
 mod log;
 mod namespace;
@@ -12,6 +13,7 @@ pub(super) mod path;
 mod text;
 
 pub use access::{Access, Network};
+pub(super) use browser::Browsers;
 pub(super) use go::answer;
 pub(super) use log::RequestLog;
 pub(super) use namespace::{NO_NAMESPACES, refuse_namespace};

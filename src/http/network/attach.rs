@@ -13,6 +13,7 @@ use crate::overlay::kernel::{self, AttachError, Attachment, Uplink};
 use crate::overlay::parse_mac;
 
 use crate::http::call::{Call, Outcome};
+use crate::http::caller::require_docker_user;
 use crate::http::error::Failure;
 use crate::http::json::{self, Fields};
 
@@ -32,10 +33,7 @@ enum Wanted {
 /// interface of the host.
 pub(in crate::http) async fn attach(mut call: Call) -> Outcome {
     call.required("Missing container name")?;
-    if !call.quota.address.to_canonical().is_loopback() {
-        let why = "only a client that connects to 127.0.0.1 may attach containers: add that address to -client";
-        return Err(Failure::new(StatusCode::FORBIDDEN, why));
-    }
+    require_docker_user(&call).await?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
     let wanted = parse(&body).map_err(Failure::bad)?;
     let is_bridge =

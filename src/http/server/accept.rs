@@ -1,29 +1,52 @@
 //! The kinds of sockets at which clients connect.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::unix::UCred;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::http) enum Peer {
+    /// The addresses of both ends.
+    Tcp { client: SocketAddr, server: SocketAddr },
+    /// The process that has connected to a Unix socket.
+    Unix(UCred),
+    /// The kernel does not say who it is.
+    Unknown,
+}
+
+impl Peer {
+    /// Whether the client has connected to a loopback address.
+    pub(in crate::http) fn is_at_loopback(self) -> bool {
+        matches!(self, Self::Tcp { server, .. } if server.ip().to_canonical().is_loopback())
+    }
+}
+
+/// A connection, the address that counts for its limits and rights, and its other end.
+type Accepted<S> = io::Result<(S, IpAddr, Peer)>;
 
 /// A listening socket.
 pub(in crate::http) trait Accept {
     type Stream: AsyncRead + AsyncWrite + AsRawFd + Unpin + Send + 'static;
 
-    /// Waits for a connection, and returns it with the address of the client. Cancel safe.
-    fn connection(&self) -> impl Future<Output = io::Result<(Self::Stream, IpAddr)>> + Send;
+    /// Waits for a connection. Cancel safe.
+    fn connection(&self) -> impl Future<Output = Accepted<Self::Stream>> + Send;
 }
 
 impl Accept for TcpListener {
     type Stream = TcpStream;
 
-    async fn connection(&self) -> io::Result<(TcpStream, IpAddr)> {
+    async fn connection(&self) -> Accepted<TcpStream> {
         let (stream, from) = self.accept().await?;
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        Ok((stream, from.ip().to_canonical()))
+        let peer = Peer::Tcp { client: from, server: stream.local_addr()? };
+        Ok((stream, from.ip().to_canonical(), peer))
     }
 }
 
@@ -31,7 +54,9 @@ impl Accept for UnixListener {
     type Stream = UnixStream;
 
     /// The client runs on this host, so it has the limits and the rights of the loopback address.
-    async fn connection(&self) -> io::Result<(UnixStream, IpAddr)> {
-        Ok((self.accept().await?.0, Ipv4Addr::LOCALHOST.into()))
+    async fn connection(&self) -> Accepted<UnixStream> {
+        let (stream, _) = self.accept().await?;
+        let peer = stream.peer_cred().map_or(Peer::Unknown, Peer::Unix);
+        Ok((stream, Ipv4Addr::LOCALHOST.into(), peer))
     }
 }

@@ -11,7 +11,7 @@ use axum::http::{Request, Response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::accept::Accept;
+use super::accept::{Accept, Peer};
 use super::connection;
 use super::connections::Connections;
 use crate::http::load::quota::{Amounts, Quota, Share};
@@ -68,8 +68,8 @@ impl Default for Limits {
 /// connection is closed for each new one. If no connection is idle, or if the client address has
 /// too many, the new connection gets the status 429 and is closed.
 ///
-/// `answer` is called with each request and the quota of its client. Its future is dropped when the
-/// client hangs up.
+/// `answer` is called with each request, the quota of its client, and the other end of its
+/// connection. Its future is dropped when the client hangs up.
 pub(in crate::http) async fn run<A, F>(
     listener: impl Accept,
     limits: Limits,
@@ -77,7 +77,7 @@ pub(in crate::http) async fn run<A, F>(
     answer: A,
     tasks: &Tasks,
 ) where
-    A: Fn(Request<Body>, Arc<Quota>) -> F + Clone + Send + Sync + 'static,
+    A: Fn(Request<Body>, Arc<Quota>, Peer) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let mut shutdown = tasks.shutdown();
@@ -89,7 +89,7 @@ pub(in crate::http) async fn run<A, F>(
             accepted = listener.connection() => accepted,
             () = shutdown.wait() => return,
         };
-        let (stream, from) = match accepted {
+        let (stream, from, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 if !std::mem::replace(&mut fails, true) {
@@ -109,7 +109,7 @@ pub(in crate::http) async fn run<A, F>(
             let counted = metrics.http_connection();
             let (answer, shutdown) = (answer.clone(), tasks.shutdown());
             let (quota, activity) = (Arc::clone(&open.quota), open.activity.clone());
-            let answer = move |request| answer(request, Arc::clone(&quota));
+            let answer = move |request| answer(request, Arc::clone(&quota), peer);
             tasks.spawn(async move {
                 connection::serve(stream, activity, answer, shutdown).await;
                 drop((open, counted));

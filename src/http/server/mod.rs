@@ -20,4 +20,5 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+pub(super) use accept::Peer;
 pub(super) use listener::{Limits, run};

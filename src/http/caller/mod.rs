@@ -1,0 +1,11 @@
+//! Finds out which user of this host has sent a request, and whether this user may use Docker.
+//!
+//! A request that changes containers gives the caller what Docker's socket would give. So it is
+//! accepted from the same users. The kernel names the user at the other end of a connection
+//! (`owner`), and the permissions of the socket decide (`permission`). Start reading at `guard`.
+
+mod guard;
+mod owner;
+mod permission;
+
+pub(super) use guard::require_docker_user;
