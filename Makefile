@@ -76,8 +76,11 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/engines get
 	tests/hosts/debian get
 	tests/hosts/package target/release/portolan
+	tests/hosts/join target/release/portolan
 	tests/hosts/containers target/release/portolan
 	tests/hosts/names target/release/portolan
+	tests/hosts/lookups target/release/portolan
+	tests/hosts/restart target/release/portolan
 	OUTAGE=60 tests/hosts/networks target/release/portolan
 	tests/hosts/services target/release/portolan
 	tests/hosts/check target/release/portolan

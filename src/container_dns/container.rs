@@ -1,24 +1,26 @@
 //! Serves one container, from the creation of its network to its end.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, pending, select_all};
+use futures::future::{BoxFuture, MaybeDone, join_all, maybe_done, pending};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::redirect::{ANSWERING_MAX, Redirection, Substitute};
-use super::relay::{Answers, ContainerNames, Relay};
+use super::handover::{Handover, give, namespace_id};
+use super::redirect::{ANSWERING_MAX, Redirection, Substitute, stand_by};
+use super::relay::{Answers, ContainerNames, Listeners, Relay};
 use super::resolv_conf::resolvers;
 use crate::dns::LocalNames;
+use crate::lifecycle::Shutdown;
 use crate::netns::{Found, Namespace, Visitor};
 use crate::telemetry::LastProblem;
 
@@ -29,8 +31,8 @@ const _: () = assert!(RENEW_INTERVAL.as_millis() * 3 < ANSWERING_MAX.as_millis()
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a new container is looked at often, until it has a network. Its engine takes some 50 ms
-/// to connect it, and then starts its first process.
-const NEW_TIME: Duration = Duration::from_millis(500);
+/// to connect it, or seconds on a busy host, and then starts its first process.
+const NEW_TIME: Duration = Duration::from_secs(3);
 const NEW_PAUSE: Duration = Duration::from_millis(5);
 /// How often it is looked at after that. A container may have no network on purpose.
 const OLD_PAUSE: Duration = Duration::from_secs(2);
@@ -44,15 +46,20 @@ pub(super) struct Shared {
     visitor: Visitor,
     /// Most problems are the same for all containers.
     last_problem: Arc<Mutex<LastProblem>>,
+    pub(super) handover: Arc<Mutex<Handover>>,
+    shutdown: Shutdown,
 }
 
 impl Shared {
     pub(super) fn new(
         names: LocalNames,
         containers: Option<Arc<dyn ContainerNames>>,
+        handover: Handover,
+        shutdown: Shutdown,
     ) -> io::Result<Self> {
         let (answers, visitor) = (Answers::new(names, containers), Visitor::start()?);
-        Ok(Self { answers, visitor, last_problem: Arc::default() })
+        let handover = Arc::new(Mutex::new(handover));
+        Ok(Self { answers, visitor, last_problem: Arc::default(), handover, shutdown })
     }
 
     fn warn(&self, error: &io::Error) {
@@ -69,15 +76,24 @@ impl Shared {
 }
 
 /// Answers the questions of the container whose network namespace is, or will be, mounted at
-/// `place`. Returns when the container has ended.
+/// `place`. Returns when the container has ended, or after the shutdown. The sockets are closed then
+/// and the kernel removes the rules, unless they are handed over to the next process.
 pub(super) async fn serve(
     place: &Path,
     mut resolv_conf: watch::Receiver<Option<PathBuf>>,
     shared: Shared,
 ) {
-    let Some(namespace) = wait_for_network(place, &shared).await else { return };
+    let mut shutdown = shared.shutdown.clone();
+    let namespace = tokio::select! {
+        namespace = wait_for_network(place, &shared) => namespace,
+        () = shutdown.wait() => None,
+    };
+    let Some(namespace) = namespace else { return };
     let mut container = None;
-    while matches!(Found::at(place), Ok(Found::Container)) {
+    while !shutdown.is_set() {
+        if !matches!(Found::at(place), Ok(Found::Container)) {
+            return;
+        }
         let file = resolv_conf.borrow_and_update().clone();
         let inside = (Arc::from(place), namespace.clone());
         let updated = update(container, inside, file.as_deref(), &shared).await;
@@ -85,9 +101,15 @@ pub(super) async fn serve(
         container = updated.inspect_err(|error| shared.warn(error)).ok();
         tokio::select! {
             () = sleep(pause) => {}
-            changed = resolv_conf.changed() => if changed.is_err() { return },
-            never = answer(container.as_mut()) => match never {},
+            Ok(()) = resolv_conf.changed() => {}
+            () = answer(container.as_mut()) => {}
+            () = shutdown.wait() => {}
         }
+    }
+    if let Some(container) = container
+        && let Err(error) = container.hand_over(&namespace, &shared).await
+    {
+        tracing::info!(%error, "names may fail in a container until the agent runs again");
     }
 }
 
@@ -131,14 +153,36 @@ fn has_route() -> bool {
 /// What serves a container.
 struct Container {
     redirection: Arc<Mutex<Redirection>>,
-    /// By resolver.
-    relays: BTreeMap<IpAddr, (Substitute, BoxFuture<'static, Infallible>)>,
+    /// By resolver. Each future ends after the shutdown.
+    relays: BTreeMap<IpAddr, (Substitute, Serving)>,
 }
+
+type Serving = MaybeDone<BoxFuture<'static, io::Result<Listeners>>>;
 
 impl Container {
     async fn new(namespace: &Namespace) -> io::Result<Self> {
         let redirection = Arc::new(Mutex::new(namespace.run(Redirection::new).await?));
         Ok(Self { redirection, relays: BTreeMap::new() })
+    }
+
+    /// Makes the container's questions wait for the next process.
+    async fn hand_over(mut self, namespace: &Namespace, shared: &Shared) -> io::Result<()> {
+        let Some(keep) = shared.handover.lock().keep else { return Ok(()) };
+        let substitutes: Vec<_> = self.relays.values().map(|(substitute, _)| *substitute).collect();
+        let id = namespace_id(namespace)?;
+        let earlier = shared.handover.lock().take_rules(id);
+        let replace = move || {
+            drop(earlier);
+            stand_by(&substitutes)
+        };
+        let rules = namespace.run(replace).await?;
+        answer_all(&mut self).await;
+        let mut listeners = BTreeMap::new();
+        for (resolver, (_, relay)) in &mut self.relays {
+            let ended = Pin::new(relay).take_output().transpose()?;
+            listeners.extend(ended.map(|ended| (*resolver, ended)));
+        }
+        give(keep, id, &listeners, &rules)
     }
 }
 
@@ -149,26 +193,36 @@ async fn update(
     resolv_conf: Option<&Path>,
     shared: &Shared,
 ) -> io::Result<Container> {
-    let mut container = match container {
-        Some(container) => container,
-        None => Container::new(&namespace).await?,
+    let mut inherited = BTreeMap::new();
+    let mut container = if let Some(container) = container {
+        container
+    } else {
+        inherited = shared.handover.lock().take(namespace_id(&namespace)?);
+        Container::new(&namespace).await?
     };
-    let wanted = resolvers(resolv_conf);
+    let mut wanted = resolvers(resolv_conf);
+    if resolv_conf.is_none() {
+        // The previous process may have known the file.
+        wanted.extend(inherited.keys().chain(container.relays.keys()));
+        wanted.sort_unstable();
+        wanted.dedup();
+    }
     let mut is_changed = false;
     for resolver in &wanted {
         if !container.relays.contains_key(resolver) {
-            let relay = Relay::open(
-                shared.answers.clone(),
-                (Arc::clone(&place), namespace.clone()),
-                *resolver,
-            )
-            .await;
+            let listeners = match inherited.remove(resolver) {
+                Some(listeners) => Ok(listeners),
+                None => Listeners::open(&namespace, *resolver).await,
+            };
             // A container without IPv6 can't ask this resolver anyway.
-            if relay.is_err() && resolver.is_ipv6() {
+            if listeners.is_err() && resolver.is_ipv6() {
                 continue;
             }
-            let (relay, substitute) = relay?;
-            container.relays.insert(*resolver, (substitute, relay.serve().boxed()));
+            let (answers, inside) =
+                (shared.answers.clone(), (Arc::clone(&place), namespace.clone()));
+            let (relay, substitute) = Relay::new(answers, inside, *resolver, listeners?)?;
+            let serving = maybe_done(relay.serve(shared.shutdown.clone()).boxed());
+            container.relays.insert(*resolver, (substitute, serving));
             is_changed = true;
         }
     }
@@ -189,11 +243,14 @@ async fn update(
     Ok(container)
 }
 
-async fn answer(container: Option<&mut Container>) -> Infallible {
+/// Answers questions until the shutdown. Safe to cancel.
+async fn answer(container: Option<&mut Container>) {
     match container {
-        Some(container) if !container.relays.is_empty() => {
-            select_all(container.relays.values_mut().map(|(_, relay)| relay)).await.0
-        }
+        Some(container) if !container.relays.is_empty() => answer_all(container).await,
         _ => pending().await,
     }
+}
+
+async fn answer_all(container: &mut Container) {
+    join_all(container.relays.values_mut().map(|(_, relay)| relay)).await;
 }

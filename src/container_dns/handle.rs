@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::container::{Shared, serve};
 use super::folder::FolderWatch;
+use super::handover::Handover;
+use super::redirect::STAND_BY_MAX;
 use super::relay::ContainerNames;
 use crate::dns::LocalNames;
 use crate::lifecycle::Tasks;
@@ -59,13 +63,29 @@ impl ContainerDns {
         folder: Option<PathBuf>,
         tasks: &Tasks,
     ) -> io::Result<Self> {
+        Self::start_with(Handover::default(), names, containers, folder, tasks)
+    }
+
+    /// Like [`Self::start`], but takes the listeners of the previous process over, and hands its own over
+    /// to the next one at the shutdown.
+    ///
+    /// # Errors
+    ///
+    /// As with [`Self::start`].
+    pub fn start_with(
+        handover: Handover,
+        names: LocalNames,
+        containers: Option<Arc<dyn ContainerNames>>,
+        folder: Option<PathBuf>,
+        tasks: &Tasks,
+    ) -> io::Result<Self> {
         let (sandboxes, received) = mpsc::channel(INSPECTIONS_MAX);
         let containers = Containers {
             folder: folder.map(|folder| fs::canonicalize(&folder).unwrap_or(folder)),
             events: FolderWatch::new()?,
             is_watched: false,
             known: BTreeMap::new(),
-            shared: Shared::new(names, containers)?,
+            shared: Shared::new(names, containers, handover, tasks.shutdown())?,
             tasks: tasks.clone(),
         };
         tasks.spawn(containers.follow(received));
@@ -100,6 +120,7 @@ struct Containers {
 impl Containers {
     async fn follow(mut self, mut sandboxes: mpsc::Receiver<Report>) {
         let mut shutdown = self.tasks.shutdown();
+        let mut rules_expire = std::pin::pin!(sleep(STAND_BY_MAX).fuse());
         let mut ticks = interval(COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -109,12 +130,11 @@ impl Containers {
                 Some(report) = sandboxes.recv() => match report {
                     Report::Described(sandbox) => self.describe(sandbox),
                     Report::Found(namespace) => {
-                        // An earlier container may have had the same path.
-                        self.known.retain(|_, container| !container.is_closed());
                         self.add(&namespace);
                     }
                 },
                 _ = ticks.tick() => self.compare(),
+                () = &mut rules_expire => self.shared.handover.lock().close_rest(),
                 () = shutdown.wait() => return,
             }
         }
@@ -150,10 +170,8 @@ impl Containers {
         self.known.retain(|_, container| !container.is_closed());
         let Some(folder) = self.folder.clone() else { return };
         // The engine creates the folder with the first container, which would be found too late. It
-        // may also create the folder anew.
-        if folder.parent().is_some_and(Path::exists) && !folder.exists() {
-            drop(fs::create_dir(&folder)); // the next line reports an error
-        }
+        // may also create the folder anew, or start later than this program. Only root may look into it.
+        drop(fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)); // reported below
         let watching = self.events.add(&folder);
         self.is_watched = watching.is_ok();
         if let Err(error) = watching {
@@ -170,17 +188,14 @@ impl Containers {
     /// Starts to serve the container whose network namespace is, or will be, mounted at this path.
     fn add(&mut self, namespace: &Path) -> &watch::Sender<Option<PathBuf>> {
         let Self { known, shared, tasks, .. } = self;
+        // An earlier container may have had the same path, or this one took too long to appear.
+        if known.get(namespace).is_some_and(watch::Sender::is_closed) {
+            known.remove(namespace);
+        }
         known.entry(namespace.to_owned()).or_insert_with(|| {
             let (sender, resolv_conf) = watch::channel(None);
             let (namespace, shared) = (namespace.to_owned(), shared.clone());
-            let mut shutdown = tasks.shutdown();
-            tasks.spawn(async move {
-                // Dropping the future closes the sockets, and the kernel removes the rules.
-                tokio::select! {
-                    () = serve(&namespace, resolv_conf, shared) => {}
-                    () = shutdown.wait() => {}
-                }
-            });
+            tasks.spawn(async move { serve(&namespace, resolv_conf, shared).await });
             sender
         })
     }

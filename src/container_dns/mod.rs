@@ -7,6 +7,7 @@
 //!
 //! A container must never have less DNS than without this program. So the redirection ends by itself
 //! when the program ends or hangs, and answers of the container's resolver are not changed.
+//! During a restart, questions wait for the next process (`handover`).
 //!
 //! The container engine keeps a file for each network namespace. Its folder shows a new container
 //! before the first process of the container starts, and `handle` watches it. `container` serves one
@@ -15,10 +16,14 @@
 mod container;
 mod folder;
 mod handle;
+mod handover;
+mod permits;
 mod redirect;
 mod relay;
 mod resolv_conf;
 mod rule;
+mod transaction;
 
 pub use handle::{ContainerDns, Sandbox};
+pub use handover::{Handover, Keep};
 pub use relay::ContainerNames;

@@ -4,7 +4,6 @@
 //! answer goes back, both unchanged. These messages are sent from the container's own network, since
 //! the resolver may be reachable only from there.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -12,26 +11,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::stream::FuturesUnordered;
 use socket2::{Domain, Socket, Type};
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncRead, Interest};
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::{sleep, timeout};
 
+use super::permits::{Permits, Pool};
 use super::redirect::{DNS_PORT, OWN_MARK, Substitute};
-use crate::dns::{AddressQuestion, LocalNames, Transport, frame};
-use crate::limits::{CONTAINER_QUESTIONS_MAX, RELAYED_QUESTIONS_MAX};
+use crate::dns::{AddressQuestion, LocalNames, NameQuestion, Transport, frame};
+use crate::lifecycle::Shutdown;
+use crate::limits::CONTAINER_QUESTIONS_MAX;
 use crate::netns::Namespace;
 
 /// How long a resolver may take. A client has asked again by then.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// How long a TCP connection may be silent.
 const IDLE_MAX: Duration = Duration::from_mins(2);
-/// So many resolvers have to be silent before questions to others have no space left.
-const RESOLVERS_AT_ONCE: usize = 64;
+/// How long the questions that were begun may take after the shutdown.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// The space for questions that wait to be read, if the host allows so much.
+const QUEUE_BYTES: usize = 1 << 20;
 /// The pause after an error of a socket.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum length of a question over UDP. The longest that are sent have some 1,200 bytes.
@@ -52,6 +55,12 @@ pub trait ContainerNames: Send + Sync {
         sandbox: &'a Path,
         name: &'a str,
     ) -> BoxFuture<'a, Option<Vec<IpAddr>>>;
+
+    /// The name that an address has for the container with this network namespace. `None` if only
+    /// the container's resolver may know the address.
+    fn name<'a>(&'a self, _sandbox: &'a Path, _address: IpAddr) -> BoxFuture<'a, Option<String>> {
+        Box::pin(ready(None))
+    }
 }
 
 /// What all containers share.
@@ -60,13 +69,12 @@ pub(super) struct Answers {
     names: LocalNames,
     containers: Option<Arc<dyn ContainerNames>>,
     /// Limits the questions that wait for resolvers.
-    relayed: Arc<Semaphore>,
+    relayed: Pool,
 }
 
 impl Answers {
     pub(super) fn new(names: LocalNames, containers: Option<Arc<dyn ContainerNames>>) -> Self {
-        let relayed = Arc::new(Semaphore::new(RELAYED_QUESTIONS_MAX));
-        Self { names, containers, relayed }
+        Self { names, containers, relayed: Pool::new() }
     }
 
     /// The answer to a question that doesn't need the container's resolver. `None` for all others.
@@ -74,9 +82,41 @@ impl Answers {
         if self.names.is_local(question) {
             return self.names.respond(question, transport).await;
         }
+        let containers = self.containers.as_ref()?;
+        if let Some(asked) = NameQuestion::parse(question) {
+            return asked.answer(transport, &containers.name(sandbox, asked.address).await?);
+        }
         let asked = AddressQuestion::parse(question)?;
-        let addresses = self.containers.as_ref()?.addresses(sandbox, &asked.name).await?;
-        Some(asked.answer(&addresses))
+        Some(asked.answer_over(transport, &containers.addresses(sandbox, &asked.name).await?))
+    }
+}
+
+/// The sockets at which the questions for one resolver arrive.
+#[derive(Debug)]
+pub(super) struct Listeners {
+    pub(super) udp: Socket,
+    pub(super) tcp: Socket,
+}
+
+impl Listeners {
+    /// Opens listeners in a container's network.
+    pub(super) async fn open(namespace: &Namespace, resolver: IpAddr) -> io::Result<Self> {
+        let listener = match resolver {
+            IpAddr::V4(ip) if ip.is_loopback() => resolver,
+            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        };
+        let at = SocketAddr::new(listener, 0);
+        let open = move || {
+            let udp = socket(at, Type::DGRAM)?;
+            udp.set_recv_buffer_size(QUEUE_BYTES)?;
+            udp.bind(&at.into())?;
+            let tcp = socket(at, Type::STREAM)?;
+            tcp.bind(&at.into())?;
+            tcp.listen(BACKLOG)?;
+            Ok(Self { udp, tcp })
+        };
+        namespace.run(open).await
     }
 }
 
@@ -89,44 +129,34 @@ pub(super) struct Relay {
     resolver: SocketAddr,
     udp: UdpSocket,
     tcp: TcpListener,
-    /// Limits the questions that wait for this resolver, so that the others are still answered if it
-    /// doesn't answer.
-    relayed: Semaphore,
+    permits: Permits,
 }
 
 impl Relay {
-    /// Opens listeners in the container's network.
-    pub(super) async fn open(
+    pub(super) fn new(
         answers: Answers,
         (sandbox, namespace): (Arc<Path>, Namespace),
         resolver: IpAddr,
+        Listeners { udp, tcp }: Listeners,
     ) -> io::Result<(Self, Substitute)> {
-        let listener = match resolver {
-            IpAddr::V4(ip) if ip.is_loopback() => resolver,
-            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        };
-        let at = SocketAddr::new(listener, 0);
-        let (udp, tcp) = namespace
-            .run(move || {
-                let udp = socket(at, Type::DGRAM)?;
-                udp.bind(&at.into())?;
-                let tcp = socket(at, Type::STREAM)?;
-                tcp.bind(&at.into())?;
-                tcp.listen(BACKLOG)?;
-                Ok((udp, tcp))
-            })
-            .await?;
+        // The service manager may have changed this for sockets that it has kept.
+        udp.set_nonblocking(true)?;
+        tcp.set_nonblocking(true)?;
         let (udp, tcp) = (UdpSocket::from_std(udp.into())?, TcpListener::from_std(tcp.into())?);
-        let (udp_port, tcp_port) = (udp.local_addr()?.port(), tcp.local_addr()?.port());
-        let resolver_at = SocketAddr::new(resolver, DNS_PORT);
-        let relayed = Semaphore::new(RELAYED_QUESTIONS_MAX / RESOLVERS_AT_ONCE);
-        let relay = Self { answers, namespace, sandbox, resolver: resolver_at, udp, tcp, relayed };
-        Ok((relay, Substitute { resolver, listener, udp_port, tcp_port }))
+        let (at, tcp_port) = (udp.local_addr()?, tcp.local_addr()?.port());
+        let substitute = Substitute { resolver, listener: at.ip(), udp_port: at.port(), tcp_port };
+        let (resolver, permits) = (SocketAddr::new(resolver, DNS_PORT), answers.relayed.share());
+        Ok((Self { answers, namespace, sandbox, resolver, udp, tcp, permits }, substitute))
     }
 
-    /// Answers questions for ever. Dropping this future ends everything that belongs to it.
-    pub(super) async fn serve(self) -> Infallible {
+    /// Answers questions until the shutdown, and finishes those that it has begun. Later ones wait in the
+    /// listeners, which it returns. Dropping this future ends everything that belongs to it.
+    pub(super) async fn serve(self, shutdown: Shutdown) -> io::Result<Listeners> {
+        self.answer_all(shutdown).await;
+        Ok(Listeners { udp: self.udp.into_std()?.into(), tcp: self.tcp.into_std()?.into() })
+    }
+
+    async fn answer_all(&self, mut shutdown: Shutdown) {
         let mut clients = FuturesUnordered::<BoxFuture<'_, ()>>::new();
         loop {
             let has_space = clients.len() < CONTAINER_QUESTIONS_MAX;
@@ -147,7 +177,11 @@ impl Relay {
                     Err(error) => pause_after(&error).await,
                 },
                 Some(()) = clients.next() => {}
+                () = shutdown.wait() => break,
             }
+        }
+        if timeout(DRAIN_MAX, clients.count()).await.is_err() {
+            tracing::debug!("some DNS questions of a container got no answer before the shutdown");
         }
     }
 
@@ -165,7 +199,7 @@ impl Relay {
 
     /// Returns `None` if the resolver doesn't answer, or if too many questions wait for resolvers.
     async fn relay_datagram(&self, question: &[u8]) -> Option<Vec<u8>> {
-        let _permits = self.permits()?;
+        let _permit = self.permits.take()?;
         match timeout(ANSWER_MAX, self.exchange(question)).await {
             Ok(Ok(answer)) => Some(answer),
             Ok(Err(error)) => {
@@ -209,7 +243,7 @@ impl Relay {
                     continue;
                 }
                 if let Some(sender) = sender.take() {
-                    let permits = self.permits().ok_or(io::ErrorKind::ResourceBusy)?;
+                    let permits = self.permits.take().ok_or(io::ErrorKind::ResourceBusy)?;
                     let (reader, writer) = self.connect().await?.into_split();
                     drop(sender.send(reader)); // the other future waits for it
                     resolver = Some((writer, permits));
@@ -225,7 +259,8 @@ impl Relay {
             while let Some(answer) = read(&mut resolver).await? {
                 frame::write(&mut *answers.lock().await, &answer).await?;
             }
-            Ok(())
+            // This ends the other future too, so that the client sees the end of the connection.
+            Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the resolver has closed it"))
         };
         tokio::try_join!(forward, back).map(drop)
     }
@@ -233,13 +268,7 @@ impl Relay {
     async fn connect(&self) -> io::Result<TcpStream> {
         let resolver = self.resolver;
         let socket = self.namespace.run(move || own_socket(resolver, Type::STREAM)).await?;
-        TcpSocket::from_std_stream(socket.into()).connect(resolver).await
-    }
-
-    /// Permission to ask the resolver. `None` if too many others wait for it, or for any resolver.
-    fn permits(&self) -> Option<(OwnedSemaphorePermit, SemaphorePermit<'_>)> {
-        let all = Arc::clone(&self.answers.relayed).try_acquire_owned().ok()?;
-        Some((all, self.relayed.try_acquire().ok()?))
+        timeout(ANSWER_MAX, TcpSocket::from_std_stream(socket.into()).connect(resolver)).await?
     }
 }
 
@@ -267,7 +296,13 @@ async fn receive<const MAX: usize>(socket: &UdpSocket) -> io::Result<(Vec<u8>, S
         Ok((buffer[..length].to_vec(), from))
     };
     loop {
-        socket.readable().await?;
+        // A refusal of the other side is an error of the socket, and doesn't make it readable.
+        if socket.ready(Interest::READABLE | Interest::ERROR).await?.is_error() {
+            let error = || socket.take_error()?.ok_or_else(|| io::ErrorKind::WouldBlock.into());
+            if let Ok(error) = socket.try_io(Interest::ERROR, error) {
+                return Err(error);
+            }
+        }
         match try_receive() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             received => return received,

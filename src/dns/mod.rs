@@ -1,7 +1,6 @@
 //! The DNS server. It answers questions about services and nodes over UDP and TCP, as Consul does.
 //!
 //! The life of a request, and a good order to read the files:
-//!
 //! 1. `server` receives the request over UDP (`datagrams`) or TCP (`connections`, `frame`).
 //! 2. `resolve` finds the response. If the same request was answered before, `request_cache` has
 //!    the parsed request, and `cache` has the answer, already `encoded`.
@@ -10,20 +9,20 @@
 //!    questions about other domains.
 //! 4. `truncate` shortens the response to what the client accepts, and `wire` encodes it.
 //!
-//! `local_names` answers for callers that receive requests themselves. Nothing here writes to the
-//! cluster, or uses the store or the other APIs directly.
+//! `local_names` and `container_questions` serve callers that receive requests themselves. Nothing
+//! here writes to the cluster, or uses the store or the other APIs directly.
 //!
 //! # Why not `hickory-server`
 //!
-//! hickory-server doesn't limit connections, spawns tasks that our shutdown can't wait for, logs
-//! each question, and can't send encoded responses. It also lacks Consul's rules for the size of
-//! responses. So this module uses only the records and the decoder of `hickory-proto`.
+//! It doesn't limit connections, spawns tasks that our shutdown can't wait for, logs each question, can't
+//! send encoded responses, and lacks Consul's rules for their size. So only `hickory-proto` is used.
 
 mod address;
 mod answer;
 mod cache;
 mod catalog;
 mod connections;
+mod container_questions;
 mod context;
 mod datagrams;
 mod encoded;
@@ -54,7 +53,8 @@ mod resolver_tests;
 #[cfg(test)]
 mod server_tests;
 
-pub use local_names::{AddressQuestion, LocalNames};
+pub use container_questions::{AddressQuestion, NameQuestion};
+pub use local_names::LocalNames;
 pub use options::{ObservedResponse, Observer, Options, RecursorOrder, Soa};
 pub use response::Transport;
 pub use server::DnsServer;

@@ -1,6 +1,6 @@
 //! A container as the Docker Engine describes it, reduced to what a registration needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,8 +9,10 @@ use bollard::models::{
     ContainerInspectResponse, ContainerState, Health, HealthStatusEnum, PortBinding,
 };
 
+use super::names::connection;
 use crate::container_dns::Sandbox;
 use crate::model::CheckStatus;
+use crate::overlay::Connection;
 
 /// How long a container may take to end. `docker stop -t` may give it more time than its
 /// configuration says, and a configuration may give it years.
@@ -32,9 +34,8 @@ pub(super) struct Container {
     pub(super) runs: bool,
     /// The result of the image's or the user's `HEALTHCHECK`; `None` if there is none.
     pub(super) health: Option<(CheckStatus, String)>,
-    /// Its connections to networks, by the id that the Engine gave them, with the names under which
-    /// others find the container.
-    pub(super) endpoints: BTreeMap<String, BTreeSet<String>>,
+    /// Its connections to the networks in which it has names, by the id of the network.
+    pub(super) connections: BTreeMap<String, Connection>,
     /// Its addresses in the networks of the cluster, by the name of the network.
     pub(super) addresses: BTreeMap<String, String>,
     /// The container's own network; `None` if it shares that of another container.
@@ -112,12 +113,12 @@ impl Container {
             address.filter(|_| is_of_cluster).map(|address| (name.clone(), address))
         });
         let addresses = addresses.collect();
-        let endpoints = networks.into_values().filter_map(|endpoint| {
-            let names = endpoint.aliases.into_iter().chain(endpoint.dns_names).flatten();
-            let names = names.chain([name.clone(), short_id(&id).to_owned()]);
-            Some((endpoint.endpoint_id?, names.collect()))
+        let connections = networks.into_iter().filter_map(|(network, settings)| {
+            let network_id = settings.network_id.clone()?;
+            let (own, is_of_cluster) = ([name.as_str(), short_id(&id)], is_of_cluster(&network_id));
+            Some((network_id, connection(network, settings, &own, is_of_cluster)?))
         });
-        let endpoints = endpoints.collect();
+        let connections = connections.collect();
         let labels = sorted(config.labels);
         let variables = config.env.into_iter().flatten();
         let variables = variables.filter_map(|variable| {
@@ -127,7 +128,7 @@ impl Container {
         Self {
             id,
             name,
-            endpoints,
+            connections,
             addresses,
             image: config.image.unwrap_or_default(),
             settings: variables.chain(labels.clone()).collect(),

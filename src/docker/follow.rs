@@ -24,6 +24,7 @@ use crate::telemetry::LastProblem;
 use crate::time;
 
 use super::container::{Container, short_id};
+use super::names::Reporter;
 use super::register::Registrar;
 use super::scripts::{SCRIPT_OF_IMAGE, remove_scripts_of_image};
 use super::service::Options;
@@ -72,11 +73,6 @@ impl Networking {
     }
 
     async fn describe(&self, container: &Container) {
-        if let Some(overlay) = &self.overlay {
-            for (endpoint, names) in &container.endpoints {
-                overlay.describe(endpoint, names);
-            }
-        }
         if let (Some(dns), Some(sandbox)) = (&self.dns, &container.sandbox) {
             dns.describe(sandbox.clone()).await;
         }
@@ -182,6 +178,7 @@ struct Follower<'a> {
     engine: &'a Docker,
     registrar: &'a Registrar,
     networking: &'a Networking,
+    reporter: &'a Reporter<'a>,
     inspections: &'a Semaphore,
     known: &'a mut BTreeMap<String, Known>,
     /// When the connection began, in seconds since 1970.
@@ -215,10 +212,12 @@ impl Follower<'_> {
             known.task = Task::None;
         }
         let inspections = Semaphore::new(INSPECTIONS_MAX);
+        let reporter = Reporter::new(&engine, networking.overlay.as_ref());
         let mut follower = Follower {
             engine: &engine,
             registrar,
             networking,
+            reporter: &reporter,
             inspections: &inspections,
             known,
             began,
@@ -232,6 +231,9 @@ impl Follower<'_> {
         let mut ticks = interval_at(Instant::now() + COMPARE_INTERVAL, COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            if follower.tasks.is_empty() {
+                reporter.finish();
+            }
             // Every branch is safe to cancel: the streams keep what was not received.
             tokio::select! {
                 event = events.next() => match event {
@@ -287,6 +289,7 @@ impl Follower<'_> {
         let all: BTreeSet<_> =
             running.map(str::to_owned).chain(self.registrar.containers()).collect();
         self.known.retain(|id, known| all.contains(id) || known.task != Task::None);
+        self.reporter.keep_only(&all);
         for id in all {
             self.look_at(&id);
         }
@@ -304,13 +307,19 @@ impl Follower<'_> {
         let is_stopping = known.stopping_until.is_some_and(|until| Instant::now() < until);
         let (is_over, id) = (is_stopping || known.has_ended, id.to_owned());
         let (engine, registrar, networking) = (self.engine, self.registrar, self.networking);
-        let inspections = self.inspections;
+        let (inspections, reporter, has_ended) = (self.inspections, self.reporter, known.has_ended);
         self.tasks.push(Box::pin(async move {
             let container = if is_over {
                 Ok(None)
             } else {
                 inspect(engine, inspections, registrar, networking, &id).await
             };
+            match &container {
+                Ok(Some(container)) => reporter.describe(container).await,
+                // Docker's resolver knows a container until its end, also while it stops.
+                Ok(None) if has_ended || !is_stopping => reporter.forget(&id),
+                Ok(None) | Err(_) => {}
+            }
             let seen = match container.map(|found| found.filter(|container| container.runs)) {
                 Ok(Some(container)) => {
                     networking.describe(&container).await;

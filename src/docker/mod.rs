@@ -10,7 +10,8 @@
 //! this tells the containers' registrations from all others, so nothing is registered twice and
 //! nothing disappears in between.
 //!
-//! `networks` keeps the Engine's networks equal to those of the cluster.
+//! `networks` keeps the Engine's networks equal to those of the cluster, and `names` reports the
+//! names that containers have in them.
 //!
 //! `problems` reports a stopped Engine and containers that restart in a loop.
 //!
@@ -21,6 +22,7 @@ mod check;
 mod container;
 mod follow;
 mod list;
+mod names;
 mod networks;
 mod place;
 mod problems;

@@ -38,8 +38,8 @@ pub const DNS_REPEATS_MAX: usize = 16_384;
 /// receiving an answer completely.
 pub const DNS_TCP_IDLE: Duration = Duration::from_secs(10);
 /// Maximum number of questions and TCP connections of one container that one of its resolvers may
-/// serve at the same time.
-pub const CONTAINER_QUESTIONS_MAX: usize = 512;
+/// serve at the same time. Half of them may wait for the resolver, as many as Docker's own allows.
+pub const CONTAINER_QUESTIONS_MAX: usize = 2_048;
 /// Maximum number of questions of all containers that may wait for the containers' own resolvers.
 /// Each needs a socket.
-pub const RELAYED_QUESTIONS_MAX: usize = 4_096;
+pub const RELAYED_QUESTIONS_MAX: usize = 8_192;

@@ -6,12 +6,15 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 
 use listenfd::ListenFd;
+use nix::sys::socket::AddressFamily;
 use sd_notify::{NotifyState, notify, notify_with_fds};
 use socket2::{Socket, Type};
+
+use crate::container_dns::Handover;
 
 /// The sockets that systemd passes to this process.
 #[derive(Debug, Default)]
@@ -20,6 +23,8 @@ pub(super) struct KeptPorts {
     ports: Vec<(Type, SocketAddr, Socket)>,
     /// The socket on which the Docker Engine asks for networks, from a unit of its own.
     pub(super) networks: Option<UnixListener>,
+    /// Those in the network namespaces of containers.
+    pub(super) containers: Handover,
 }
 
 impl KeptPorts {
@@ -27,7 +32,19 @@ impl KeptPorts {
     pub(super) fn take_over() -> Self {
         let mut passed = ListenFd::from_env();
         let mut kept = Self::default();
+        if std::env::var_os("NOTIFY_SOCKET").is_some() {
+            kept.containers = Handover::new(keep_as);
+        }
+        let names = passed_names();
         for index in 0..passed.len() {
+            if let Some(name) = names.get(index).filter(|name| Handover::is_for(name)) {
+                // systemd's copy would keep the container's network namespace for ever.
+                report(notify(&[NotifyState::FdStoreRemove, NotifyState::FdName(name)]));
+                if let Some(socket) = take_of_container(&mut passed, index) {
+                    kept.containers.add(name, socket);
+                }
+                continue;
+            }
             // A socket has one of the two types. Any other file descriptor is ignored.
             let (kind, socket) = if let Ok(Some(socket)) = passed.take_tcp_listener(index) {
                 (Type::STREAM, Socket::from(socket))
@@ -62,20 +79,34 @@ impl Drop for KeptPorts {
 
 /// Gives systemd a copy of a listening socket.
 pub(super) fn keep(kind: Type, socket: &Socket) {
-    report(address_of(socket).and_then(|at| {
-        notify_with_fds(
-            &[NotifyState::FdStore, NotifyState::FdName(&name(kind, at))],
-            &[socket.as_fd()],
-        )
-    }));
+    report(address_of(socket).and_then(|at| keep_as(&name(kind, at), socket.as_fd())));
+}
+
+fn keep_as(name: &str, socket: BorrowedFd<'_>) -> io::Result<()> {
+    notify_with_fds(&[NotifyState::FdStore, NotifyState::FdName(name)], &[socket])
+}
+
+/// Takes a listener, or the netlink socket that owns the rules of a container.
+fn take_of_container(passed: &mut ListenFd, index: usize) -> Option<OwnedFd> {
+    let (inet, netlink) = (AddressFamily::Inet as i32, AddressFamily::Netlink as i32);
+    // The first family stands for IPv6 too.
+    let kinds = [(inet, Type::DGRAM), (inet, Type::STREAM), (netlink, Type::RAW)];
+    kinds.into_iter().find_map(|(family, kind)| {
+        passed.take_custom(index, family, kind.into(), "socket of a container").ok().flatten()
+    })
+}
+
+/// The names of the sockets that systemd has passed, in their order.
+#[expect(clippy::disallowed_methods, reason = "no option, but a part of systemd's protocol")]
+fn passed_names() -> Vec<String> {
+    let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
+    names.split_terminator(':').map(str::to_owned).collect()
 }
 
 /// Makes systemd close the ports that it has passed, because this process can't start. The next one
 /// will most likely fail too, and clients would wait there for ever.
-#[expect(clippy::disallowed_methods, reason = "no option, but a part of systemd's protocol")]
 pub fn close_kept_ports() {
-    let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
-    for name in names.split_terminator(':') {
+    for name in &passed_names() {
         report(notify(&[NotifyState::FdStoreRemove, NotifyState::FdName(name)]));
     }
 }

@@ -12,6 +12,7 @@ use super::NodeError;
 use super::endpoints::{self, Endpoint, Sockets};
 use super::kept_ports::KeptPorts;
 use crate::config::Config;
+use crate::container_dns::Handover;
 use crate::gossip;
 
 /// How many connections may wait to be accepted at one port.
@@ -27,6 +28,8 @@ pub(super) struct Ports {
     pub(super) clients: Vec<(Endpoint, Sockets)>,
     /// The socket on which the Docker Engine asks for networks, if systemd has opened it.
     pub(super) networks: Option<UnixListener>,
+    /// The sockets at which the DNS questions of containers have waited for this process.
+    pub(super) containers: Handover,
 }
 
 /// Opens every port that `config` names.
@@ -47,7 +50,8 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
         let sockets = endpoint.open(&config.addresses.unix_sockets, Some(&mut kept))?;
         clients.push((endpoint, sockets));
     }
-    Ok(Ports { peers, gossip, clients, networks: kept.networks.take() })
+    let (networks, containers) = (kept.networks.take(), std::mem::take(&mut kept.containers));
+    Ok(Ports { peers, gossip, clients, networks, containers })
 }
 
 pub(super) fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {

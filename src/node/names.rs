@@ -1,18 +1,23 @@
 //! Lets containers ask for each other by name.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use crate::container_dns::{ContainerDns, ContainerNames};
-use crate::lifecycle::Shutdown;
+use super::options;
+use crate::container_dns::{ContainerDns, ContainerNames, Handover};
+use crate::dns::LocalNames;
+use crate::gossip::Gossip;
+use crate::lifecycle::{Shutdown, Tasks};
 use crate::overlay::Overlay;
 
 /// The names of the containers in the cluster's networks.
-pub(super) struct OverlayNames(pub(super) Overlay);
+struct OverlayNames(Overlay);
 
 impl ContainerNames for OverlayNames {
     fn addresses<'a>(
@@ -22,15 +27,54 @@ impl ContainerNames for OverlayNames {
     ) -> BoxFuture<'a, Option<Vec<IpAddr>>> {
         self.0.addresses(sandbox, name).boxed()
     }
+
+    fn name<'a>(&'a self, sandbox: &'a Path, address: IpAddr) -> BoxFuture<'a, Option<String>> {
+        self.0.name_of(sandbox, address).boxed()
+    }
+}
+
+/// What answers the DNS questions of containers.
+pub(super) struct Answering {
+    pub(super) services: LocalNames,
+    pub(super) handover: Handover,
+    /// They end before the store does, so that no question gets an error instead of waiting for the
+    /// next process.
+    pub(super) tasks: Tasks,
+}
+
+impl Answering {
+    /// Starts to answer. If that is not possible, the log says why.
+    pub(super) fn start(self, overlay: Option<&Overlay>) -> Option<ContainerDns> {
+        let Self { services, handover, tasks } = self;
+        let containers = overlay
+            .map(|overlay| Arc::new(OverlayNames(overlay.clone())) as Arc<dyn ContainerNames>);
+        let folder = options::network_namespaces();
+        let started = ContainerDns::start_with(handover, services, containers, folder, &tasks);
+        let warn = |error: &io::Error| {
+            tracing::warn!(%error, "containers can't resolve the names of services");
+        };
+        let dns = started.inspect_err(warn).ok()?;
+        if let Some(overlay) = overlay {
+            tasks.spawn(answer_cni_containers(overlay.clone(), dns.clone(), tasks.shutdown()));
+        }
+        Some(dns)
+    }
+}
+
+/// Returns a function that finds the gossip port of a member by its name.
+pub(super) fn gossip_ports(
+    gossip: Gossip,
+) -> impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static {
+    move |name| {
+        let members = gossip.members();
+        let member = members.iter().filter(|it| it.name == name).max_by_key(|it| it.generation)?;
+        Some(SocketAddr::new(member.address.parse().ok()?, member.port))
+    }
 }
 
 /// Lets the containers of containerd and other runtimes ask for names, until the shutdown. Those of
 /// the Docker Engine are found without this.
-pub(super) async fn answer_cni_containers(
-    overlay: Overlay,
-    dns: ContainerDns,
-    mut shutdown: Shutdown,
-) {
+async fn answer_cni_containers(overlay: Overlay, dns: ContainerDns, mut shutdown: Shutdown) {
     let mut known = BTreeSet::new();
     loop {
         let changed = overlay.changed();

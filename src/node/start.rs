@@ -18,7 +18,6 @@ use super::role::Role;
 use super::{NodeError, gauges, late_endpoints, listen, names, options, relay, systemd};
 use crate::agent::{Agent, Watches, publish_coordinates};
 use crate::client::Remote;
-use crate::container_dns::{ContainerDns, ContainerNames};
 use crate::dns::DnsServer;
 use crate::docker;
 use crate::gossip::{self, Gossip};
@@ -152,7 +151,12 @@ impl Node {
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
-        register_containers(local, &core, (networks, ports.networks), &dns);
+        let answering = names::Answering {
+            services: dns.local_names(),
+            handover: ports.containers,
+            tasks: api_tasks.clone(),
+        };
+        register_containers(local, &core, (networks, ports.networks), answering);
         log_start(local);
         core.tasks.spawn(release_after_bursts(core.tasks.shutdown()));
         core.tasks.spawn(systemd::feed_watchdog(core.tasks.shutdown()));
@@ -178,7 +182,7 @@ fn register_containers(
     local: &LocalNode,
     core: &Core,
     networks: (Directory, Option<UnixListener>),
-    dns: &DnsServer,
+    dns: names::Answering,
 ) {
     let agent = core.agent.clone();
     agent.allow_container_commands(local.config.docker_command_checks);
@@ -200,7 +204,7 @@ fn start_networking(
     local: &LocalNode,
     core: &Core,
     (networks, socket): (Directory, Option<UnixListener>),
-    dns: &DnsServer,
+    dns: names::Answering,
 ) -> docker::Networking {
     let (docker, tasks) = (local.config.docker, &core.tasks);
     let start = || Overlay::new(options::overlay(local)?, networks.clone());
@@ -217,27 +221,13 @@ fn start_networking(
     });
     if let Some(overlay) = &overlay {
         overlay.start(tasks);
+        overlay.observe_hosts(names::gossip_ports(core.gossip.clone()), tasks);
         tasks.spawn(docker::follow_networks(overlay.clone(), tasks.shutdown()));
         tasks.spawn(overlay::serve_plugin(overlay.clone(), socket, tasks.shutdown()));
     } else if let Some(socket) = socket {
         tasks.spawn(overlay::refuse_plugin(socket, tasks.shutdown()));
     }
-    let containers = overlay.clone().map(|overlay| {
-        let names: Arc<dyn ContainerNames> = Arc::new(names::OverlayNames(overlay));
-        names
-    });
-    let start = || {
-        let folder = options::network_namespaces();
-        ContainerDns::start(dns.local_names(), containers, folder, tasks)
-    };
-    let dns = docker.dns.then(start).transpose().unwrap_or_else(|error| {
-        tracing::warn!(%error, "containers can't resolve the names of services");
-        None
-    });
-    if let (Some(overlay), Some(dns)) = (&overlay, &dns) {
-        let (overlay, dns) = (overlay.clone(), dns.clone());
-        tasks.spawn(names::answer_cni_containers(overlay, dns, tasks.shutdown()));
-    }
+    let dns = docker.dns.then(|| dns.start(overlay.as_ref())).flatten();
     docker::Networking { dns, overlay }
 }
 

@@ -62,7 +62,7 @@ impl Overlay {
     }
 
     /// Calls `receive` with the answer to a query, and again after each change.
-    async fn follow(
+    pub(super) async fn follow(
         self,
         query: Query,
         receive: impl Fn(&Self, &Answer) + Send + 'static,

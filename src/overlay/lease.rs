@@ -13,8 +13,7 @@ use super::directory::{DirectoryError, entries, json};
 use super::host::{Overlay, text};
 use super::journal::State;
 use super::records::{
-    BlockRecord, HostRecord, NetworkRecord, host_key, hosts_prefix, name_prefix, names_prefix,
-    revision_key,
+    BlockRecord, HostRecord, NetworkRecord, host_key, hosts_prefix, names_prefix, revision_key,
 };
 use crate::lifecycle::Shutdown;
 use crate::model::{
@@ -194,21 +193,7 @@ impl Overlay {
                 .collect(),
         };
         let mut records = Records::from([(host_key(&options.name), json(&host))]);
-        for (id, endpoint) in &state.endpoints {
-            let blocks = state.blocks.get(&endpoint.network).into_iter().flatten();
-            let is_own = blocks.into_iter().any(|block| block.contains(&endpoint.address));
-            // An address that this host has lost leads to a container of another host.
-            if endpoint.sandbox.is_none() || !is_own {
-                continue;
-            }
-            let addresses = json(&endpoint.addresses());
-            // Slashes separate the parts of a key.
-            let names = endpoint.names.iter().filter(|name| !name.contains('/'));
-            records.extend(names.map(|name| {
-                let prefix = name_prefix(endpoint.network, name);
-                (format!("{prefix}{}/{id}", options.name), addresses.clone())
-            }));
-        }
+        records.extend(self.name_records(state));
         records
     }
 

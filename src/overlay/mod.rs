@@ -37,5 +37,6 @@ pub use directory::{Directory, DirectoryError, Members, NewNetwork};
 pub use host::{Options, Overlay};
 pub use ipv6::free_prefix as free_ipv6_prefix;
 pub use mac::parse as parse_mac;
+pub use names::Connection;
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};
 pub use records::{BlockRecord, HostRecord, NetworkRecord};

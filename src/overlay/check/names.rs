@@ -1,7 +1,8 @@
-//! Asks for a name inside the containers of this host.
+//! Asks for names inside the containers of this host.
 //!
-//! Docker's own resolver also knows the containers of its host, so an answer with one of their names
-//! would prove nothing. Only this program knows [`TEST_NAME`].
+//! Each container asks for its own name in each of its networks of the cluster. Docker's resolver knows
+//! these names too, so only an answer of this program counts, and the store must have the name for the
+//! other hosts. Each container also asks for [`TEST_NAME`], which is all that one without a name can do.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,10 +12,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::net::UdpSocket;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout_at};
 
 use crate::netns::{Found, Namespace, Visitor};
+use crate::overlay::cni;
 use crate::overlay::host::Overlay;
+use crate::overlay::names::is_short_id;
+use crate::time;
 
 /// The name that every container can resolve to the address of its host. No domain ends with
 /// `invalid`, so other resolvers don't look for it. Source: RFC 6761, section 6.4.
@@ -34,18 +38,16 @@ pub(super) async fn check(overlay: &Overlay) -> io::Result<(usize, Vec<String>)>
     let state = overlay.state();
     let containers = state.endpoints.values().filter_map(|endpoint| {
         let sandbox = endpoint.sandbox.as_deref()?;
-        // One of the names is the container's short id.
-        let is_id = |name: &&String| name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let name = endpoint.names.iter().find(|name| !is_id(name)).or(endpoint.names.first());
+        let names = &endpoint.names;
+        let name = names.iter().find(|name| !is_short_id(name)).or(names.first());
         let name = name.cloned().unwrap_or_else(|| endpoint.address.to_string());
         matches!(Found::at(sandbox), Ok(Found::Container)).then_some((sandbox, name))
     });
     let containers: BTreeMap<_, _> = containers.collect(); // one may be in several networks
-    let address = overlay.inner.options.address;
     let resolved = containers.into_iter().take(CONTAINERS_MAX).map(|(sandbox, name)| {
         let visitor = visitor.clone();
         async move {
-            let resolves = resolves(sandbox, address, visitor).await;
+            let resolves = resolves(overlay, sandbox, visitor).await;
             (!matches!(resolves, Ok(true))).then_some(name)
         }
     });
@@ -53,32 +55,67 @@ pub(super) async fn check(overlay: &Overlay) -> io::Result<(usize, Vec<String>)>
     Ok((unresolved.len(), unresolved.into_iter().flatten().collect()))
 }
 
-/// Whether the container's resolver answers with the address of this host.
-async fn resolves(sandbox: &Path, address: Ipv4Addr, visitor: Visitor) -> io::Result<bool> {
+/// Whether names resolve in the container with this network namespace.
+async fn resolves(overlay: &Overlay, sandbox: &Path, visitor: Visitor) -> io::Result<bool> {
+    let namespace = Namespace::open(sandbox, visitor)?;
+    for _ in 0..ATTEMPTS {
+        let until = time::now() + ANSWER_MAX;
+        if let Ok(Ok(true)) = timeout_at(until, ask_all(overlay, sandbox, &namespace)).await {
+            return Ok(true);
+        }
+        sleep_until(until).await;
+    }
+    Ok(false)
+}
+
+async fn ask_all(overlay: &Overlay, sandbox: &Path, namespace: &Namespace) -> io::Result<bool> {
     let open = || {
         let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect(RESOLVER)?;
         socket.set_nonblocking(true)?;
         Ok(socket)
     };
-    let socket = UdpSocket::from_std(Namespace::open(sandbox, visitor)?.run(open).await?)?;
-    for _ in 0..ATTEMPTS {
-        socket.send(&question()).await?;
-        let mut answer = [0; 512];
-        if let Ok(length) = timeout(ANSWER_MAX, socket.recv(&mut answer)).await {
-            return Ok(answer[..length?].ends_with(&address.octets()));
+    let socket = UdpSocket::from_std(namespace.run(open).await?)?;
+    let state = overlay.state();
+    let own = state.endpoints.iter().filter(|(_, it)| it.sandbox.as_deref() == Some(sandbox));
+    for (id, endpoint) in own {
+        let names = &endpoint.names;
+        // No other container has the same id.
+        let name = names.iter().find(|name| is_short_id(name)).or(names.first());
+        let (Some(name), Some(network)) = (name, state.network(endpoint.network)) else {
+            if cni::is_attachment(id) {
+                continue; // a runtime with CNI need not give a name
+            }
+            return Ok(false);
+        };
+        let published = overlay.directory().addresses(network.number, name).await;
+        if !published.is_ok_and(|addresses| addresses.contains(&endpoint.address.into()))
+            || !ask(&socket, &format!("{name}.{}", network.name), endpoint.address).await?
+        {
+            return Ok(false);
         }
     }
-    Ok(false)
+    ask(&socket, TEST_NAME, overlay.inner.options.address).await
 }
 
-/// A question for the address of [`TEST_NAME`]. Source: RFC 1035, section 4.1.
-fn question() -> Vec<u8> {
+/// Whether this program answers with this address. A name that DNS can't carry is not asked for.
+async fn ask(socket: &UdpSocket, name: &str, address: Ipv4Addr) -> io::Result<bool> {
+    let Some(question) = question(name) else { return Ok(true) };
+    socket.send(&question).await?;
+    let mut answer = [0; 512];
+    let length = socket.recv(&mut answer).await?;
+    // The end of a record: a TTL of 0, where Docker has 600, and the address with its length.
+    let record = [&[0, 0, 0, 0, 0, 4], &address.octets()[..]].concat();
+    Ok(answer[..length].windows(record.len()).any(|bytes| bytes == record))
+}
+
+/// A question for the address of a name. Source: RFC 1035, section 4.1.
+fn question(name: &str) -> Option<Vec<u8>> {
     let mut question = vec![0x50, 0x4f, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0]; // any id; one question
-    for label in TEST_NAME.split('.') {
-        question.push(u8::try_from(label.len()).unwrap_or_default());
+    for label in name.split('.') {
+        question.push(u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length))?);
         question.extend(label.bytes());
     }
     question.extend([0, 0, 1, 0, 1]); // the end of the name, A, IN
-    question
+    Some(question)
 }

@@ -1,0 +1,220 @@
+//! Notices within three seconds that a host has lost its power. Its lease takes ten.
+//!
+//! The hosts form a ring, and each one observes the next few that have containers: twice a second it
+//! opens a TCP connection to their gossip port, and closes it again. The kernel answers, so a host whose
+//! agent restarts or is busy is not silent, and a host of any version can be observed. An observer that
+//! gets no answer reports this in the store, where all hosts follow the reports. So each host sends the
+//! same few packets in a cluster of any size, and the store is written only when something changes.
+//!
+//! Gossip itself would be too slow: it probes members in random order, and suspects one after two
+//! seconds at best.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use super::records::{host_in, silent_prefix};
+use crate::lifecycle::Tasks;
+use crate::model::{Answer, Query};
+use crate::overlay::directory::entries;
+use crate::overlay::host::Overlay;
+use crate::overlay::records::HostRecord;
+use crate::time;
+
+/// The time between two probes of a host, and the limit for each.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// After so many probes in a row without an answer, a host is silent. Probes are counted and not
+/// seconds, so that an observer that has stood still reports nobody.
+const MISSES_MIN: u32 = 4;
+/// After so many, the report is withdrawn. The host's lease would have ended by now, so it is only cut
+/// off from this observer.
+const MISSES_MAX: u32 = 30;
+/// For how long reports count if the store has no news of them.
+const REPORTS_AGE_MAX: Duration = Duration::from_secs(15);
+/// How many hosts that answer each host observes. Silent ones come on top, up to the second number.
+const OBSERVED_MIN: usize = 3;
+const OBSERVED_MAX: usize = 16;
+
+/// Which hosts are silent.
+#[derive(Debug, Default)]
+pub(super) struct Silence {
+    /// The hosts that this one observes, with the number of probes since their last answer.
+    misses: BTreeMap<String, u32>,
+    /// The hosts that any observer reports, and when this was read.
+    reported: Option<(BTreeSet<String>, Instant)>,
+}
+
+impl Silence {
+    /// This host trusts its own probes more than reports.
+    pub(super) fn is_silent(&self, host: &str, now: Instant) -> bool {
+        if let Some(misses) = self.misses.get(host).filter(|it| !(1..MISSES_MIN).contains(*it)) {
+            return *misses > 0;
+        }
+        let reported = self.reported.as_ref().filter(|(_, read)| now < *read + REPORTS_AGE_MAX);
+        reported.is_some_and(|(hosts, _)| hosts.contains(host))
+    }
+
+    /// The hosts that this one reports as silent.
+    pub(super) fn to_report(&self) -> Vec<String> {
+        let silent = self.misses.iter().filter(|(_, it)| (MISSES_MIN..MISSES_MAX).contains(*it));
+        silent.map(|(host, _)| host.clone()).collect()
+    }
+
+    /// Counts a round of probes: each host, and whether it has answered.
+    fn count(&mut self, results: Vec<(String, bool)>) {
+        let misses = results.into_iter().map(|(host, has_answered)| {
+            let before = self.misses.get(&host).copied().unwrap_or_default();
+            (host, if has_answered { 0 } else { before.saturating_add(1) })
+        });
+        self.misses = misses.collect();
+    }
+
+    /// The hosts that `own` observes. The ring is in no order of names or addresses, because neighbours
+    /// in a rack lose their power together.
+    fn observed<'a>(&self, own: &str, hosts: &'a [(String, HostRecord)]) -> Vec<&'a str> {
+        let place = |host: &HostRecord| host.address.to_bits().wrapping_mul(0x9e37_79b9);
+        let Some((_, own_record)) = hosts.iter().find(|(name, _)| name == own) else {
+            return Vec::new();
+        };
+        let mut ring: Vec<_> =
+            hosts.iter().filter(|(name, host)| name != own && !host.blocks.is_empty()).collect();
+        ring.sort_by_key(|(_, host)| place(host).wrapping_sub(place(own_record)));
+        let mut answering = 0;
+        let observed = ring.into_iter().map(|(name, _)| name.as_str()).take_while(|name| {
+            let is_needed = answering < OBSERVED_MIN;
+            answering += usize::from(self.misses.get(*name).is_none_or(|misses| *misses == 0));
+            is_needed
+        });
+        observed.take(OBSERVED_MAX).collect()
+    }
+}
+
+impl Overlay {
+    /// Leaves silent hosts out of answers from now on, until the shutdown of `tasks`. `gossip_at` returns
+    /// the address of a host's port for gossip.
+    pub fn observe_hosts(
+        &self,
+        gossip_at: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static,
+        tasks: &Tasks,
+    ) {
+        let receive = |overlay: &Self, answer: &Answer| {
+            let (prefix, names) = (silent_prefix(), &overlay.inner.names);
+            let hosts = entries(answer).into_iter().map(|it| host_in(&it.key, &prefix).to_owned());
+            let hosts = hosts.filter(|host| host != overlay.host());
+            names.silence.lock().reported = Some((hosts.collect(), time::now()));
+            names.reader.store_answers();
+        };
+        tasks.spawn(self.clone().follow(Query::KvTree(silent_prefix()), receive, tasks.shutdown()));
+        let (overlay, mut shutdown) = (self.clone(), tasks.shutdown());
+        tasks.spawn(async move {
+            let mut ticks = interval(PROBE_INTERVAL);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                let round = async {
+                    ticks.tick().await;
+                    overlay.probe(&gossip_at).await;
+                };
+                // Dropping a round closes its connections.
+                tokio::select! {
+                    () = round => {}
+                    () = shutdown.wait() => return,
+                }
+            }
+        });
+    }
+
+    async fn probe(&self, gossip_at: &impl Fn(&str) -> Option<SocketAddr>) {
+        let silence = &self.inner.names.silence;
+        let observed: Vec<String> = {
+            let hosts = self.inner.hosts.borrow();
+            let hosts = hosts.as_deref().unwrap_or_default();
+            silence.lock().observed(self.host(), hosts).into_iter().map(str::to_owned).collect()
+        };
+        let probes = observed.into_iter().filter_map(|host| {
+            let at = gossip_at(&host)?;
+            Some(async move { (host, answers(at).await) })
+        });
+        let results = join_all(probes).await;
+        let mut silence = silence.lock();
+        let before = silence.to_report();
+        silence.count(results);
+        let silent = silence.to_report();
+        if silent != before {
+            for host in silent.iter().filter(|host| !before.contains(host)) {
+                tracing::info!(host, "a host is silent; names lead to other hosts where they can");
+            }
+            self.inner.changed.notify_waiters();
+        }
+    }
+}
+
+/// Whether the host at this address has power. An error of this host, such as a lack of sockets, says
+/// nothing against it.
+async fn answers(at: SocketAddr) -> bool {
+    match timeout(PROBE_INTERVAL, TcpStream::connect(at)).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => {
+            !matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
+        }
+        Err(_elapsed) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hosts(count: u8) -> Vec<(String, HostRecord)> {
+        let host = |number| {
+            let record = serde_json::json!({"address": format!("10.0.0.{number}"), "mtu": 1450,
+                "blocks": [{"network": 1, "subnet": format!("10.128.{number}.0/26")}]});
+            (format!("h{number}"), serde_json::from_value(record).unwrap())
+        };
+        (1..=count).map(host).collect()
+    }
+
+    #[test]
+    fn each_host_has_three_observers_in_a_cluster_of_any_size() {
+        for count in [2, 4, 200] {
+            let hosts = hosts(count);
+            let mut observers = BTreeMap::<_, usize>::new();
+            for observed in hosts.iter().flat_map(|it| Silence::default().observed(&it.0, &hosts)) {
+                *observers.entry(observed).or_default() += 1;
+            }
+            assert_eq!(observers.len(), hosts.len());
+            assert!(observers.values().all(|it| *it == OBSERVED_MIN.min(hosts.len() - 1)));
+        }
+    }
+
+    #[test]
+    fn an_observer_takes_over_from_silent_neighbours() {
+        let (hosts, mut silence) = (hosts(50), Silence::default());
+        let mut sizes = Vec::new();
+        for _ in 0..7 {
+            let observed = silence.observed("h1", &hosts);
+            sizes.push(observed.len());
+            silence.count(observed.into_iter().map(|host| (host.to_owned(), false)).collect());
+        }
+        assert_eq!(sizes, [3, 6, 9, 12, 15, 16, 16]);
+    }
+
+    #[test]
+    fn a_report_begins_after_four_misses_and_does_not_last() {
+        let (mut silence, now) = (Silence::default(), time::now());
+        for misses in 1..40 {
+            silence.count(vec![("h2".to_owned(), false)]);
+            assert_eq!(silence.is_silent("h2", now), misses >= 4);
+            assert_eq!(silence.to_report().len(), usize::from((4..30).contains(&misses)));
+        }
+        silence.count(vec![("h2".to_owned(), true)]);
+        silence.reported = Some((["h2".to_owned(), "h3".to_owned()].into(), now));
+        assert!(!silence.is_silent("h2", now), "it has answered this host");
+        assert!(silence.is_silent("h3", now) && !silence.is_silent("h4", now));
+        assert!(!silence.is_silent("h3", now + REPORTS_AGE_MAX));
+    }
+}
