@@ -78,6 +78,7 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/package target/release/portolan
 	tests/hosts/join target/release/portolan
 	tests/hosts/containers target/release/portolan
+	tests/hosts/harmless target/release/portolan
 	tests/hosts/names target/release/portolan
 	tests/hosts/lookups target/release/portolan
 	tests/hosts/restart target/release/portolan

@@ -44,6 +44,7 @@ pub mod container_dns;
 pub mod overlay;
 
 pub mod docker;
+pub mod plugin_proxy;
 
 pub mod node;
 

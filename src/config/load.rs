@@ -10,6 +10,7 @@ use super::encoding::decode_text;
 use super::flags::Flags;
 use super::hcl;
 use super::layer::{ConfigError, Layer};
+use super::new_address::follow_host;
 use super::values::Config;
 
 /// Maximum size of a configuration file, in bytes.
@@ -77,8 +78,13 @@ impl Config {
     ///
     /// Also that of `rules`, with the file that has the invalid value.
     pub fn load_checked(args: &[String], rules: Rules<'_>) -> Result<Self, ConfigError> {
-        let Sources { dev, layer, files, warnings } = Sources::read(args)?;
-        checked(build(dev, layer, warnings), rules).map_err(|error| files.locate(error, rules))
+        let Sources { dev, layer, files, bind_file, warnings } = Sources::read(args)?;
+        let config = checked(build(dev, layer, warnings), rules);
+        let mut config = config.map_err(|error| files.locate(error, rules))?;
+        if let Some(file) = bind_file {
+            follow_host(&mut config, &file);
+        }
+        Ok(config)
     }
 }
 
@@ -88,6 +94,8 @@ pub(super) struct Sources {
     /// The merged values, without defaults.
     pub(super) layer: Layer,
     files: Files,
+    /// The file whose `bind_addr` counts.
+    bind_file: Option<PathBuf>,
     warnings: Vec<String>,
 }
 
@@ -98,12 +106,17 @@ impl Sources {
         let (mut layer, single) = flags.values.split_lists();
         let files = read_paths(&flags.paths, flags.format, &mut warnings)?;
         layer.merge(files.merged());
+        let mut bind_file =
+            files.last_with("bind_addr").filter(|_| single.get("bind_addr").is_none());
         layer.merge(single);
         for (at, fragment) in flags.fragments.iter().enumerate() {
             let name = format!("flags-{at}.hcl");
-            layer.merge(parse(&name, fragment, Format::Hcl, &mut warnings)?);
+            let fragment = parse(&name, fragment, Format::Hcl, &mut warnings)?;
+            bind_file = bind_file.filter(|_| fragment.get("bind_addr").is_none());
+            layer.merge(fragment);
         }
-        Ok(Self { dev: flags.dev, layer, files, warnings })
+        let bind_file = bind_file.map(Path::to_owned);
+        Ok(Self { dev: flags.dev, layer, files, bind_file, warnings })
     }
 }
 
@@ -139,6 +152,11 @@ impl Files {
             merged.merge(layer.clone());
         }
         merged
+    }
+
+    /// The file whose value of `key` counts.
+    fn last_with(&self, key: &str) -> Option<&Path> {
+        self.0.iter().rfind(|(_, layer)| layer.get(key).is_some()).map(|(file, _)| file.as_path())
     }
 
     /// If there are several files, adds the name of the one that has this error by itself. Values

@@ -1,11 +1,9 @@
 //! The configuration of an agent, from files, flags and defaults.
 //!
-//! One table of options ([`options`]) drives everything: which keys a file may hold, which flags
-//! there are, their types, defaults and help. Each source becomes a [`layer`] of checked values;
-//! [`load`] merges the layers in their order, and [`build`] turns the result into a [`Config`].
-//!
-//! The keys and flags are Consul's; [`unsupported`] handles those without support. Only `node` and
-//! `cli` may use this module. All others define options of their own, wherever the values come from.
+//! One table ([`options`]) has all keys and flags with their types, defaults and help. Each source becomes a
+//! [`layer`] of checked values; [`load`] merges them in their order, and [`build`] makes a [`Config`].
+//! The keys and flags are Consul's; [`unsupported`] handles those without support. Only `node` and `cli`
+//! may use this module. All others define their own options, and don't know where a value came from.
 
 mod address_functions;
 mod address_template;
@@ -31,6 +29,7 @@ mod interfaces;
 mod layer;
 mod listen;
 mod load;
+mod new_address;
 mod option_table;
 mod options;
 mod own_address;
@@ -52,6 +51,7 @@ pub use duration::{format as format_duration, parse as parse_duration};
 pub use environment::{CniEnvironment, Environment, cni_environment, environment, host_name};
 pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
 pub use load::{Format, Rules, os_error_text, validate};
+pub use new_address::{CLUSTER_FILE_HEADER, found_address_line, has_address, outward_addresses};
 pub use options::{Kind, OPTIONS, Setting, Support};
 pub use own_address::{address_towards, own_address};
 pub use values::{Config, LimitOptions, LogRotationOptions};

@@ -32,14 +32,15 @@ pub fn address_towards(other: IpAddr) -> Result<IpAddr, String> {
     local.map(|address| address.ip()).map_err(|error| format!("no way to {other}: {error}"))
 }
 
-fn choose(all: &[HostAddress]) -> Result<IpAddr, String> {
-    let leads_out = |one: &&HostAddress| {
-        one.flags.contains(&"up")
-            && one.address.is_ipv4()
-            && one.is_forwardable()
-            && !INTERNAL.iter().any(|name| one.interface.starts_with(name))
-    };
-    let found: Vec<_> = all.iter().filter(leads_out).collect();
+/// Whether other hosts may reach this one at the address.
+pub(super) fn leads_out(one: &HostAddress) -> bool {
+    one.flags.contains(&"up")
+        && one.is_forwardable()
+        && !INTERNAL.iter().any(|name| one.interface.starts_with(name))
+}
+
+pub(super) fn choose(all: &[HostAddress]) -> Result<IpAddr, String> {
+    let found: Vec<_> = all.iter().filter(|one| one.address.is_ipv4() && leads_out(one)).collect();
     match (found.iter().find(|one| one.default), found.as_slice()) {
         (Some(one), _) | (None, [one]) => Ok(one.address),
         (None, []) => Err("this host has no IPv4 address that other hosts reach".to_owned()),

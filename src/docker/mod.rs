@@ -11,7 +11,8 @@
 //! nothing disappears in between.
 //!
 //! `networks` keeps the Engine's networks equal to those of the cluster, and `names` reports the
-//! names that containers have in them.
+//! names that containers have in them. `restart` starts the containers that have missed the agent, and
+//! `remove` takes the networks away from a host for good.
 //!
 //! `problems` reports a stopped Engine and containers that restart in a loop.
 //!
@@ -27,6 +28,8 @@ mod networks;
 mod place;
 mod problems;
 mod register;
+mod remove;
+mod restart;
 mod scripts;
 mod service;
 mod settings;
@@ -36,4 +39,6 @@ pub use follow::{Networking, follow_engine};
 pub use list::{Listed, list_services};
 pub use networks::follow_networks;
 pub use register::forget_containers;
+pub use remove::{Removal, RemovalError, remove_networks};
+pub use restart::restart_refused;
 pub use service::Options;

@@ -28,6 +28,9 @@ use crate::telemetry::Metrics;
 use crate::{agent, client, dns, gossip, http};
 use crate::{docker, overlay};
 
+/// Where the namespaces of the networks are mounted.
+pub(super) const NETWORKS_FOLDER: &str = "/run/portolan/networks";
+
 /// The pause between two heartbeats of a leader, if `raft_multiplier` is 1.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The minimum and the maximum election timeout, if `raft_multiplier` is 1. A server starts an
@@ -183,7 +186,7 @@ pub(super) fn overlay(local: &LocalNode) -> io::Result<overlay::Options> {
         name: local.config.node_name.clone(),
         address,
         journal: (!local.config.dev).then(|| local.data_dir.join("networks.json")),
-        folder: "/run/portolan/networks".into(),
+        folder: NETWORKS_FOLDER.into(),
     })
 }
 

@@ -10,6 +10,7 @@ use super::data_dir::{self, DataDir};
 use super::definitions::Definitions;
 use super::local::LocalNode;
 use super::lock::FolderLock;
+use super::new_address::wait_for_new_address;
 use super::pid_file::PidFile;
 use super::reload::Reloading;
 use super::start::Node;
@@ -106,7 +107,8 @@ async fn run_until_stopped(
     let node = Node::start(&local, definitions, monitor).await?;
     let pid_file = PidFile::write(local.config.pid_file.as_deref())?;
     systemd::report_ready();
-    let outcome = node.serve(&reloading).await;
+    let new_address = Box::pin(wait_for_new_address(local.config.bind_addr, args));
+    let outcome = node.serve(&reloading, new_address).await;
     drop(pid_file);
     outcome
 }

@@ -6,6 +6,7 @@
 //! forwards the server's last reads to the leader. In this program, each server confirms its reads
 //! itself, which is not possible after the removal.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::reload::Reloading;
@@ -33,10 +34,22 @@ enum End {
 impl Node {
     /// Waits until there is a reason to stop the node. If a signal or a request asks the node to
     /// leave the cluster, leaves the cluster first. Then stops the node. Returns an error if the
-    /// node could not continue.
-    pub(super) async fn serve(mut self, reloading: &Reloading<'_>) -> Result<(), NodeError> {
+    /// node could not continue, or has to start again because `new_address` has yielded one.
+    pub(super) async fn serve(
+        mut self,
+        reloading: &Reloading<'_>,
+        new_address: impl Future<Output = IpAddr>,
+    ) -> Result<(), NodeError> {
         let mut signals = Signals::new().map_err(|error| NodeError::Fault(error.to_string()))?;
-        let (leave, request, outcome) = match self.wait_for_end(&mut signals, reloading).await {
+        // The node stops after either branch, so a reload that is dropped doesn't matter.
+        let end = tokio::select! {
+            end = self.wait_for_end(&mut signals, reloading) => end,
+            address = new_address => {
+                let why = format!("this host's address is now {address}, which needs a restart");
+                End::Failed(NodeError::Fault(why))
+            }
+        };
+        let (leave, request, outcome) = match end {
             End::Signal(Received::Interrupt) => (self.leave_on_interrupt, None, Ok(())),
             End::Signal(_) => (self.leave_on_terminate, None, Ok(())),
             End::Leave(request) => (true, Some(request), Ok(())),

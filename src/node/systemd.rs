@@ -26,6 +26,11 @@ pub(super) fn report_stopping() {
     report(notify(&[NotifyState::Stopping]));
 }
 
+/// Whether a service manager watches the node, and so starts it again after a failure.
+pub(super) fn is_watched() -> bool {
+    watchdog_enabled().is_some()
+}
+
 /// Reports that the node is alive, twice in each period of the service manager's watchdog. If the
 /// reports end, the service manager restarts the node.
 pub(super) async fn feed_watchdog(mut shutdown: Shutdown) {

@@ -38,5 +38,6 @@ pub use host::{Options, Overlay};
 pub use ipv6::free_prefix as free_ipv6_prefix;
 pub use mac::parse as parse_mac;
 pub use names::Connection;
+pub use plugin::{AGENT_SOCKET, ENGINE_SOCKET, handshake, open_socket};
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};
 pub use records::{BlockRecord, HostRecord, NetworkRecord};

@@ -16,7 +16,9 @@ use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE};
 use crate::cli::target::Target;
 use crate::cli::validate::random_key;
-use crate::config::{Config, address_towards, own_address};
+use crate::config::{
+    CLUSTER_FILE_HEADER, Config, address_towards, found_address_line, own_address,
+};
 use crate::node::primary_gossip_key;
 use crate::time::wall_seconds;
 
@@ -72,7 +74,8 @@ struct Place {
     /// Folder of the agent's configuration files.
     #[arg(long = "config-dir", value_name = "path", default_value = "/etc/portolan")]
     config_dir: PathBuf,
-    /// Address at which other hosts reach this one; by default it is found out.
+    /// Address at which other hosts reach this one; by default it is found out, and again when the
+    /// host no longer has it.
     #[arg(long, value_name = "address")]
     bind: Option<IpAddr>,
     /// Only write the configuration; do not start the service.
@@ -297,7 +300,7 @@ impl Place {
             drop(std::fs::remove_file(&new)); // left behind by a crash
             let mut options = std::fs::OpenOptions::new();
             let mut open = options.write(true).create_new(true).mode(0o640).open(&new)?;
-            open.write_all(membership.to_hcl().as_bytes())?;
+            open.write_all(membership.to_hcl(self.bind.is_some()).as_bytes())?;
             open.sync_all()?;
             let group = std::fs::metadata(&self.config_dir)?.gid();
             std::os::unix::fs::chown(&new, None, Some(group))?;
@@ -359,7 +362,8 @@ impl Place {
 }
 
 impl Membership {
-    fn to_hcl(&self) -> String {
+    /// An address that `is_chosen` by the user stays, also when the host no longer has it.
+    fn to_hcl(&self, is_chosen: bool) -> String {
         let Self { token: ClusterToken { address, datacenter, key }, bind, role } = self;
         // A server that expects three gets no vote as the second one.
         let server = format!("server = true\nbootstrap_expect = {SERVERS}\n");
@@ -369,9 +373,10 @@ impl Membership {
             Role::Server => format!("{server}retry_join = [\"{address}\"]\n"),
             Role::Agent => format!("retry_join = [\"{address}\"]\n"),
         };
+        let bind = found_address_line(*bind) + if is_chosen { " # chosen with -bind" } else { "" };
         format!(
-            "# Written by `portolan cluster`. The key protects the cluster: keep this file secret.\n\
-             datacenter = \"{datacenter}\"\nencrypt = \"{key}\"\nbind_addr = \"{bind}\"\n{role}"
+            "{CLUSTER_FILE_HEADER} The key protects the cluster: keep this file secret.\n\
+             datacenter = \"{datacenter}\"\nencrypt = \"{key}\"\n{bind}\n{role}"
         )
     }
 }

@@ -31,6 +31,7 @@ mod links;
 mod namespaces;
 mod netlink;
 mod networks;
+mod remove;
 mod repair;
 mod settings;
 #[cfg(test)]
@@ -39,4 +40,5 @@ mod wanted;
 
 pub use attach::{AttachError, Attachment, Uplink, attach, filters_bridges};
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
+pub use remove::remove_networks;
 pub use wanted::{Endpoint, Host, Network};

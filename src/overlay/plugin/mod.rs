@@ -5,8 +5,12 @@
 //! plugins"; libnetwork, "Remote Drivers" and "IPAM driver".
 
 mod calls;
+mod handshake;
 mod socket;
+mod socket_file;
 
 pub(super) use calls::parse;
 pub use calls::{DRIVER, NETWORK_OPTION};
+pub use handshake::handshake;
 pub use socket::{refuse_plugin, serve_plugin};
+pub use socket_file::{AGENT_SOCKET, ENGINE_SOCKET, open_socket};

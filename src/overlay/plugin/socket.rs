@@ -1,10 +1,7 @@
 //! The socket on which the Engine calls the driver.
 
-use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net;
-use std::path::Path;
 
 use axum::Router;
 use axum::extract::State;
@@ -14,15 +11,13 @@ use bytes::Bytes;
 use serde_json::json;
 use tokio::net::UnixListener;
 
-use super::calls::DRIVER;
+use super::handshake::handshake;
+use super::socket_file::open_socket;
 use crate::lifecycle::Shutdown;
 use crate::overlay::host::Overlay;
 
-/// Where the Engine looks for drivers.
-const FOLDER: &str = "/run/docker/plugins";
-
-/// Answers the Engine until the shutdown. `socket` is one that systemd has opened, so that the Engine
-/// can start before this program.
+/// Answers the Engine until the shutdown. `socket` is one that systemd has passed; without it, the agent
+/// opens its own.
 pub async fn serve_plugin(overlay: Overlay, socket: Option<net::UnixListener>, shutdown: Shutdown) {
     if let Err(error) = serve(overlay, socket, shutdown).await {
         tracing::warn!(%error, "the Docker Engine can't use the networks of the cluster");
@@ -34,7 +29,7 @@ async fn serve(
     socket: Option<net::UnixListener>,
     shutdown: Shutdown,
 ) -> io::Result<()> {
-    let socket = socket.map_or_else(open_socket, Ok)?;
+    let socket = socket.map_or_else(|| open_socket().map(|(socket, _)| socket), Ok)?;
     let router = Router::new().fallback(answer).with_state(overlay);
     listen(socket, router, shutdown).await
 }
@@ -61,21 +56,11 @@ async fn listen(
     axum::serve(listener, router).with_graceful_shutdown(async move { shutdown.wait().await }).await
 }
 
-/// Only root may use the socket, as with that of the Engine.
-fn open_socket() -> io::Result<net::UnixListener> {
-    let socket = Path::new(FOLDER).join(format!("{DRIVER}.sock"));
-    fs::create_dir_all(FOLDER)?;
-    match fs::remove_file(&socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = net::UnixListener::bind(&socket)?;
-    fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
-    Ok(listener)
-}
-
 async fn answer(State(overlay): State<Overlay>, call: Uri, body: Bytes) -> Response {
     let call = call.path().trim_start_matches('/');
+    if let Some(reply) = handshake(call) {
+        return reply.to_string().into_response();
+    }
     let Some(result) = overlay.carry_out(call, &body).await else {
         // This tells the Engine that the call does not exist here.
         return StatusCode::NOT_FOUND.into_response();

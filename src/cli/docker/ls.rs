@@ -2,23 +2,27 @@
 
 use anyhow::Result;
 
-use super::columns::{row, table};
-use super::console::{Console, DONE};
+use super::networks::{PluginProxy, RemoveNetworks};
+use crate::cli::columns::{row, table};
+use crate::cli::console::{Console, DONE};
 use crate::config::{ContainerNaming, host_name};
 use crate::docker::{Listed, Options, list_services};
 use crate::model::host_port;
 
 /// Shows how the containers of this host become services.
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum Docker {
+pub(in crate::cli) enum Docker {
     Ls(Ls),
+    #[command(hide = true)]
+    PluginProxy(PluginProxy),
+    RemoveNetworks(RemoveNetworks),
 }
 
 /// Lists the ports of all running containers, with the service that each is registered as, or why
 /// it is none. Asks the Docker Engine and not the agent, so it also shows what would be registered
 /// before docker.register is switched on.
 #[derive(Debug, clap::Args)]
-pub(super) struct Ls {
+pub(in crate::cli) struct Ls {
     /// Show the names for this value of docker.naming: compose or registrator.
     #[arg(long, value_name = "naming", default_value = "compose")]
     naming: String,
@@ -27,8 +31,18 @@ pub(super) struct Ls {
 }
 
 impl Docker {
-    pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let Self::Ls(Ls { naming, args }) = self;
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        match self {
+            Self::Ls(ls) => ls.run(console).await,
+            Self::PluginProxy(proxy) => proxy.run(console).await,
+            Self::RemoveNetworks(remove) => remove.run(console).await,
+        }
+    }
+}
+
+impl Ls {
+    async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let Self { naming, args } = self;
         if !args.is_empty() {
             return console.wrong_number_of_arguments(0, args.len());
         }

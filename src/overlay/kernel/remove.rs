@@ -1,0 +1,35 @@
+//! Removes from the kernel what outlives the agent, for a host that needs it no longer.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::links::{self, Link, TUNNEL};
+use super::namespaces::{Namespaces, OWN_NAMESPACE};
+use super::netlink::Netlink;
+use crate::netns::{Namespace, Visitor};
+
+/// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
+/// stay. No agent may run meanwhile.
+///
+/// # Errors
+///
+/// The first one.
+pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()> {
+    let visitor = Visitor::start()?;
+    let host = Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?;
+    let namespaces = Namespaces::new(folder, host.clone(), visitor)?;
+    for number in namespaces.list()? {
+        if let Some(namespace) = namespaces.open(number)? {
+            let mut netlink = Netlink::open(&namespace).await?;
+            let found = links::dump(&mut netlink).await?;
+            if keep_used && found.iter().any(Link::is_port) {
+                continue;
+            }
+            // The kernel would remove them with the namespace, but only some time later.
+            let ours = found.iter().filter(|link| link.is_port() || link.name == TUNNEL);
+            links::remove(&mut netlink, ours).await?;
+        }
+        namespaces.remove(number)?;
+    }
+    Ok(())
+}
