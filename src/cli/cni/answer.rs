@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::version::Version;
+use crate::config::CniEnvironment;
 
 // Codes of errors. Source: CNI 1.1.0, "Error"; plugins choose the meaning of 100 and above.
 pub(super) const INCOMPATIBLE_VERSION: u32 = 1;
@@ -36,24 +37,27 @@ impl Failure {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Connection {
-    interface: String,
+    pub(super) interface: String,
     /// With the length of the subnet, such as 10.128.16.1/16.
     pub(super) address: String,
-    mac: String,
+    pub(super) mac: String,
     /// Only of a new connection.
     #[serde(default)]
-    mtu: u32,
+    pub(super) mtu: u32,
 }
 
 impl Connection {
-    /// Adds this connection to what earlier plugins have done for the container. `sandbox` is what the
-    /// runtime calls the container's network namespace.
+    /// Adds this connection to what earlier plugins have done for the container.
+    ///
+    /// The address of a second interface is left out. In `CHECK`, the standard plugins look for all
+    /// addresses of the result on their own interface, and cri-o starts no pod for which that fails.
     pub(super) fn show(
         &self,
         version: Version,
-        sandbox: &str,
+        runtime: &CniEnvironment,
         mut result: Map<String, Value>,
     ) -> Value {
+        let sandbox = &runtime.namespace;
         let mut interface = json!({"name": self.interface, "mac": self.mac, "sandbox": sandbox});
         if version >= Version::V1_1_0 {
             interface["mtu"] = json!(self.mtu);
@@ -63,7 +67,9 @@ impl Connection {
         if version < Version::V1_0_0 {
             address["version"] = json!("4");
         }
-        add(&mut result, "ips", address);
+        if self.interface == runtime.interface {
+            add(&mut result, "ips", address);
+        }
         result.insert("cniVersion".to_owned(), json!(version.name()));
         Value::Object(result)
     }
@@ -92,6 +98,20 @@ mod tests {
         serde_json::from_str(text).unwrap()
     }
 
+    fn runtime(interface: &str) -> CniEnvironment {
+        let (namespace, interface) = ("/run/netns/a".to_owned(), interface.to_owned());
+        CniEnvironment { namespace, interface, ..CniEnvironment::default() }
+    }
+
+    #[test]
+    fn a_second_interface_is_listed_without_its_address() {
+        let ips = json!([{"address": "10.88.0.2/16", "interface": 0}]);
+        let earlier = json!({"interfaces": [{"name": "net0"}], "ips": ips});
+        let earlier = earlier.as_object().unwrap().clone();
+        let shown = connection().show(Version::V1_0_0, &runtime("net0"), earlier);
+        assert_eq!((&shown["interfaces"][1]["name"], &shown["ips"]), (&json!("eth0"), &ips));
+    }
+
     #[test]
     fn each_version_has_its_own_format() {
         let interface =
@@ -109,7 +129,7 @@ mod tests {
             ("1.1.0", &with_mtu, &address),
         ] {
             let version = Version::parse(Some(version)).unwrap();
-            let shown = connection().show(version, "/run/netns/a", Map::new());
+            let shown = connection().show(version, &runtime("eth0"), Map::new());
             let wanted =
                 json!({"cniVersion": version.name(), "interfaces": [interface], "ips": [address]});
             assert_eq!(shown, wanted);
@@ -126,7 +146,7 @@ mod tests {
             "dns": {},
         });
         let earlier = earlier.as_object().unwrap().clone();
-        let shown = connection().show(Version::V1_0_0, "/run/netns/a", earlier);
+        let shown = connection().show(Version::V1_0_0, &runtime("eth0"), earlier);
         assert_eq!(shown["interfaces"].as_array().unwrap().len(), 3);
         assert_eq!(shown["ips"], json!([{"address": "10.128.16.1/16", "interface": 2}]));
         assert_eq!(shown["routes"], json!([{"dst": "0.0.0.0/0"}]));

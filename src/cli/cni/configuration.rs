@@ -134,12 +134,17 @@ impl Configuration {
 
     /// Whether an earlier plugin has created this interface in the container.
     fn has_interface(&self, name: &str) -> bool {
-        let earlier = self.prev_result.as_ref().and_then(|result| result.get("interfaces"));
         let is_same = |interface: &Value| {
             let sandbox = interface["sandbox"].as_str().unwrap_or_default();
             interface["name"] == name && !sandbox.is_empty()
         };
-        earlier.and_then(Value::as_array).is_some_and(|all| all.iter().any(is_same))
+        self.interfaces().any(is_same)
+    }
+
+    /// The interfaces in the result of earlier plugins, or of the command `ADD`.
+    fn interfaces(&self) -> impl Iterator<Item = &Value> {
+        let all = self.prev_result.as_ref().and_then(|result| result.get("interfaces"));
+        all.and_then(Value::as_array).into_iter().flatten()
     }
 
     /// The request that disconnects all containers that don't exist any more.
@@ -158,6 +163,11 @@ impl Configuration {
         let result = self.prev_result.as_ref().ok_or_else(|| invalid("prevResult is missing"))?;
         let all = result.get("ips").and_then(Value::as_array);
         Ok(all.is_some_and(|all| all.iter().any(|ip| ip["address"] == address)))
+    }
+
+    /// Whether the result of the command `ADD` has an interface with this name and hardware address.
+    pub(super) fn lists(&self, name: &str, mac: &str) -> bool {
+        self.interfaces().any(|interface| interface["name"] == name && interface["mac"] == mac)
     }
 }
 

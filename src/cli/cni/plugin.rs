@@ -86,12 +86,16 @@ async fn carry_out(
             let request = configuration.add_request(runtime)?;
             let connection = connection(ask(socket, "Add", &request).await?)?;
             let earlier = configuration.prev_result.unwrap_or_default();
-            Ok(Some(connection.show(version, &runtime.namespace, earlier)))
+            Ok(Some(connection.show(version, runtime, earlier)))
         }
         "CHECK" => {
             let request = configuration.container_request(runtime)?;
-            let address = connection(ask(socket, "Check", &request).await?)?.address;
-            if !configuration.expects(&address)? {
+            let Connection { interface, address, mac, .. } =
+                connection(ask(socket, "Check", &request).await?)?;
+            let is_second = interface != runtime.interface;
+            if !(configuration.expects(&address)?
+                || is_second && configuration.lists(&interface, &mac))
+            {
                 let why =
                     format!("the container has the address {address}, and not that of prevResult");
                 return Err(Failure::new(AGENT_FAILED, why));
