@@ -89,6 +89,7 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/guards target/release/portolan
 	tests/hosts/recipes target/release/portolan
 	tests/hosts/cni target/release/portolan
+	tests/hosts/tunnel target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture
 

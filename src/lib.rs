@@ -18,6 +18,7 @@ pub mod time;
 pub mod codec;
 pub mod lifecycle;
 pub mod netns;
+mod nftables;
 pub mod proxy;
 pub mod seal;
 pub mod telemetry;

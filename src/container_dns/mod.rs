@@ -2,7 +2,7 @@
 //!
 //! A container asks the resolvers in its `resolv.conf`. This module takes their place: it listens in
 //! the container's network namespace, and rules of nftables redirect the questions there
-//! (`redirect`, written with `rule`). Questions about services are answered by the agent's DNS
+//! (`redirect`). Questions about services are answered by the agent's DNS
 //! server. All others go on to the container's own resolver (`relay`).
 //!
 //! A container must never have less DNS than without this program. So the redirection ends by itself
@@ -21,8 +21,6 @@ mod permits;
 mod redirect;
 mod relay;
 mod resolv_conf;
-mod rule;
-mod transaction;
 
 pub use handle::{ContainerDns, Sandbox};
 pub use handover::{Handover, Keep};

@@ -19,9 +19,10 @@ use netlink_bindings::nftables::{Chained, MetaKeys, PayloadBase, SetFlags, Table
 use netlink_socket2::NetlinkSocket;
 use socket2::Socket;
 
-use super::rule::Step::{Accept, Equals, IsNotIn, Load, Meta, Store, Untrack};
-use super::rule::{Field, IPV4, IPV6, Side, Step, encode};
-use super::transaction::{commit, commit_on_new_socket, header};
+use crate::nftables::Step::{Accept, Equals, IsNotIn, Load, Meta, Store, Untrack};
+use crate::nftables::{
+    Field, IPV4, IPV6, Side, Step, commit, commit_on_new_socket, encode, header,
+};
 
 /// How long the redirection lasts without [`Redirection::renew`]. Clients with musl ask again after
 /// 2.5 seconds and others after 5, and then reach their resolver.

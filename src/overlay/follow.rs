@@ -53,6 +53,7 @@ impl Overlay {
             overlay.inner.has_read.store(true, Ordering::Relaxed);
             overlay.inner.networks_changed.notify_waiters();
         };
+        self.start_filter(tasks);
         let shutdown = || tasks.shutdown();
         tasks.spawn(self.clone().follow(Query::KvTree(hosts_prefix()), hosts, shutdown()));
         tasks.spawn(self.clone().follow(Query::Kv(networks_key()), networks, shutdown()));

@@ -19,6 +19,7 @@ mod blocks;
 mod check;
 mod cni;
 mod directory;
+mod filter;
 mod follow;
 mod host;
 mod ipv6;

@@ -14,11 +14,8 @@ use crate::lifecycle::Shutdown;
 use crate::model::{Command, Index, KvOp, KvVerb, Query, ReadOptions, Reply};
 use crate::overlay::directory::{Directory, entries, json, parse};
 use crate::overlay::host::Overlay;
-use crate::overlay::kernel::{Host, Network};
+use crate::overlay::kernel::{CHECK_NUMBER, Host, Network};
 
-/// The number of the network in which hosts test their ways. Networks of containers have higher ones,
-/// and those of Docker Swarm are far lower.
-const NUMBER: u32 = 0x0f_ffff;
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How often this host tries to create the network. The one of the last check may still be there.
@@ -82,14 +79,16 @@ impl CheckedHost {
         };
         let answer = async {
             let received = exchange::receive(&socket, &request, own);
-            let finding = match tokio::join!(received, names::check(overlay)) {
+            let mut finding = match tokio::join!(received, names::check(overlay)) {
                 (Ok(received), Ok((containers, unresolved))) => {
-                    Finding { received, containers, unresolved, problem: None }
+                    Finding { received, containers, unresolved, ..Finding::default() }
                 }
                 (Err(error), _) | (_, Err(error)) => {
                     Finding { problem: Some(error.to_string()), ..Finding::default() }
                 }
             };
+            let filtered = overlay.inner.kernel.keep_filter().await;
+            finding.unfiltered = filtered.err().map(|error| error.kind().to_string());
             self.publish(&request, &finding).await;
             // Other hosts may have started later, and still wait for packets.
             sleep(EXCHANGE_MAX).await;
@@ -112,7 +111,7 @@ impl CheckedHost {
         };
         let hosts = request.hosts.iter().map(|host| host.address);
         let network = Network {
-            number: NUMBER,
+            number: CHECK_NUMBER,
             subnet: ipnet::Ipv4Net::default(), // all addresses
             ipv6: None,
             mtu: request.mtu,

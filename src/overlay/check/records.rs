@@ -39,6 +39,8 @@ pub(super) struct Finding {
     pub(super) unresolved: Vec<String>,
     /// Why this host could not test anything.
     pub(super) problem: Option<String>,
+    /// Why this host has no filter for its tunnel.
+    pub(super) unfiltered: Option<String>,
 }
 
 /// The key of the present check.

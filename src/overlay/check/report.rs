@@ -89,6 +89,7 @@ impl CheckReport {
         report.explain_silence(findings, members);
         report.explain_losses();
         report.explain_names();
+        report.explain_filters(findings);
         report
     }
 
@@ -137,6 +138,18 @@ impl CheckReport {
             ));
         }
         self.problems.extend(problems);
+    }
+
+    /// Hosts whose tunnel accepts packets from every sender.
+    fn explain_filters(&mut self, findings: &BTreeMap<String, Finding>) {
+        for (host, finding) in findings {
+            let Some(why) = &finding.unfiltered else { continue };
+            let cure = format!(
+                "Until this is mended, strangers can send packets into the networks. The kernel of \
+                 {host} needs the modules nf_tables and nft_fib_inet; the agent's log has details."
+            );
+            self.add(format!("{host} can't filter UDP port 4789: {why}."), cure);
+        }
     }
 
     fn explain_losses(&mut self) {

@@ -60,6 +60,11 @@ impl Entries {
         self.tunnel
     }
 
+    /// The addresses of the other hosts.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.forwarding.values().copied()
+    }
+
     /// Adds another host. `prefix` is that of the network's IPv6 addresses.
     pub(super) fn add_host(&mut self, host: &Host, prefix: Option<Ipv6Net>) {
         let mac = host_mac(host.address).to_vec();

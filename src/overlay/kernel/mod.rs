@@ -22,11 +22,12 @@
 //! The namespaces and everything in them outlive this program, so a restart interrupts no
 //! connection. Nothing else is stored: [`Kernel::reconcile`] compares the kernel with what is wanted
 //! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
-//! other hosts.
+//! other hosts. `filter` keeps the packets of strangers out of the tunnel.
 
 mod attach;
 mod container_end;
 mod entries;
+mod filter;
 mod links;
 mod namespaces;
 mod netlink;
@@ -39,6 +40,7 @@ mod tests;
 mod wanted;
 
 pub use attach::{AttachError, Attachment, Uplink, attach, filters_bridges};
+pub(super) use filter::CHECK_NUMBER;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
 pub use remove::remove_networks;
 pub use wanted::{Endpoint, Host, Network};

@@ -11,6 +11,7 @@ use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use tokio::sync::Mutex;
 
+use super::filter::Filter;
 use super::links::{self, TUNNEL, port_name};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
@@ -28,7 +29,8 @@ pub struct Kernel(pub(super) Arc<Shared>);
 #[derive(Debug)]
 pub(super) struct Shared {
     /// How other hosts reach this one.
-    address: Ipv4Addr,
+    pub(super) address: Ipv4Addr,
+    pub(super) filter: Filter,
     pub(super) host: Namespace,
     pub(super) namespaces: Namespaces,
     /// The last known state of each network in the kernel, by number. This is locked during
@@ -64,7 +66,8 @@ impl Kernel {
     pub fn new(address: Ipv4Addr, folder: PathBuf, visitor: Visitor) -> io::Result<Self> {
         let host = Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?;
         let namespaces = Namespaces::new(folder, host.clone(), visitor)?;
-        Ok(Self(Arc::new(Shared { address, host, namespaces, repaired: Mutex::default() })))
+        let (filter, repaired) = (Filter::default(), Mutex::default());
+        Ok(Self(Arc::new(Shared { address, filter, host, namespaces, repaired })))
     }
 
     /// Makes the kernel equal to `wanted`, and removes the networks that are not in it. It reads what is
@@ -236,6 +239,8 @@ impl Shared {
         network: &Network,
         connecting: Option<&Endpoint>,
     ) -> io::Result<(Changes, Repaired)> {
+        // The filter comes before the tunnel. Networks work without it, and its own task logs the error.
+        drop(self.keep_filter().await);
         let netlink = Netlink::open(&namespace).await?;
         let (address, host, changes) = (self.address, &self.host, Changes::default());
         let repair = Repair { network, connecting, address, host, namespace, netlink, changes };

@@ -3,13 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::filter;
 use super::links::{self, Link, TUNNEL};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
 use crate::netns::{Namespace, Visitor};
+use crate::nftables::remove_table;
 
 /// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
-/// stay. No agent may run meanwhile.
+/// stay, and the filter of their tunnels with them. No agent may run meanwhile.
 ///
 /// # Errors
 ///
@@ -30,6 +32,9 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
             links::remove(&mut netlink, ours).await?;
         }
         namespaces.remove(number)?;
+    }
+    if namespaces.list()?.is_empty() {
+        host.run(|| remove_table(filter::TABLE)).await?;
     }
     Ok(())
 }

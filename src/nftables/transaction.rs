@@ -4,7 +4,7 @@ use std::io::{self, Read as _};
 
 use netlink_bindings::nftables::{Chained, ChainedFinal, Nfgenmsg};
 use netlink_bindings::traits::NetlinkChained as _;
-use netlink_socket2::NetlinkSocket;
+use netlink_socket2::{NetlinkSocket, ReplyError};
 use socket2::{Socket, Type};
 
 // Numbers of the kernel: `linux/netfilter.h` and `linux/netfilter/nfnetlink.h`.
@@ -16,12 +16,12 @@ const NETFILTER: i32 = 12;
 const NFTABLES: u16 = 10;
 
 /// The header of each request.
-pub(super) fn header() -> Nfgenmsg {
+pub(crate) fn header() -> Nfgenmsg {
     Nfgenmsg { nfgen_family: FAMILY_INET, ..Nfgenmsg::default() }
 }
 
 /// Sends the requests that `fill` adds as one transaction.
-pub(super) fn commit(
+pub(crate) fn commit(
     socket: &mut NetlinkSocket,
     fill: impl FnOnce(&mut Chained<'static>),
 ) -> io::Result<()> {
@@ -33,7 +33,7 @@ pub(super) fn commit(
 
 /// Like [`commit`], on a new socket that can be passed to another process. The library doesn't give its
 /// own sockets away.
-pub(super) fn commit_on_new_socket(fill: impl FnOnce(&mut Chained<'static>)) -> io::Result<Socket> {
+pub(crate) fn commit_on_new_socket(fill: impl FnOnce(&mut Chained<'static>)) -> io::Result<Socket> {
     let socket = Socket::new(NETLINK.into(), Type::RAW, Some(NETFILTER.into()))?;
     socket.set_nonblocking(true)?;
     socket.send(transaction(1, fill).payload())?;
@@ -62,4 +62,9 @@ fn transaction(sequence: u32, fill: impl FnOnce(&mut Chained<'static>)) -> Chain
     fill(&mut batch);
     batch.request().op_batch_end_do(&limits);
     batch.finalize()
+}
+
+/// The error of a request that only reads.
+pub(super) fn read_error(error: &ReplyError) -> io::Error {
+    error.as_io_error().kind().into()
 }

@@ -1,0 +1,62 @@
+//! Keeps the filter of the tunnel (`kernel::filter`) equal to the networks and the hosts of the cluster.
+//!
+//! The filter admits the hosts that have a record in the store. This host has its routes from the same
+//! records, so a new host is admitted at the moment at which it can get answers.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::host::Overlay;
+use crate::lifecycle::{Shutdown, Tasks};
+use crate::telemetry::LastProblem;
+
+/// How often the filter is compared with the kernel. The reload of a firewall can remove it.
+const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
+
+impl Overlay {
+    /// Starts the task that keeps the filter. Each tunnel that is created afterwards has the filter first.
+    pub(super) fn start_filter(&self, tasks: &Tasks) {
+        self.admit();
+        tasks.spawn(self.clone().keep_filter(tasks.shutdown()));
+    }
+
+    /// Passes the networks and the hosts on to the filter.
+    fn admit(&self) {
+        let networks = self.state().all_networks().map(|network| network.number).collect();
+        let hosts = self.inner.hosts.borrow();
+        let hosts = hosts.as_ref().map(|all| all.iter().map(|(_, host)| host.address).collect());
+        self.inner.kernel.admit(networks, hosts);
+    }
+
+    async fn keep_filter(self, mut shutdown: Shutdown) {
+        let mut last_problem = LastProblem::default();
+        loop {
+            let changed = self.inner.changed.notified();
+            self.admit();
+            let until_changed = async {
+                tokio::pin!(changed);
+                self.compare_filter(&mut last_problem).await;
+                while timeout(COMPARE_INTERVAL, &mut changed).await.is_err() {
+                    self.compare_filter(&mut last_problem).await;
+                }
+            };
+            // Dropping a comparison is safe: the kernel gets all of a table or nothing.
+            tokio::select! {
+                () = until_changed => {}
+                () = shutdown.wait() => return,
+            }
+        }
+    }
+
+    async fn compare_filter(&self, last_problem: &mut LastProblem) {
+        let Err(error) = self.inner.kernel.keep_filter().await else { return last_problem.clear() };
+        if last_problem.is_new(&error.kind().to_string()) {
+            tracing::error!(
+                %error,
+                "cannot filter UDP port 4789 with nftables; whoever reaches this port can send \
+                 packets into the networks of containers"
+            );
+        }
+    }
+}

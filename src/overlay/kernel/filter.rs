@@ -1,0 +1,166 @@
+//! Lets only the kernels of other hosts send packets into the networks.
+//!
+//! VXLAN accepts a packet from every sender that knows the number of a network. So a table of nftables
+//! in the host's namespace drops the packets with such a number
+//!
+//! - that come from no host of the cluster, which includes all that containers of this host send;
+//! - that have the address of a host, but arrive over an interface that doesn't lead to it;
+//! - that a program of this host sends, because other hosts can't tell them from those of the kernel.
+//!
+//! The rules see a packet before it is routed, so they also see those that this host would forward and
+//! give its own address. A host can still be the router between two others. Packets with other numbers
+//! pass, such as those of Docker Swarm.
+//!
+//! The table outlives this program, as the networks do.
+
+use std::collections::BTreeSet;
+use std::ffi::CStr;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use netlink_bindings::nftables::{MetaKeys, PayloadBase};
+use parking_lot::Mutex;
+
+use super::entries::Entries;
+use super::links::{self, TUNNEL, VXLAN_PORT};
+use super::netlink::Netlink;
+use super::networks::{Kernel, Shared};
+use crate::nftables::Step::{
+    Accept, Differs, Drop, Equals, Goto, IsForInterface, IsIn, IsNotIn, IsOnWayBack, Load, Meta,
+};
+use crate::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Table, TableWriter};
+
+/// The number of the network in which hosts test their ways. Networks of containers have higher ones,
+/// and those of Docker Swarm are far lower.
+pub(in crate::overlay) const CHECK_NUMBER: u32 = 0x0f_ffff;
+
+pub(super) const TABLE: &CStr = c"portolan-tunnel";
+const NETWORKS: &CStr = c"networks";
+const HOSTS: &CStr = c"hosts";
+const OWN: &CStr = c"own";
+const SENDERS: &CStr = c"senders";
+
+const UDP: &[u8] = &[17];
+const PORT: &[u8] = &VXLAN_PORT.to_be_bytes();
+const FAMILY: &[u8] = &[IPV4.number];
+/// The id that no user has.
+const NO_USER: &[u8] = &[0xff; 4];
+const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
+/// The number of the network, after a reserved byte. The kernel drops a packet in which that byte is not
+/// zero. Source: RFC 7348, section 5.
+const NUMBER: Field = Field::new(PayloadBase::TransportHeader, 11, 4);
+
+/// The filter of this host.
+#[derive(Default)]
+pub(super) struct Filter {
+    /// `None` until the first call of [`Kernel::admit`].
+    wanted: Mutex<Option<Wanted>>,
+    /// This is locked from reading `wanted` until the kernel has it, so that no older state follows.
+    turn: tokio::sync::Mutex<()>,
+    writer: Arc<Mutex<TableWriter>>,
+}
+
+#[derive(Clone, Debug)]
+struct Wanted {
+    networks: BTreeSet<u32>,
+    hosts: Option<BTreeSet<Ipv4Addr>>,
+}
+
+impl fmt::Debug for Filter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.wanted.fmt(formatter)
+    }
+}
+
+impl Kernel {
+    /// Sets the numbers of the networks that the filter protects, besides those in the kernel, and the
+    /// hosts that may send packets into them. `None` means that the hosts are not known yet: then those
+    /// count that the networks in the kernel have.
+    pub(in crate::overlay) fn admit(
+        &self,
+        networks: BTreeSet<u32>,
+        hosts: Option<BTreeSet<Ipv4Addr>>,
+    ) {
+        let mut wanted = self.0.filter.wanted.lock();
+        let hosts = hosts.or_else(|| wanted.take()?.hosts);
+        *wanted = Some(Wanted { networks, hosts });
+    }
+
+    /// Makes the filter in the kernel equal to the last call of [`Self::admit`].
+    pub(in crate::overlay) async fn keep_filter(&self) -> io::Result<()> {
+        self.0.keep_filter().await
+    }
+}
+
+impl Shared {
+    pub(super) async fn keep_filter(&self) -> io::Result<()> {
+        let _turn = self.filter.turn.lock().await;
+        let wanted = self.filter.wanted.lock().clone();
+        let Some(Wanted { mut networks, hosts }) = wanted else { return Ok(()) };
+        networks.extend(self.namespaces.list()?);
+        if networks.is_empty() {
+            return Ok(()); // a cluster without networks leaves the firewalls of its hosts alone
+        }
+        networks.insert(CHECK_NUMBER);
+        let hosts = if let Some(hosts) = hosts {
+            hosts
+        } else {
+            let hosts = self.present_hosts().await?;
+            if let Some(wanted) = &mut *self.filter.wanted.lock() {
+                wanted.hosts.get_or_insert_with(|| hosts.clone());
+            }
+            hosts
+        };
+        let (table, writer) =
+            (table(self.address, networks, &hosts), Arc::clone(&self.filter.writer));
+        if self.host.run(move || writer.lock().keep(&table)).await? {
+            tracing::info!("put back the filter of the tunnel, which another program had changed");
+        }
+        Ok(())
+    }
+
+    /// The hosts that the networks in the kernel send packets to.
+    async fn present_hosts(&self) -> io::Result<BTreeSet<Ipv4Addr>> {
+        let mut hosts = BTreeSet::new();
+        for number in self.namespaces.list()? {
+            let Some(namespace) = self.namespaces.open(number)? else { continue };
+            let mut netlink = Netlink::open(&namespace).await?;
+            if let Some(tunnel) = links::find(&mut netlink, TUNNEL).await? {
+                hosts.extend(Entries::dump(&mut netlink, tunnel.index).await?.hosts());
+            }
+        }
+        Ok(hosts)
+    }
+}
+
+/// The table of the host with the address `own`.
+fn table(own: Ipv4Addr, networks: BTreeSet<u32>, hosts: &BTreeSet<Ipv4Addr>) -> Table {
+    let others = hosts.iter().filter(|host| **host != own).map(|host| host.to_bits());
+    let sets = vec![
+        Set { name: NETWORKS, key: Key::Number(NUMBER), elements: networks },
+        Set { name: HOSTS, key: Key::Ipv4Address, elements: others.collect() },
+        Set { name: OWN, key: Key::Ipv4Address, elements: [own.to_bits()].into() },
+    ];
+    let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(FAMILY)];
+    let is_to_port = [Meta(MetaKeys::L4Proto), Equals(UDP), Load(DESTINATION_PORT), Equals(PORT)];
+    let (source, destination) = (IPV4.address(Side::Source), IPV4.address(Side::Destination));
+    let arriving = vec![[&is_ipv4[..], &is_to_port, &[Goto(SENDERS)]].concat()];
+    let senders = vec![
+        // A fragment that is too short to have a number goes on to the next rules.
+        vec![Load(NUMBER), IsNotIn(NETWORKS), Accept],
+        [&is_ipv4[..], &[Load(source), IsNotIn(HOSTS), Drop]].concat(),
+        [&is_ipv4[..], &[Load(destination), IsIn(OWN), IsForInterface, Accept]].concat(),
+        vec![IsOnWayBack, Accept],
+        vec![Drop],
+    ];
+    // Only the packets of a socket in this namespace have a user, and those of the tunnel have none.
+    let of_program = [Meta(MetaKeys::Skuid), Differs(NO_USER), Load(NUMBER), IsIn(NETWORKS), Drop];
+    let programs = vec![[&is_ipv4[..], &is_to_port, &of_program].concat()];
+    let chains = vec![
+        Chain { name: c"arriving", hook: Some(Hook::Prerouting), rules: arriving },
+        Chain { name: SENDERS, hook: None, rules: senders },
+        Chain { name: c"programs", hook: Some(Hook::Output), rules: programs },
+    ];
+    Table { name: TABLE, sets, chains }
+}
