@@ -84,6 +84,7 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/restart target/release/portolan
 	OUTAGE=60 tests/hosts/networks target/release/portolan
 	tests/hosts/services target/release/portolan
+	tests/hosts/options target/release/portolan
 	tests/hosts/check target/release/portolan
 	tests/hosts/attach target/release/portolan
 	tests/hosts/guards target/release/portolan

@@ -86,6 +86,8 @@ struct Report {
     peers: Vec<Peer>,
     /// A sentence about each agent that this one has refused.
     refused: Vec<String>,
+    /// What hosts report to be wrong with the networks, each with its cure.
+    of_networks: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -228,7 +230,10 @@ impl Report {
         } else {
             Peers::default()
         };
+        let of_networks =
+            if leader.is_empty() { Vec::new() } else { super::network::problems(api).await };
         Ok(Self {
+            of_networks,
             datacenter: agent.config.datacenter,
             leader,
             members,
@@ -287,6 +292,9 @@ impl Report {
                 _ => Urgency::Critical,
             };
             add(urgency, check.describe());
+        }
+        for what in &self.of_networks {
+            add(Urgency::Critical, what.clone());
         }
         for refused in &self.refused {
             add(Urgency::Warning, format!("host {refused}"));

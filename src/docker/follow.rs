@@ -249,6 +249,11 @@ impl Follower<'_> {
     fn receive(&mut self, event: EventMessage) {
         let Some(actor) = event.actor else { return };
         if event.typ == Some(EventMessageTypeEnum::NETWORK) {
+            if let (Some("destroy"), Some(overlay)) =
+                (event.action.as_deref(), &self.networking.overlay)
+            {
+                overlay.compare_networks(); // its name and its subnet are free
+            }
             // A container that starts has such events too, but is looked at anyway.
             let container = actor.attributes.as_ref().and_then(|found| found.get("container"));
             let container = container.map(|id| short_id(id).to_owned());

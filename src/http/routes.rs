@@ -217,6 +217,12 @@ static ROUTES: &[Route] = &[
         "tests the ways between all hosts with networks",
     ),
     row(
+        GET,
+        "/v1/internal/network-problems",
+        Async(|call| Box::pin(network::problems(call))),
+        "what hosts report to be wrong with the networks",
+    ),
+    row(
         PUT,
         "/v1/internal/network-attach/",
         Async(|call| Box::pin(network::attach(call))),

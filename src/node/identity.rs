@@ -17,6 +17,10 @@ use crate::config::Config;
 use crate::model::{COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus};
 use crate::time;
 
+/// The tag with the format of networks that a member knows. Those with the first format have none.
+pub(super) const NETWORKS_TAG: &str = "networks";
+const NETWORKS_FORMAT: &str = "2";
+
 /// The file of the node id in the data folder. Consul uses the same name.
 const NODE_ID_FILE: &str = "node-id";
 
@@ -153,6 +157,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         ("segment", String::new()),
         ("build", format!("{CONSUL_VERSION}:portolan")),
         ("portolan", env!("CARGO_PKG_VERSION").to_owned()),
+        (NETWORKS_TAG, NETWORKS_FORMAT.to_owned()),
         ("vsn", "2".to_owned()),
         ("vsn_min", "2".to_owned()),
         ("vsn_max", "3".to_owned()),

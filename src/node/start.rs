@@ -12,6 +12,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::definitions::Definitions;
 use super::endpoints::{Endpoint, Servers, Sockets};
+use super::identity::NETWORKS_TAG;
 use super::local::LocalNode;
 use super::own_api::OwnAddresses;
 use super::role::Role;
@@ -28,7 +29,7 @@ use crate::limits::{
     REMOVALS_WAITING_MAX,
 };
 use crate::memory::release_after_bursts;
-use crate::model::{COMMANDS, MemberList};
+use crate::model::{COMMANDS, MemberList, MemberStatus};
 use crate::overlay::{self, Directory, Overlay};
 use crate::replica;
 use crate::telemetry::{LogMonitor, Metrics};
@@ -126,7 +127,8 @@ impl Node {
         definitions.register(&core.agent, &local.data_dir).await?;
 
         let (client, api_tasks) = (core.role.client(), Tasks::new());
-        let networks = Directory::new(client.clone(), members(core.gossip.clone()));
+        let networks = Directory::new(client.clone(), members(core.gossip.clone()))
+            .with_outdated(outdated(core.gossip.clone()));
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
         let backends = Backends {
@@ -241,6 +243,15 @@ fn members(gossip: Gossip) -> impl Fn() -> overlay::Members + Send + Sync + 'sta
             are_ready: servers.all(|server| server.reads_commands(COMMANDS)),
             addresses: members.iter().filter_map(|member| member.address.parse().ok()).collect(),
         }
+    }
+}
+
+/// Returns a function that names the living members whose version knows no options of networks.
+fn outdated(gossip: Gossip) -> impl Fn() -> Vec<String> + Send + Sync + 'static {
+    move || {
+        let members = gossip.members();
+        let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
+        alive.filter(|it| !it.tags.contains_key(NETWORKS_TAG)).map(|it| it.name.clone()).collect()
     }
 }
 

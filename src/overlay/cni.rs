@@ -24,9 +24,10 @@ use super::addresses::Family;
 use super::host::{Overlay, kernel_endpoint};
 use super::journal::{LocalEndpoint, State};
 use super::kernel::Kernel;
+use super::layout::Layout;
+use super::mac;
 use super::plugin::parse;
 use super::records::NetworkRecord;
-use super::{mac, subnets};
 use crate::netns::Found;
 
 /// What the names of the calls begin with.
@@ -181,7 +182,7 @@ impl Overlay {
     async fn add(&self, request: Request) -> Outcome {
         let network = self.network(&request.network).await?;
         if let Some(address) = request.address {
-            check_address(&network, address).map_err(Refusal::configuration)?;
+            Layout::of(&network).check(address).map_err(Refusal::configuration)?;
         }
         let mac = request.mac.as_deref().map(mac::parse).transpose();
         let mac = mac.map_err(Refusal::configuration)?;
@@ -244,7 +245,7 @@ impl Overlay {
         let lock = self.inner.kernel_lock.lock().await;
         let Some(endpoint) = self.state().endpoints.remove(id) else { return Ok(()) };
         self.inner.kernel.disconnect(endpoint.network, id).await?;
-        self.change(|state| state.remove_endpoint(id))?;
+        self.note(|state| state.remove_endpoint(id));
         drop(lock); // the store may take a moment
         self.give_back_fixed(endpoint.network, endpoint.address).await;
         Ok(())
@@ -303,8 +304,7 @@ impl Overlay {
             lost.extend(self.inner.kernel.lost(network, ids).await?);
         }
         // A container may start again under the same id as soon as the lock is free.
-        let removed = self.change(|state| lost.iter().for_each(|id| state.remove_endpoint(id)));
-        removed.map_err(io::Error::other)?;
+        self.note(|state| lost.iter().for_each(|id| state.remove_endpoint(id)));
         drop(lock);
         let given_back =
             lost.iter().filter_map(|id| state.endpoints.get_key_value(id)).map(|(id, endpoint)| {
@@ -329,18 +329,6 @@ fn describe((name, address): (&str, Ipv4Net), endpoint: &LocalEndpoint) -> Value
     json!({"Interface": name, "Address": address, "Mac": mac::show(&endpoint.mac)})
 }
 
-/// The Docker Engine checks this itself, and other runtimes don't.
-fn check_address(network: &NetworkRecord, address: Ipv4Addr) -> Result<(), String> {
-    let subnet = network.subnet;
-    if !subnet.contains(&address) {
-        return Err(format!("{address} is not in {subnet}, the network {}", network.name));
-    }
-    if [subnet.network(), subnets::gateway(subnet), subnet.broadcast()].contains(&address) {
-        return Err(format!("{address} belongs to the network {} itself", network.name));
-    }
-    Ok(())
-}
-
 /// A connection that is being made. If the runtime kills its plugin, the request ends in the middle:
 /// then dropping this releases the address, and `Overlay::compare` removes the interface.
 struct Unfinished<'a> {
@@ -352,8 +340,6 @@ struct Unfinished<'a> {
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
-        if let Err(why) = self.overlay.change(|state| state.remove_endpoint(id)) {
-            tracing::warn!(id, why, "cannot release the address of a container");
-        }
+        self.overlay.note(|state| state.remove_endpoint(id));
     }
 }

@@ -11,10 +11,12 @@ use serde_json::Map;
 use thiserror::Error;
 
 use super::ipv6;
+use super::options::NetworkOptions;
 use super::records::{
     HostRecord, NetworkRecord, blocks_prefix, hosts_prefix, name_prefix, networks_key,
 };
-use super::subnets::{self, LENGTH_MAX};
+use super::subnets::{self, Taken};
+use super::surroundings::needs_this_version;
 use crate::client::Client;
 use crate::model::{
     Answer, Command, Index, KvEntry, KvOp, KvVerb, Query, ReadOptions, Reply, TxnOp, Unavailable,
@@ -27,7 +29,9 @@ const NUMBERS: RangeInclusive<u32> = 0x10_0000..=0xff_ffff;
 const DOCKERS_NETWORKS: [&str; 6] =
     ["bridge", "default", "docker_gwbridge", "host", "ingress", "none"];
 /// Maximum length of a network's name, which is also a part of host names.
-const NAME_BYTES_MAX: usize = 63;
+const NAME_BYTES_MAX: usize = 190;
+/// Maximum length of a network's record with its labels. All networks are one value in the store.
+const RECORD_BYTES_MAX: usize = 8 * 1024;
 /// How often a write is repeated if other hosts change the same data at the same moment.
 pub(super) const ATTEMPTS_MAX: usize = 50;
 
@@ -71,12 +75,34 @@ pub struct NewNetwork {
 pub struct Directory {
     client: Client,
     members: Arc<dyn Fn() -> Members + Send + Sync>,
+    outdated: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
 }
 
 impl Directory {
     /// `members` describes the present members of the cluster.
     pub fn new(client: Client, members: impl Fn() -> Members + Send + Sync + 'static) -> Self {
-        Self { client, members: Arc::new(members) }
+        Self { client, members: Arc::new(members), outdated: Arc::new(Vec::new) }
+    }
+
+    /// `hosts` returns the members whose version knows no options of networks.
+    pub(crate) fn with_outdated(
+        self,
+        hosts: impl Fn() -> Vec<String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { outdated: Arc::new(hosts), ..self }
+    }
+
+    pub(super) fn outdated_hosts(&self) -> Vec<String> {
+        (self.outdated)()
+    }
+
+    /// Refuses `what` while a member has a version that would drop it.
+    pub(super) fn check_versions(&self, what: &str) -> Result<()> {
+        self.outdated_hosts().first().map_or(Ok(()), |host| {
+            Err(refused(format!(
+                "{what} needs this version of Portolan on all hosts; upgrade {host}"
+            )))
+        })
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -115,34 +141,43 @@ impl Directory {
     ///
     /// If the name or the subnet is taken or invalid, or if the store can't be reached.
     pub async fn create(&self, new: &NewNetwork) -> Result<NetworkRecord> {
-        let (name, subnet) = (&new.name, new.subnet);
+        self.create_with(new, &NetworkOptions::default()).await
+    }
+
+    /// The same, with options.
+    pub(crate) async fn create_with(
+        &self,
+        new: &NewNetwork,
+        options: &NetworkOptions,
+    ) -> Result<NetworkRecord> {
+        let name = &new.name;
         if !name.is_empty() {
             check_name(name)?;
+            check_characters(name)?;
         }
         let members = (self.members)();
         if !members.are_ready {
             let why = "networks need this version of Portolan on all servers of the cluster";
             return Err(refused(why));
         }
-        if let Some(subnet) = subnet
-            && subnet.prefix_len() > LENGTH_MAX
-        {
-            return Err(refused(format!("{subnet} is too small; the smallest is a /{LENGTH_MAX}")));
-        }
-        let hosts = members.addresses;
+        let occupied = self.occupied(&new.host).await?;
+        let hosts = members.addresses.iter().map(|address| Taken {
+            subnet: (*address).into(),
+            by: "the address of a host".to_owned(),
+        });
+        let of_hosts: Vec<_> = hosts.chain(occupied.subnets).collect();
         self.change(&[], |networks| {
             if !name.is_empty() && networks.iter().any(|network| network.name == *name) {
                 return Err(refused(format!("network {name} exists already")));
             }
-            let taken: Vec<_> = networks.iter().map(|network| network.subnet).collect();
-            let subnet = match subnet.map(|subnet| subnet.trunc()) {
-                Some(subnet) => match subnets::conflict(subnet, &taken, &hosts) {
-                    Some(why) => return Err(refused(why)),
-                    None => subnet,
-                },
-                None => subnets::free_subnet(&taken, &hosts)
-                    .ok_or_else(|| refused("no subnet is free; choose one with -subnet"))?,
-            };
+            if let Some(host) = occupied.names.get(name) {
+                return Err(refused(format!(
+                    "Docker on {host} has a network {name} of its own; remove it there, or choose \
+                     another name"
+                )));
+            }
+            let taken = [subnets_of(networks), of_hosts.clone()].concat();
+            let subnet = subnets::choose(new.subnet, &taken).map_err(refused)?;
             let ipv6 = new.ipv6.map(|prefix| check_ipv6(prefix, networks)).transpose()?;
             let numbers: Vec<_> = networks.iter().map(|network| network.number).collect();
             // A random number is hardly ever used again, so a host that has missed the end of a
@@ -155,34 +190,58 @@ impl Directory {
                 }
             };
             let (name, host) = (name.clone(), new.host.clone());
-            let network = NetworkRecord { name, number, subnet, ipv6, host, later: Map::new() };
+            let mut network = NetworkRecord { name, number, subnet, ipv6, host, later: Map::new() };
+            network.set_options(options);
+            self.check_record(&network, None)?;
             networks.push(network.clone());
             Ok(network)
         })
         .await
     }
 
-    /// Gives IPv6 addresses to a network that was created without them.
+    /// Changes the record of one network, and returns it.
     ///
     /// # Errors
     ///
-    /// If it has others already, if another network has these, or if the store can't be reached.
-    pub(super) async fn add_ipv6(&self, number: u32, prefix: Ipv6Net) -> Result<()> {
+    /// If the network is gone, if the record would be invalid, or if the store can't be reached.
+    pub(crate) async fn amend(
+        &self,
+        number: u32,
+        amend: impl Fn(&mut NetworkRecord),
+    ) -> Result<NetworkRecord> {
         self.change(&[], |networks| {
             let found = networks.iter().position(|network| network.number == number);
-            let at = found.ok_or_else(|| refused("the network is gone"))?;
-            match networks[at].ipv6 {
-                Some(present) if present == prefix => Ok(()),
-                Some(present) => {
-                    Err(refused(format!("the network has the IPv6 addresses {present}")))
-                }
-                None => {
-                    networks[at].ipv6 = Some(check_ipv6(prefix, networks)?);
-                    Ok(())
+            let before = networks.remove(found.ok_or_else(|| refused("the network is gone"))?);
+            let mut network = before.clone();
+            amend(&mut network);
+            if network.name != before.name {
+                check_name(&network.name)?;
+                if networks.iter().any(|other| other.name == network.name) {
+                    return Err(refused(format!("network {} exists already", network.name)));
                 }
             }
+            network.ipv6 = network.ipv6.map(|prefix| check_ipv6(prefix, networks)).transpose()?;
+            self.check_record(&network, Some(&before))?;
+            networks.push(network.clone());
+            Ok(network)
         })
         .await
+    }
+
+    /// Refuses a record that is too long, or that not all hosts would follow.
+    fn check_record(&self, network: &NetworkRecord, before: Option<&NetworkRecord>) -> Result<()> {
+        let (subnet, options) = (network.subnet, network.options());
+        if let Some(range) = options.range.filter(|range| !subnet.contains(range)) {
+            return Err(refused(format!("the range {range} is not in {subnet}")));
+        }
+        if json(network).len() > RECORD_BYTES_MAX {
+            return Err(refused(format!("labels and options may have {RECORD_BYTES_MAX} bytes")));
+        }
+        let is_known = before.is_some_and(|before| before.options().has_effect_of(&options));
+        if !is_known && needs_this_version(subnet, &options) {
+            self.check_versions("a network with these options, or smaller than a /24,")?;
+        }
+        Ok(())
     }
 
     /// Gives a name to a network that was created without one.
@@ -191,16 +250,7 @@ impl Directory {
     ///
     /// If the name is taken or invalid, or if the store can't be reached.
     pub async fn name(&self, number: u32, name: &str) -> Result<()> {
-        check_name(name)?;
-        self.change(&[], |networks| {
-            if networks.iter().any(|network| network.name == name && network.number != number) {
-                return Err(refused(format!("network {name} exists already")));
-            }
-            let found = networks.iter_mut().find(|network| network.number == number);
-            name.clone_into(&mut found.ok_or_else(|| refused("the network is gone"))?.name);
-            Ok(())
-        })
-        .await
+        self.amend(number, |network| name.clone_into(&mut network.name)).await.map(drop)
     }
 
     /// Removes a network that no container uses.
@@ -213,9 +263,16 @@ impl Directory {
         let Some(network) = networks.into_iter().find(|network| network.name == name) else {
             return Err(refused(format!("there is no network {name}")));
         };
+        self.remove_unused(&network, "").await
+    }
+
+    /// Removes a network unless a host other than `asking` has containers in it.
+    pub(super) async fn remove_unused(&self, network: &NetworkRecord, asking: &str) -> Result<()> {
+        let name = &network.name;
         let uses =
             |host: &HostRecord| host.blocks.iter().any(|block| block.network == network.number);
-        let hosts = self.hosts().await?;
+        let mut hosts = self.hosts().await?;
+        hosts.retain(|(host, _)| host != asking);
         let users: Vec<_> =
             hosts.iter().filter(|(_, host)| uses(host)).map(|(name, _)| name.as_str()).collect();
         if !users.is_empty() {
@@ -238,8 +295,7 @@ impl Directory {
             if networks.iter().any(|other| other.name == network.name) {
                 return Err(refused(format!("network {} exists already", network.name)));
             }
-            let taken: Vec<_> = networks.iter().map(|network| network.subnet).collect();
-            if let Some(why) = subnets::conflict(network.subnet, &taken, &[]) {
+            if let Some(why) = subnets::conflict(network.subnet, &subnets_of(networks)) {
                 return Err(refused(why));
             }
             networks.push(network.clone());
@@ -305,10 +361,19 @@ impl Directory {
         Ok(entries(&self.client.read(query, ReadOptions::default()).await?.answer))
     }
 
-    pub(super) async fn put(&self, key: String, verb: KvVerb) -> Result<bool> {
-        let written = self.client.write(Command::Kv(KvOp { key, verb })).await?;
-        Ok(written.reply == Reply::Flag(true))
+    /// Carries out all operations, or none if one is refused. Returns whether it has.
+    pub(super) async fn transact(&self, operations: Vec<KvOp>) -> Result<bool> {
+        let command = Command::Txn(operations.into_iter().map(TxnOp::Kv).collect());
+        Ok(matches!(self.client.write(command).await?.reply, Reply::Txn(Ok(_))))
     }
+}
+
+fn subnets_of(networks: &[NetworkRecord]) -> Vec<Taken> {
+    let taken = |network: &NetworkRecord| {
+        let name = if network.name.is_empty() { "that is being created" } else { &network.name };
+        Taken { subnet: network.subnet, by: format!("the subnet of the network {name}") }
+    };
+    networks.iter().map(taken).collect()
 }
 
 pub(super) fn refused(why: impl Into<String>) -> DirectoryError {
@@ -317,7 +382,7 @@ pub(super) fn refused(why: impl Into<String>) -> DirectoryError {
 
 /// Returns the prefix as a network can have it.
 fn check_ipv6(prefix: Ipv6Net, networks: &[NetworkRecord]) -> Result<Ipv6Net> {
-    let prefix = prefix.trunc();
+    let prefix = ipv6::choose(prefix);
     let address = prefix.network();
     if prefix.prefix_len() > ipv6::LENGTH_MAX {
         let most = ipv6::LENGTH_MAX;
@@ -340,18 +405,29 @@ fn check_ipv6(prefix: Ipv6Net, networks: &[NetworkRecord]) -> Result<Ipv6Net> {
     }
 }
 
-/// A network's name is a part of host names, such as `db.shop`.
+/// Docker accepts nearly every name, and says it only when the network exists.
 fn check_name(name: &str) -> Result<()> {
     if DOCKERS_NETWORKS.contains(&name) {
         return Err(refused(format!("Docker has a network {name} itself; choose another name")));
     }
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_valid) {
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control) {
         return Ok(());
     }
-    Err(refused(format!(
-        "{name:?} can't be the name of a network: use up to {NAME_BYTES_MAX} letters, digits, - and _"
-    )))
+    Err(no_name(name))
+}
+
+/// A network's name is a part of host names, such as `db.shop`.
+fn check_characters(name: &str) -> Result<()> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_valid);
+    if name.split('.').all(is_label) { Ok(()) } else { Err(no_name(name)) }
+}
+
+fn no_name(name: &str) -> DirectoryError {
+    refused(format!(
+        "{name:?} can't be the name of a network: use up to {NAME_BYTES_MAX} letters, digits, -, _ and \
+         dots between them"
+    ))
 }
 
 /// The entries in the answer to a query about keys.

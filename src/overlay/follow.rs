@@ -47,9 +47,7 @@ impl Overlay {
         let networks = |overlay: &Self, answer: &Answer| {
             let networks = entries(answer).first().map_or(Some(Vec::new()), |entry| parse(entry));
             let Some(networks) = networks else { return };
-            if let Err(why) = overlay.change(|state| state.set_networks(networks)) {
-                tracing::warn!(why, "cannot store the networks of the cluster");
-            }
+            overlay.note(|state| state.set_networks(networks));
             overlay.inner.has_read.store(true, Ordering::Relaxed);
             overlay.inner.networks_changed.notify_waiters();
         };
@@ -59,6 +57,7 @@ impl Overlay {
         tasks.spawn(self.clone().follow(Query::Kv(networks_key()), networks, shutdown()));
         tasks.spawn(self.clone().keep_kernel(shutdown()));
         tasks.spawn(self.clone().publish(shutdown()));
+        tasks.spawn(self.clone().answer_requests(shutdown()));
         tasks.spawn(self.clone().forget_leftovers(shutdown()));
     }
 

@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 
 use super::cni;
 use super::directory::{Directory, DirectoryError};
+use super::engine::EngineState;
 use super::journal::{Journal, LocalEndpoint, State};
 use super::kernel::{Endpoint, Host, Kernel, Network};
 use super::names::Names;
@@ -45,6 +46,9 @@ pub(super) struct Inner {
     pub(super) kernel: Kernel,
     journal: Journal,
     pub(super) state: Mutex<State>,
+    /// Whether the journal lacks a change of `state`.
+    is_unwritten: AtomicBool,
+    pub(super) engine: EngineState,
     /// All hosts, as this host last saw them. `None` until it has read them: what an earlier process
     /// has set up for them must stay until then.
     pub(super) hosts: watch::Sender<Option<Vec<(String, HostRecord)>>>,
@@ -72,6 +76,8 @@ impl Overlay {
             kernel,
             journal,
             state: Mutex::new(state),
+            is_unwritten: AtomicBool::new(false),
+            engine: EngineState::default(),
             hosts: watch::Sender::new(None),
             kernel_lock: tokio::sync::Mutex::default(),
             networks_changed: Notify::new(),
@@ -117,7 +123,7 @@ impl Overlay {
         self.inner.state.lock().clone()
     }
 
-    /// Changes the state and writes it to the disk.
+    /// Changes the state and writes it to the disk. If that fails, nothing has changed.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T, String> {
         let mut state = self.inner.state.lock();
         let before = state.clone();
@@ -132,6 +138,27 @@ impl Overlay {
         Ok(result)
     }
 
+    /// Changes the state also if the disk is full, and writes it as soon as that is possible. This is for
+    /// what has happened already. After a crash, the Engine and the store tell it again.
+    pub(super) fn note<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.inner.state.lock();
+        let before = state.clone();
+        let result = change(&mut state);
+        let is_changed = *state != before;
+        if is_changed || self.inner.is_unwritten.load(Ordering::Relaxed) {
+            let written = self.inner.journal.write(&state);
+            let was_unwritten = self.inner.is_unwritten.swap(written.is_err(), Ordering::Relaxed);
+            if let (Err(error), false) = (written, was_unwritten) {
+                let file = &self.inner.options.journal;
+                tracing::warn!(?file, %error, "cannot write the networks of this host; will try again");
+            }
+        }
+        if is_changed {
+            self.inner.changed.notify_waiters();
+        }
+        result
+    }
+
     /// Forgets the connections of containers that ended together with this host. Only for the start:
     /// some Engines connect a container before they create its network namespace.
     pub(super) fn forget_ended(&self) {
@@ -142,16 +169,13 @@ impl Overlay {
             let sandbox = endpoint.sandbox.as_deref();
             sandbox.is_some_and(|sandbox| matches!(Found::at(sandbox), Ok(Found::Nothing)))
         };
-        let changed = self.change(|state| {
+        self.note(|state| {
             let ended = state.endpoints.iter().filter(|(id, endpoint)| has_ended(id, endpoint));
             let ended: Vec<_> = ended.map(|(id, _)| id.clone()).collect();
             for id in ended {
                 state.remove_endpoint(&id);
             }
         });
-        if let Err(why) = changed {
-            tracing::warn!(why, "cannot forget containers that have ended");
-        }
     }
 
     /// Finds a network, and asks the store if this host doesn't know it yet.
@@ -194,7 +218,7 @@ impl Overlay {
                 number: network.number,
                 subnet: network.subnet,
                 ipv6: network.ipv6,
-                mtu,
+                mtu: network.options().mtu().map_or(mtu, |chosen| chosen.min(mtu)),
                 endpoints: endpoints(&state, network.number),
                 hosts: others.iter().filter_map(|host| blocks_of(host, network.number)).collect(),
             })
@@ -206,9 +230,12 @@ pub(super) fn text(error: &DirectoryError) -> String {
     error.to_string()
 }
 
+/// The Engine takes an interface out of its container after it has disconnected the container, so the
+/// interface has to stay until the connection is deleted.
 fn endpoints(state: &State, network: u32) -> Vec<Endpoint> {
-    let connected = state.endpoints.iter();
-    let connected = connected.filter(|(_, it)| it.network == network && it.sandbox.is_some());
+    let connected = state.endpoints.iter().filter(|(id, it)| {
+        it.network == network && (it.sandbox.is_some() || !cni::is_attachment(id))
+    });
     connected.map(|(id, endpoint)| kernel_endpoint(id, endpoint)).collect()
 }
 

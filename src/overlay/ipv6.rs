@@ -2,7 +2,8 @@
 //!
 //! Each is the network's prefix followed by an IPv4 address of the network, such as
 //! `fd12:3456:789a:1::10.128.16.5`. So the owner of a block of IPv4 addresses also owns IPv6
-//! addresses, and neither needs an entry of its own in the store.
+//! addresses, and neither needs an entry of its own in the store. An address that a user chooses may end
+//! with any 32 bits, which are then owned like a single IPv4 address outside of the subnet.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -23,6 +24,12 @@ const PRIVATE: u128 = 0xfd << 120;
 pub fn free_prefix() -> Ipv6Net {
     let bits = PRIVATE | u128::from(random() >> 8) << 64;
     Ipv6Net::new_assert(Ipv6Addr::from_bits(bits), LENGTH)
+}
+
+/// The prefix that a user means: a free one if only the length is given, as in `::/64`.
+pub(super) fn choose(prefix: Ipv6Net) -> Ipv6Net {
+    let address = if prefix.addr().is_unspecified() { free_prefix().addr() } else { prefix.addr() };
+    Ipv6Net::new_assert(address, prefix.prefix_len()).trunc()
 }
 
 /// The address through which containers reach all others.

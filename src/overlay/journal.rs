@@ -5,33 +5,47 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use ipnet::{Ipv4Net, Ipv6Net};
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::ipv6;
+use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
 use crate::model::SessionId;
+
+/// The number of the format. The first one has no number, and lacks what concerns single addresses.
+const FORMAT: u32 = 2;
 
 /// Everything that is kept. The field names are part of the file format; unknown fields are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct State {
+    pub(super) format: u32,
     /// The networks of the cluster, as this host last saw them.
     pub(super) networks: Vec<NetworkRecord>,
     /// Networks that the cluster has no longer, but containers of this host use.
     pub(super) old_networks: Vec<NetworkRecord>,
     /// The number of each network of the container engine, by the id that the engine gave it.
     pub(super) engine_networks: BTreeMap<String, u32>,
+    /// Those of these ids that a user has created, and whose names the cluster has not accepted yet.
+    pub(super) unconfirmed_networks: BTreeSet<String>,
     /// The addresses that this host may give to containers, by network.
     pub(super) blocks: BTreeMap<u32, Vec<Ipv4Net>>,
     /// The addresses in use, by network.
     pub(super) taken: BTreeMap<u32, BTreeSet<Ipv4Addr>>,
     /// The IPv4 addresses whose IPv6 addresses are in use, by network.
     pub(super) taken_ipv6: BTreeMap<u32, BTreeSet<Ipv4Addr>>,
-    /// Those of the IPv4 addresses in use that no container gets (`docker network create --aux-address`).
+    /// Those of the IPv4 addresses in use that no container gets: what `--aux-address` has reserved in
+    /// networks whose records have no options.
     pub(super) reserved: BTreeSet<(u32, Ipv4Addr)>,
+    /// The addresses that have an owner of their own, whichever host owns the block around them.
+    pub(super) singles: BTreeSet<(u32, Ipv4Addr)>,
+    /// Those of them that containers of this host have chosen, now or earlier.
+    pub(super) chosen: BTreeSet<(u32, Ipv4Addr)>,
+    /// Those of them that this host has taken again while the store could not be reached.
+    pub(super) unconfirmed: BTreeSet<(u32, Ipv4Addr)>,
     /// The connections of containers, by the id that the engine gave them.
     pub(super) endpoints: BTreeMap<String, LocalEndpoint>,
     /// The session that is this host's lease.
@@ -84,15 +98,60 @@ impl State {
         self.blocks.retain(|number, _| known.contains(number));
         self.taken.retain(|number, _| known.contains(number));
         self.taken_ipv6.retain(|number, _| known.contains(number));
-        self.reserved.retain(|(number, _)| known.contains(number));
+        for addresses in
+            [&mut self.reserved, &mut self.singles, &mut self.chosen, &mut self.unconfirmed]
+        {
+            addresses.retain(|(number, _)| known.contains(number));
+        }
     }
 
-    /// Stores the IPv6 addresses that a network has got.
-    pub(super) fn set_ipv6(&mut self, number: u32, prefix: Ipv6Net) {
-        let mut networks = self.networks.iter_mut();
-        if let Some(network) = networks.find(|network| network.number == number) {
-            network.ipv6 = Some(prefix);
+    /// Stores a network as it is in the store just now.
+    pub(super) fn update_network(&mut self, network: &NetworkRecord) {
+        match self.networks.iter_mut().find(|known| known.number == network.number) {
+            Some(known) => known.clone_from(network),
+            None => self.networks.push(network.clone()),
         }
+    }
+
+    /// Whether the container engine has this network.
+    pub(super) fn has_in_engine(&self, network: u32) -> bool {
+        self.engine_networks.values().any(|number| *number == network)
+    }
+
+    /// Whether this host may give this address to a container.
+    pub(super) fn owns(&self, network: u32, address: Ipv4Addr) -> bool {
+        let needs_own_key = self.singles.contains(&(network, address));
+        let mut blocks = self.blocks.get(&network).into_iter().flatten();
+        blocks.any(|block| block.contains(&address) && (is_single(*block) || !needs_own_key))
+    }
+
+    /// The addresses that this host has given out, and the ends of those of IPv6. A connected container
+    /// keeps its address also if the Engine gives it back late, for an earlier one.
+    pub(super) fn given_out(&self, network: u32) -> impl Iterator<Item = Ipv4Addr> {
+        let taken = [&self.taken, &self.taken_ipv6].map(|taken| taken.get(&network));
+        let connected = self.endpoints.values();
+        let connected = connected.filter(move |it| it.network == network && it.sandbox.is_some());
+        let used = connected.flat_map(|it| [Some(it.address), it.ipv6.map(ipv6::last_part)]);
+        taken.into_iter().flatten().flatten().copied().chain(used.flatten())
+    }
+
+    /// Finds an address that another host may have, this one or any. From now on, this host no longer
+    /// gives it out as a part of a block.
+    pub(super) fn spare(&mut self, network: u32, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+        let (layout, blocks) = (Layout::of(self.network(network)?), self.blocks.get(&network)?);
+        let given_out: BTreeSet<_> = self.given_out(network).collect();
+        let is_free = |address| self.owns(network, address) && !given_out.contains(&address);
+        let address = if let Some(address) = wanted {
+            // The owner of a block may have failed to tell the store last time.
+            let is_inside = blocks.iter().any(|block| block.contains(&address));
+            (is_inside && !given_out.contains(&address)).then_some(address)
+        } else {
+            let mut singles = blocks.iter().filter(|it| is_single(**it)).map(Ipv4Net::addr);
+            let single = singles.find(|it| is_free(*it) && layout.is_automatic(*it));
+            single.or_else(|| layout.free_address(blocks, is_free))
+        }?;
+        self.singles.insert((network, address));
+        Some(address)
     }
 
     /// Whether a container of this host has this address.
@@ -119,10 +178,44 @@ impl State {
     }
 
     /// The networks that have containers on this host, with the blocks that this needs.
-    pub(super) fn used_blocks(&self) -> impl Iterator<Item = (u32, &Vec<Ipv4Net>)> {
+    pub(super) fn used_blocks(&self) -> impl Iterator<Item = (u32, Vec<Ipv4Net>)> {
         let used: BTreeSet<u32> =
             self.endpoints.values().map(|endpoint| endpoint.network).collect();
-        self.blocks.iter().filter(move |(number, _)| used.contains(number)).map(|(n, b)| (*n, b))
+        let blocks = self.blocks.iter().filter(move |(number, _)| used.contains(number));
+        blocks.map(|(number, blocks)| {
+            let is_unconfirmed =
+                |it: &Ipv4Net| is_single(*it) && self.unconfirmed.contains(&(*number, it.addr()));
+            (*number, blocks.iter().copied().filter(|it| !is_unconfirmed(it)).collect())
+        })
+    }
+
+    /// Converts a state of the first format.
+    fn upgrade(&mut self) {
+        if self.format >= FORMAT {
+            return;
+        }
+        self.format = FORMAT;
+        for (network, blocks) in &self.blocks {
+            let singles = blocks.iter().filter(|block| is_single(**block));
+            self.singles.extend(singles.map(|block| (*network, block.addr())));
+        }
+        self.chosen.clone_from(&self.singles);
+        for sandbox in self.endpoints.values_mut().filter_map(|it| it.sandbox.as_mut()) {
+            *sandbox = without_links(sandbox);
+        }
+    }
+}
+
+/// Resolves links such as `/var/run` in the path of a network namespace. Engines before 28 connect a
+/// container before this file exists.
+pub(super) fn without_links(path: &Path) -> PathBuf {
+    match (fs::canonicalize(path), path.parent(), path.file_name()) {
+        (Ok(found), _, _) => found,
+        // The files in `/proc` are links that lead nowhere.
+        (Err(_), Some(folder), Some(name)) if !path.is_symlink() => {
+            without_links(folder).join(name)
+        }
+        (Err(_), _, _) => path.to_owned(),
     }
 }
 
@@ -141,7 +234,7 @@ impl Journal {
             let text = fs::read(file)?;
             Ok::<State, io::Error>(serde_json::from_slice(&text)?)
         });
-        let state = match read {
+        let mut state = match read {
             Some(Ok(state)) => state,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(?file, %error, "cannot read the networks of this host; beginning anew");
@@ -149,6 +242,7 @@ impl Journal {
             }
             _ => State::default(),
         };
+        state.upgrade();
         (Self { file }, state)
     }
 
@@ -189,11 +283,28 @@ mod tests {
     }
 
     #[test]
+    fn the_first_format_is_converted() {
+        let folder = tempfile::tempdir().unwrap();
+        let (real, link) = (folder.path().canonicalize().unwrap(), folder.path().join("link"));
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        let endpoint = serde_json::json!({
+            "network": 7, "address": "10.1.0.9", "mac": [2, 0, 0, 0, 0, 1], "sandbox": link.join("a/b")
+        });
+        let blocks = ["10.1.0.9/32", "10.1.16.0/26"];
+        let first = serde_json::json!({"blocks": {"7": blocks}, "endpoints": {"e": endpoint}});
+        fs::write(real.join("networks.json"), first.to_string()).unwrap();
+        let state = Journal::open(Some(real.join("networks.json"))).1;
+        assert_eq!(state.chosen, [(7, Ipv4Addr::new(10, 1, 0, 9))].into());
+        assert_eq!(state.endpoints["e"].sandbox, Some(real.join("a/b")));
+    }
+
+    #[test]
     fn the_state_is_read_again() {
         let folder = tempfile::tempdir().unwrap();
         let file = Some(folder.path().join("networks.json"));
         let (journal, mut state) = Journal::open(file.clone());
-        assert_eq!(state, State::default());
+        let empty = State { format: FORMAT, ..State::default() };
+        assert_eq!(state, empty);
         let subnet: Ipv4Net = "10.128.0.0/16".parse().unwrap();
         state.networks.push(NetworkRecord {
             name: "shop".to_owned(),
@@ -217,9 +328,9 @@ mod tests {
         journal.write(&state).unwrap();
         assert_eq!(Journal::open(file.clone()).1, state);
         fs::write(file.as_ref().unwrap(), r#"{"later": 1}"#).unwrap();
-        assert_eq!(Journal::open(file.clone()).1, State::default());
+        assert_eq!(Journal::open(file.clone()).1, empty);
         fs::write(file.as_ref().unwrap(), "{").unwrap();
-        assert_eq!(Journal::open(file).1, State::default());
+        assert_eq!(Journal::open(file).1, empty);
 
         state.set_networks(Vec::new());
         assert!(state.network(4096).is_some(), "a container uses it");

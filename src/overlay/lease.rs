@@ -106,7 +106,7 @@ impl Overlay {
                 _ = ticks.tick() => {
                     let renewed = self.directory().client().renew(lease).await;
                     if renewed.map_err(|error| error.to_string())?.is_none() {
-                        self.change(|state| state.lease = None)?;
+                        self.note(|state| state.lease = None);
                         return Err("the lease has ended".to_owned());
                     }
                     self.give_back_idle(&mut idle).await?;
@@ -147,7 +147,7 @@ impl Overlay {
         let written = client.write(Command::SessionCreate(spec)).await;
         match written.map_err(|error: Unavailable| error.to_string())?.reply {
             Reply::Session(id) => {
-                self.change(|state| state.lease = Some(id))?;
+                self.note(|state| state.lease = Some(id));
                 Ok(id)
             }
             // The agent registers its node soon after the start.
@@ -180,7 +180,7 @@ impl Overlay {
     fn records(&self, state: &State, mtu: u32) -> Records {
         let options = &self.inner.options;
         let blocks = state.used_blocks().flat_map(|(network, blocks)| {
-            blocks.iter().map(move |subnet| BlockRecord { network, subnet: *subnet })
+            blocks.into_iter().map(move |subnet| BlockRecord { network, subnet })
         });
         let names = state.endpoints.values().flat_map(|endpoint| &endpoint.names);
         let host = HostRecord {

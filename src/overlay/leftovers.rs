@@ -3,19 +3,22 @@
 //! If this program ends while it carries out a request, the Engine repeats the request without its
 //! content. So this host may never learn which connection has ended, or it has given away an address
 //! that the Engine doesn't know. Both can be recognized: an address gets its connection at once, and
-//! a connection its container.
+//! a connection its container. The Engine's own list finds more, and sooner (`engine`), but only while
+//! the Engine runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::{Instant, interval};
 
 use super::addresses::Family;
 use super::host::Overlay;
-use super::ipv6;
 use super::journal::State;
+use super::{cni, ipv6};
 use crate::lifecycle::Shutdown;
+use crate::netns::Found;
 
 /// How long a container may take to use what it was given. The Engine repeats a request for 30 s, while
 /// this program does not run.
@@ -39,7 +42,9 @@ impl Overlay {
                 _ = ticks.tick() => {}
                 () = shutdown.wait() => return,
             }
-            let found = leftovers(&self.state());
+            self.note(|_| {}); // writes what a full disk has refused
+            let exists = |sandbox: &Path| !matches!(Found::at(sandbox), Ok(Found::Nothing));
+            let found = leftovers(&self.state(), exists);
             since.retain(|leftover, _| found.contains(leftover));
             for leftover in found {
                 let first = *since.entry(leftover.clone()).or_insert_with(Instant::now);
@@ -47,29 +52,24 @@ impl Overlay {
                     continue;
                 }
                 tracing::info!(?leftover, "forgetting what no container uses");
-                let forgotten = match leftover {
-                    Leftover::Connection(id) => self.change(|state| {
-                        // A container may have used it just now.
-                        state
-                            .endpoints
-                            .retain(|it, endpoint| *it != id || endpoint.sandbox.is_some());
-                    }),
-                    Leftover::Address(network, family, address) => {
-                        self.release(network, family, address).await
+                match leftover {
+                    Leftover::Connection(id) => {
+                        drop(self.note(|state| state.endpoints.remove(&id)))
                     }
-                };
-                if let Err(why) = forgotten {
-                    tracing::warn!(why, "cannot forget what no container uses");
+                    Leftover::Address(network, family, address) => {
+                        self.release(network, family, address).await;
+                    }
                 }
             }
         }
     }
 }
 
-/// Connections come before their addresses.
-fn leftovers(state: &State) -> BTreeSet<Leftover> {
-    let (used, unused): (Vec<_>, Vec<_>) =
-        state.endpoints.iter().partition(|(_, endpoint)| endpoint.sandbox.is_some());
+/// Connections come before their addresses. `exists` says whether a network namespace is still there.
+fn leftovers(state: &State, exists: impl Fn(&Path) -> bool) -> BTreeSet<Leftover> {
+    let (used, unused): (Vec<_>, Vec<_>) = state.endpoints.iter().partition(|(id, endpoint)| {
+        endpoint.sandbox.as_deref().is_some_and(|it| cni::is_attachment(id) || exists(it))
+    });
     let used: BTreeSet<_> = used
         .iter()
         .flat_map(|(_, it)| {
@@ -111,13 +111,14 @@ mod tests {
         state.taken_ipv6.insert(1, [1, 3, 5].map(address).into());
         state.reserved.insert((1, address(5)));
         state.endpoints.insert("used".to_owned(), endpoint(1, Some("/run/docker/netns/1")));
-        state.endpoints.insert("ended".to_owned(), endpoint(2, None));
+        state.endpoints.insert("ended".to_owned(), endpoint(2, Some("/gone")));
         // The address of a connection that has ended may be in use again.
         state.endpoints.insert("ended too".to_owned(), endpoint(1, None));
         let mut left =
             [2, 3, 4].map(|last| Leftover::Address(1, Family::Ipv4, address(last))).to_vec();
         left.extend([3, 5].map(|last| Leftover::Address(1, Family::Ipv6, address(last))));
         let ended = ["ended", "ended too"].map(|id| Leftover::Connection(id.to_owned()));
-        assert!(leftovers(&state).into_iter().eq(ended.into_iter().chain(left)));
+        let found = leftovers(&state, |sandbox| sandbox != Path::new("/gone"));
+        assert!(found.into_iter().eq(ended.into_iter().chain(left)));
     }
 }

@@ -1,18 +1,17 @@
 //! Networks that containers on all hosts share.
 //!
-//! A network is a subnet of the cluster. Each host owns blocks of it, from which it gives addresses
-//! to its containers. The store has the networks, the owners of the blocks, and, under a lease of
-//! each host, its address and the names of its containers (`records`, `directory`, `blocks`). So all
-//! hosts agree, and what a dead host had disappears with its lease.
+//! A network is a subnet of the cluster with `options`. Each host owns blocks of it, from which it gives
+//! addresses to its containers (`layout`, `blocks`, `singles`). The store has the networks, the owners of
+//! the blocks, and, under a lease of each host, its address and the names of its containers (`records`,
+//! `directory`). So all hosts agree, and what a dead host had disappears with its lease.
 //!
 //! The Docker Engine asks for networks, addresses and connections through its protocol for drivers
-//! (`plugin`). `host` carries this out, and remembers it in a file (`journal`): the Engine gets its
-//! answers also while the store can't be reached. `kernel` moves the packets. `cni` does the same for
-//! containerd and other runtimes.
+//! (`plugin`, corrected by `engine`). `host` remembers them in a file (`journal`), so the Engine gets its
+//! answers also without the store. `kernel` moves the packets. `cni` serves other runtimes.
 //!
-//! Three loops keep this up to date: `lease` publishes what this host has, `follow` changes the kernel
-//! when other hosts have changed, and `leftovers` forgets what no container uses. `check` tests whether
-//! all hosts reach each other when a user asks for it. Start reading at `host`.
+//! `lease` publishes what this host has, `follow` changes the kernel when other hosts have changed, and
+//! `leftovers` forgets what no container uses. `surroundings` finds clashes with what hosts have, and
+//! `check` tests whether all hosts reach each other. Start reading at `host`.
 
 mod addresses;
 mod blocks;
@@ -20,18 +19,23 @@ mod check;
 mod cni;
 mod directory;
 mod filter;
+mod engine;
 mod follow;
 mod host;
 mod ipv6;
 mod journal;
 pub mod kernel;
+mod layout;
 mod lease;
 mod leftovers;
 mod mac;
 mod names;
+mod options;
 mod plugin;
 mod records;
+mod singles;
 mod subnets;
+mod surroundings;
 
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
 pub use directory::{Directory, DirectoryError, Members, NewNetwork};
@@ -40,5 +44,8 @@ pub use ipv6::free_prefix as free_ipv6_prefix;
 pub use mac::parse as parse_mac;
 pub use names::Connection;
 pub use plugin::{AGENT_SOCKET, ENGINE_SOCKET, handshake, open_socket};
+pub(crate) use options::NetworkOptions;
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};
 pub use records::{BlockRecord, HostRecord, NetworkRecord};
+pub(crate) use subnets::overlap;
+pub(crate) use surroundings::DOCKERS_GATEWAY;

@@ -26,7 +26,7 @@ pub struct NetworkRecord {
     /// The host that created it.
     #[serde(default)]
     pub host: String,
-    /// What a later version has added. Each change writes all networks anew.
+    /// Its options, and what a later version has added. Each change writes all networks anew.
     #[serde(flatten)]
     pub later: Map<String, Value>,
 }
@@ -73,6 +73,20 @@ pub(super) fn host_key(host: &str) -> String {
 /// The prefix of the keys that say which host owns which block of a network.
 pub(super) fn blocks_prefix(network: u32) -> String {
     format!("{RESERVED_PREFIX}block/{network}/")
+}
+
+pub(super) fn block_key(network: u32, block: Ipv4Net) -> String {
+    format!("{}{block}", blocks_prefix(network))
+}
+
+/// The prefix of the keys with which other hosts ask this one for addresses.
+pub(super) fn requests_prefix(host: &str) -> String {
+    format!("{RESERVED_PREFIX}request/{host}/")
+}
+
+/// The prefix of the keys that say what else each host has.
+pub(super) fn surroundings_prefix() -> String {
+    format!("{RESERVED_PREFIX}surroundings/")
 }
 
 /// The key that a host changes together with its other records, to notice that the store was

@@ -16,11 +16,12 @@ use table::LATER_PARTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
-const OUR_OWN: [&str; 5] = [
+const OUR_OWN: [&str; 6] = [
     "/metrics",
     "/v1/internal/state",
     "/v1/internal/network/",
     "/v1/internal/network-check",
+    "/v1/internal/network-problems",
     "/v1/internal/network-attach/",
 ];
 /// Routes that say of a whole group that it is not there, and all below them; the table has the

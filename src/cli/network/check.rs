@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
+use crate::cli::api::Api;
 use crate::cli::columns::table;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
@@ -48,6 +49,13 @@ struct Host {
 struct Problem {
     problem: String,
     cure: String,
+}
+
+/// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.
+pub(in crate::cli) async fn problems(api: &Api) -> Vec<String> {
+    let found: Vec<Problem> =
+        api.get_json("internal/network-problems", &[]).await.unwrap_or_default();
+    found.iter().map(|Problem { problem, cure }| format!("{problem} {cure}")).collect()
 }
 
 impl Check {

@@ -34,6 +34,9 @@ pub(in crate::cli) struct Create {
     /// Encrypt packets between hosts. This version can't do that yet, and says so.
     #[arg(long, hide = true)]
     encrypted: bool,
+    /// Let the containers reach nothing but each other.
+    #[arg(long)]
+    internal: bool,
     /// Give the containers IPv6 addresses too.
     #[arg(long)]
     ipv6: bool,
@@ -81,13 +84,16 @@ struct Shown {
     #[serde(default, rename = "IPv6Subnet")]
     ipv6: Option<String>,
     #[serde(default)]
+    internal: bool,
+    #[serde(default)]
     hosts: Vec<Host>,
 }
 
 impl Shown {
     fn subnets(&self) -> String {
         let subnets = std::iter::once(&self.subnet).chain(&self.ipv6);
-        subnets.map(String::as_str).collect::<Vec<_>>().join(" ")
+        let words = subnets.map(String::as_str).chain(self.internal.then_some("(internal)"));
+        words.collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -129,6 +135,9 @@ impl Create {
             );
         }
         let mut body = json!({"EnableIPv6": self.ipv6});
+        if self.internal {
+            body["Internal"] = json!(true); // an agent of an earlier version refuses this field
+        }
         for subnet in &self.subnet {
             let field = if subnet.contains(':') { "IPv6Subnet" } else { "Subnet" };
             if !body[field].is_null() {

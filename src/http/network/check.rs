@@ -1,5 +1,4 @@
-//! `/v1/internal/network-check`: tests the ways between all hosts with networks. Consul has no such
-//! endpoint.
+//! What is wrong with the networks of containers. Consul has no such endpoints.
 
 use super::networks::failure;
 use crate::http::call::{Call, Outcome};
@@ -9,4 +8,9 @@ pub(in crate::http) async fn check(call: Call) -> Outcome {
     let members = call.backends.gossip.current_members();
     let checked = call.backends.networks.check(&call.options.node_name, &members).await;
     Ok(call.json(&checked.map_err(failure)?))
+}
+
+/// `GET /v1/internal/network-problems`: what the hosts have found without a test.
+pub(in crate::http) async fn problems(call: Call) -> Outcome {
+    Ok(call.json(&call.backends.networks.problems().await.map_err(failure)?))
 }

@@ -8,5 +8,5 @@ mod check;
 mod networks;
 
 pub(super) use attach::attach;
-pub(super) use check::check;
+pub(super) use check::{check, problems};
 pub(super) use networks::{delete, get, put};

@@ -6,7 +6,9 @@ use std::str::FromStr;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::overlay::{DirectoryError, HostRecord, NetworkRecord, NewNetwork, free_ipv6_prefix};
+use crate::overlay::{
+    DirectoryError, HostRecord, NetworkOptions, NetworkRecord, NewNetwork, free_ipv6_prefix,
+};
 
 use crate::http::call::{Call, Outcome};
 use crate::http::error::Failure;
@@ -44,6 +46,7 @@ pub(in crate::http) async fn put(mut call: Call) -> Outcome {
     let subnet = fields.string("Subnet").map_err(decode)?;
     let ipv6 = fields.string("IPv6Subnet").map_err(decode)?;
     let has_ipv6 = fields.boolean("EnableIPv6").map_err(decode)?;
+    let internal = fields.boolean("Internal").map_err(decode)?;
     fields.finish().map_err(decode)?;
     let ipv6 = parse_subnet(&ipv6, "fd00:1::/64")?;
     let new = NewNetwork {
@@ -52,7 +55,8 @@ pub(in crate::http) async fn put(mut call: Call) -> Outcome {
         ipv6: ipv6.or_else(|| has_ipv6.then(free_ipv6_prefix)),
         host: call.options.node_name.clone(),
     };
-    let created = call.backends.networks.create(&new).await;
+    let options = NetworkOptions { internal, ..NetworkOptions::default() };
+    let created = call.backends.networks.create_with(&new, &options).await;
     let network = created.map_err(failure)?;
     Ok(call.json(&show(&network)))
 }
@@ -77,6 +81,9 @@ fn show(network: &NetworkRecord) -> Value {
         json!({"Name": network.name, "Subnet": network.subnet, "Number": network.number});
     if let Some(prefix) = network.ipv6 {
         shown["IPv6Subnet"] = json!(prefix);
+    }
+    if network.options().internal {
+        shown["Internal"] = json!(true);
     }
     shown
 }

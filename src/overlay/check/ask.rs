@@ -67,7 +67,9 @@ impl Directory {
         let findings = self.run(&request, alive).await;
         // All records of the check disappear with its lease, which also ends by itself.
         drop(self.client().write(Command::SessionDestroy(lease)).await);
-        Ok(CheckReport::new(&request, &findings?, members))
+        let mut report = CheckReport::new(&request, &findings?, members);
+        report.problems.extend(self.problems().await?);
+        Ok(report)
     }
 
     async fn run(&self, request: &Request, members: usize) -> Result<BTreeMap<String, Finding>> {

@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
-use ipnet::{IpNet, Ipv6Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use rtnetlink::packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
@@ -66,7 +66,7 @@ impl Entries {
     }
 
     /// Adds another host. `prefix` is that of the network's IPv6 addresses.
-    pub(super) fn add_host(&mut self, host: &Host, prefix: Option<Ipv6Net>) {
+    pub(super) fn add_host(&mut self, host: &Host, subnet: Ipv4Net, prefix: Option<Ipv6Net>) {
         let mac = host_mac(host.address).to_vec();
         self.forwarding.insert(mac.clone(), host.address);
         let mut add = |address: IpAddr, blocks: Vec<IpNet>| {
@@ -74,7 +74,8 @@ impl Entries {
             let hop = Hop { link: self.tunnel, host: Some(address) };
             self.routes.extend(blocks.into_iter().map(|block| (block.trunc(), hop)));
         };
-        add(host.address.into(), host.blocks.iter().map(|block| (*block).into()).collect());
+        let ipv4 = host.blocks.iter().filter(|block| subnet.contains(*block));
+        add(host.address.into(), ipv4.map(|block| (*block).into()).collect());
         if let Some(prefix) = prefix {
             let blocks = host.blocks.iter().map(|block| ipv6::block(prefix, *block).into());
             add(ipv6::address(LINK_LOCAL, host.address).into(), blocks.collect());
@@ -170,25 +171,16 @@ impl Entries {
     }
 
     fn read_route(&mut self, message: &RouteMessage) {
-        if message.header.protocol != PROTOCOL {
-            return;
-        }
+        let Some(block) = own_destination(message) else { return };
         let mut hop = Hop { link: 0, host: None };
-        let mut address = match message.header.address_family {
-            AddressFamily::Inet6 => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-            _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        };
         for attribute in &message.attributes {
             match attribute {
-                RouteAttribute::Destination(found) => address = ip(found).unwrap_or(address),
                 RouteAttribute::Gateway(found) => hop.host = ip(found),
                 RouteAttribute::Oif(found) => hop.link = *found,
                 _ => {}
             }
         }
-        if let Ok(block) = IpNet::new(address, message.header.destination_prefix_length) {
-            self.routes.insert(block, hop);
-        }
+        self.routes.insert(block, hop);
     }
 
     fn read_address(&mut self, message: &AddressMessage) {
@@ -255,6 +247,22 @@ impl Entries {
     }
 }
 
+/// Where a route leads to, if it is one of this program.
+pub(super) fn own_destination(message: &RouteMessage) -> Option<IpNet> {
+    if message.header.protocol != PROTOCOL {
+        return None;
+    }
+    let found = message.attributes.iter().find_map(|attribute| match attribute {
+        RouteAttribute::Destination(found) => ip(found),
+        _ => None,
+    });
+    let address = found.unwrap_or(match message.header.address_family {
+        AddressFamily::Inet6 => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    });
+    IpNet::new(address, message.header.destination_prefix_length).ok()
+}
+
 /// The state is a set of flags.
 fn is_permanent(state: NeighbourState) -> bool {
     u16::from(state) & u16::from(NeighbourState::Permanent) != 0
@@ -310,7 +318,7 @@ fn forwarding_entry(tunnel: u32, mac: &[u8], host: Ipv4Addr) -> NeighbourMessage
 }
 
 /// A request about the route of this program to `block`, wherever it leads.
-fn route_to(block: IpNet) -> RouteMessage {
+pub(super) fn route_to(block: IpNet) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(block.addr());
     message.header.destination_prefix_length = block.prefix_len();

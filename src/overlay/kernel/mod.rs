@@ -33,6 +33,7 @@ mod namespaces;
 mod netlink;
 mod networks;
 mod remove;
+mod placeholders;
 mod repair;
 mod settings;
 #[cfg(test)]

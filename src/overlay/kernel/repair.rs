@@ -136,7 +136,7 @@ fn wanted_entries(network: &Network, address: Ipv4Addr, links: &[Link]) -> io::R
     let prefix = ipv6(network);
     for host in network.hosts.iter().filter(|host| host.address != address) {
         if network.can_have(host) {
-            entries.add_host(host, prefix);
+            entries.add_host(host, network.subnet, prefix);
         } else {
             tracing::warn!(network = network.number, ?host, "ignored an invalid host");
         }

@@ -31,7 +31,11 @@ impl Network {
             || address.is_loopback()
             || address.is_multicast()
             || address.is_broadcast();
-        !is_special && host.blocks.iter().all(|block| self.subnet.contains(block))
+        // A single address outside of the subnet is the end of an IPv6 address.
+        let is_valid = |block: &Ipv4Net| {
+            self.subnet.contains(block) || self.ipv6.is_some() && block.prefix_len() == 32
+        };
+        !is_special && host.blocks.iter().all(is_valid)
     }
 }
 

@@ -6,6 +6,9 @@
 
 mod calls;
 mod handshake;
+mod endpoints;
+mod networks;
+mod pools;
 mod socket;
 mod socket_file;
 

@@ -1,0 +1,240 @@
+//! Takes single addresses: those that users choose, and those of networks without free blocks.
+//!
+//! The owner of a block gives out its addresses without the store, so only the owner knows whether one
+//! is free. Another host that needs such an address writes a request. The owner gives the address up if
+//! no container has it, and then deletes the request.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use ipnet::Ipv4Net;
+use tokio::time::{sleep, timeout};
+
+use super::blocks::{Owners, without_owner};
+use super::directory::{ATTEMPTS_MAX, Directory, Result, entries, refused};
+use super::host::{Overlay, text};
+use super::layout::{Layout, is_single};
+use super::records::{NetworkRecord, block_key, requests_prefix};
+use crate::lifecycle::Shutdown;
+use crate::model::{Index, KvEntry, KvOp, KvVerb, Query, ReadOptions};
+
+/// How long a host may take to answer a request. Its agent may just be restarting.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The pause after an error.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How many hosts are asked at once for any free address.
+const ASKED_MAX: usize = 16;
+/// What a request has in the place of an address if any will do.
+const ANY: &str = "any";
+const FORCE_LEAVE: &str =
+    "a host that is gone for good gives its own back with \"portolan force-leave";
+
+/// A host that wants an address.
+#[derive(Clone, Copy)]
+struct Claim<'a> {
+    owners: &'a Owners<'a>,
+    layout: &'a Layout,
+    host: &'a str,
+}
+
+impl<'a> Claim<'a> {
+    /// The block whose owner decides about an address: the address itself if it has a key.
+    fn deciding(self, address: Ipv4Addr) -> Ipv4Net {
+        let block = self.layout.block_of(address).filter(|_| !self.owners.has_key(address.into()));
+        block.unwrap_or(address.into())
+    }
+
+    /// The other host that has an address, or may give it to a container.
+    fn holder(self, address: Ipv4Addr) -> Option<&'a str> {
+        self.owners.owner(self.deciding(address)).filter(|owner| *owner != self.host)
+    }
+
+    /// The transaction that takes an address if its holder is still the same.
+    fn take(self, address: Ipv4Addr) -> Vec<KvOp> {
+        vec![self.owners.is_unchanged(self.deciding(address)), self.owners.take(address.into())]
+    }
+}
+
+impl Directory {
+    /// Makes a host the owner of an address that a user has chosen. Returns the block that it has got.
+    ///
+    /// # Errors
+    ///
+    /// If another host keeps the address, or if the store can't be reached.
+    pub(super) async fn claim_chosen(
+        &self,
+        network: &NetworkRecord,
+        host: &str,
+        address: Ipv4Addr,
+    ) -> Result<Ipv4Net> {
+        let (layout, mut asked) = (Layout::of(network), BTreeSet::new());
+        for _ in 0..ATTEMPTS_MAX {
+            let owners = self.owners(network.number, host).await?;
+            let claim = Claim { owners: &owners, layout: &layout, host };
+            let block = claim.deciding(address);
+            if let Some(holder) = claim.holder(address)
+                && self.nodes().await?.contains(holder)
+            {
+                if !asked.insert(holder.to_owned()) {
+                    return Err(refused(format!(
+                        "a container on {holder} has this address already"
+                    )));
+                }
+                if !self.ask(holder, network.number, &address.to_string()).await? {
+                    return Err(refused(format!(
+                        "{holder} may have given this address to a container, and does not answer or \
+                         runs an earlier version; {FORCE_LEAVE} {holder}\""
+                    )));
+                }
+            } else if !is_single(block) && !self.outdated_hosts().is_empty() {
+                // Earlier versions don't look for single addresses in the blocks that they take.
+                if owners.owner(block) == Some(host) && self.transact(claim.take(address)).await? {
+                    return Ok(address.into());
+                }
+                if self.transact(vec![owners.take(block)]).await? {
+                    return Ok(block);
+                }
+            } else if self.transact(claim.take(address)).await? {
+                return Ok(address.into());
+            }
+        }
+        Err(refused("too many hosts take addresses at the same time; try again"))
+    }
+
+    /// Makes a host the owner of any free address. `known` are the blocks that it knows to have.
+    ///
+    /// # Errors
+    ///
+    /// If no address is free, or if the store can't be reached.
+    pub(super) async fn claim_any(
+        &self,
+        network: &NetworkRecord,
+        host: &str,
+        known: &[Ipv4Net],
+    ) -> Result<Ipv4Net> {
+        let (layout, members) = (Layout::of(network), self.nodes().await?);
+        let mut asked = BTreeSet::new();
+        for _ in 0..ATTEMPTS_MAX {
+            let owners = self.owners(network.number, host).await?;
+            let claim = Claim { owners: &owners, layout: &layout, host };
+            let is_free = |address: &Ipv4Addr| {
+                !known.contains(&claim.deciding(*address))
+                    && claim.holder(*address).is_none_or(|holder| !members.contains(holder))
+            };
+            // An address that has a key may be one that a stopped container has chosen.
+            let unused =
+                layout.automatic().filter(|it| !owners.has_key((*it).into())).find(is_free);
+            if let Some(address) = unused.or_else(|| layout.automatic().find(is_free)) {
+                if self.transact(claim.take(address)).await? {
+                    return Ok(address.into());
+                }
+                continue;
+            }
+            let others = owners.others().into_iter().filter(|other| !asked.contains(*other));
+            let others: Vec<_> = others.take(ASKED_MAX).map(str::to_owned).collect();
+            if others.is_empty() {
+                break;
+            }
+            let answers = join_all(others.iter().map(|it| self.ask(it, network.number, ANY))).await;
+            answers.into_iter().collect::<Result<Vec<_>>>()?;
+            asked.extend(others);
+        }
+        Err(refused(format!(
+            "network {} has no free addresses; {FORCE_LEAVE} HOST\"",
+            network.name
+        )))
+    }
+
+    /// Asks a host to give up an address. Returns whether it has answered.
+    async fn ask(&self, host: &str, network: u32, address: &str) -> Result<bool> {
+        let key = format!("{}{network}/{address}", requests_prefix(host));
+        let verb = KvVerb::Set { value: Bytes::new(), flags: crate::time::random() };
+        self.transact(vec![KvOp { key: key.clone(), verb }]).await?;
+        let answered = async {
+            let mut after = None;
+            loop {
+                let options = ReadOptions { after, ..ReadOptions::default() };
+                let read = self.client().read(Query::Kv(key.clone()), options).await?;
+                if entries(&read.answer).is_empty() {
+                    return Ok(true);
+                }
+                after = Some(read.index);
+            }
+        };
+        timeout(ANSWER_MAX, answered).await.unwrap_or(Ok(false))
+    }
+}
+
+impl Overlay {
+    /// Answers the requests of other hosts for addresses, until the shutdown.
+    pub(super) async fn answer_requests(self, mut shutdown: Shutdown) {
+        let mut after = None;
+        loop {
+            let round = async {
+                let answered = self.answer_waiting(after).await;
+                if let Err(why) = &answered {
+                    tracing::debug!(why, "cannot answer requests for addresses; trying again");
+                    sleep(RETRY_PAUSE).await;
+                }
+                answered.ok()
+            };
+            // Dropping a round is safe: a request stays until it is answered.
+            tokio::select! {
+                index = round => after = index,
+                () = shutdown.wait() => return,
+            }
+        }
+    }
+
+    /// Waits for requests and answers them. Returns the index at which it has read them.
+    async fn answer_waiting(&self, after: Option<Index>) -> std::result::Result<Index, String> {
+        let prefix = requests_prefix(self.host());
+        let options = ReadOptions { after, ..ReadOptions::default() };
+        let read = self.directory().client().read(Query::KvTree(prefix.clone()), options).await;
+        let read = read.map_err(|error| error.to_string())?;
+        for request in entries(&read.answer) {
+            let KvEntry { key, modify, .. } = &*request;
+            let wanted = key.strip_prefix(&prefix).and_then(|rest| rest.split_once('/'));
+            if let Some((network, address)) = wanted
+                && let Ok(network) = network.parse()
+            {
+                self.give_up(network, address.parse().ok()).await?;
+            }
+            let done = KvOp { key: key.to_string(), verb: KvVerb::DeleteCas { index: *modify } };
+            self.directory().transact(vec![done]).await.map_err(|error| text(&error))?;
+        }
+        Ok(read.index.max(Index(1)))
+    }
+
+    /// Gives up this address, or any, unless a container has it.
+    async fn give_up(
+        &self,
+        network: u32,
+        wanted: Option<Ipv4Addr>,
+    ) -> std::result::Result<(), String> {
+        let Some(address) = self.change(|state| state.spare(network, wanted))? else {
+            return Ok(());
+        };
+        let blocks = self.state().blocks.remove(&network).unwrap_or_default();
+        if blocks.contains(&address.into()) {
+            return self.give_back(network, address.into()).await;
+        }
+        let Some(block) = blocks.into_iter().find(|block| block.contains(&address)) else {
+            return Ok(());
+        };
+        let directory = self.directory();
+        let cut_out = async {
+            let Some(index) = directory.owned_since(network, block, self.host()).await? else {
+                return Ok(false);
+            };
+            let is_own =
+                KvOp { key: block_key(network, block), verb: KvVerb::CheckIndex { index } };
+            let key = block_key(network, address.into());
+            directory.transact(vec![is_own, KvOp { key, verb: without_owner(Index(0)) }]).await
+        };
+        cut_out.await.map(drop).map_err(|error| text(&error))
+    }
+}
