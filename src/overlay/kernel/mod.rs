@@ -32,8 +32,8 @@ mod links;
 mod namespaces;
 mod netlink;
 mod networks;
-mod remove;
 mod placeholders;
+mod remove;
 mod repair;
 mod settings;
 #[cfg(test)]

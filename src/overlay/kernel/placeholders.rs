@@ -13,6 +13,7 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use super::entries::{own_destination, route_to};
 use super::netlink::{Change, Netlink};
 use super::networks::Kernel;
+use crate::netns::Namespace;
 
 impl Kernel {
     /// Makes the host have such a route for each of these subnets, and for no other.
@@ -21,30 +22,34 @@ impl Kernel {
     ///
     /// That of the kernel.
     pub(crate) async fn hold_places(&self, subnets: &BTreeSet<Ipv4Net>) -> io::Result<()> {
-        let mut netlink = Netlink::open(&self.0.host).await?;
-        let mut request = RouteMessage::default();
-        request.header.address_family = AddressFamily::Inet;
-        let routes = netlink.dump(RouteNetlinkMessage::GetRoute(request)).await?;
-        let present = routes.iter().filter_map(|route| match route {
-            RouteNetlinkMessage::NewRoute(it) if it.header.kind == RouteType::Unreachable => {
-                own_destination(it)
-            }
-            _ => None,
-        });
-        let present: BTreeSet<IpNet> = present.collect();
-        let wanted: BTreeSet<IpNet> = subnets.iter().map(|subnet| (*subnet).into()).collect();
-        let superfluous = present.difference(&wanted).map(|subnet| route_to(*subnet));
-        let superfluous = superfluous.map(RouteNetlinkMessage::DelRoute).collect();
-        netlink.change(Change::Remove, superfluous).await?;
-        let missing = wanted.difference(&present).map(|subnet| {
-            let mut route = route_to(*subnet);
-            (route.header.kind, route.header.scope) = (RouteType::Unreachable, RouteScope::Link);
-            RouteNetlinkMessage::NewRoute(route)
-        });
-        match netlink.change(Change::Create, missing.collect()).await {
-            // The route of another program stays, and has the same effect.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            other => other,
+        hold_places(&self.0.host, subnets).await
+    }
+}
+
+pub(super) async fn hold_places(host: &Namespace, subnets: &BTreeSet<Ipv4Net>) -> io::Result<()> {
+    let mut netlink = Netlink::open(host).await?;
+    let mut request = RouteMessage::default();
+    request.header.address_family = AddressFamily::Inet;
+    let routes = netlink.dump(RouteNetlinkMessage::GetRoute(request)).await?;
+    let present = routes.iter().filter_map(|route| match route {
+        RouteNetlinkMessage::NewRoute(it) if it.header.kind == RouteType::Unreachable => {
+            own_destination(it)
         }
+        _ => None,
+    });
+    let present: BTreeSet<IpNet> = present.collect();
+    let wanted: BTreeSet<IpNet> = subnets.iter().map(|subnet| (*subnet).into()).collect();
+    let superfluous = present.difference(&wanted).map(|subnet| route_to(*subnet));
+    let superfluous = superfluous.map(RouteNetlinkMessage::DelRoute).collect();
+    netlink.change(Change::Remove, superfluous).await?;
+    let missing = wanted.difference(&present).map(|subnet| {
+        let mut route = route_to(*subnet);
+        (route.header.kind, route.header.scope) = (RouteType::Unreachable, RouteScope::Link);
+        RouteNetlinkMessage::NewRoute(route)
+    });
+    match netlink.change(Change::Create, missing.collect()).await {
+        // The route of another program stays, and has the same effect.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        other => other,
     }
 }

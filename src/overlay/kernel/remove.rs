@@ -1,5 +1,6 @@
 //! Removes from the kernel what outlives the agent, for a host that needs it no longer.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -7,6 +8,7 @@ use super::filter;
 use super::links::{self, Link, TUNNEL};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
+use super::placeholders::hold_places;
 use crate::netns::{Namespace, Visitor};
 use crate::nftables::remove_table;
 
@@ -20,6 +22,7 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
     let visitor = Visitor::start()?;
     let host = Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?;
     let namespaces = Namespaces::new(folder, host.clone(), visitor)?;
+    hold_places(&host, &BTreeSet::new()).await?;
     for number in namespaces.list()? {
         if let Some(namespace) = namespaces.open(number)? {
             let mut netlink = Netlink::open(&namespace).await?;

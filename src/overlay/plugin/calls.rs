@@ -3,7 +3,6 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::handshake::handshake;
 use crate::overlay::host::Overlay;
 
 /// The name of the driver, which is also the name of its socket.
@@ -33,9 +32,6 @@ pub(super) fn optional<T: std::str::FromStr>(text: &str) -> Result<Option<T>, St
 impl Overlay {
     /// Carries out a call. `None` if there is no such call.
     pub(super) async fn carry_out(&self, call: &str, body: &[u8]) -> Option<Outcome> {
-        if let Some(answer) = handshake(call) {
-            return Some(Ok(answer));
-        }
         Some(match call {
             "IpamDriver.RequestPool" => self.request_pool(body).await,
             "IpamDriver.ReleasePool" => self.release_pool(body).await,

@@ -5,8 +5,8 @@
 //! plugins"; libnetwork, "Remote Drivers" and "IPAM driver".
 
 mod calls;
-mod handshake;
 mod endpoints;
+mod handshake;
 mod networks;
 mod pools;
 mod socket;
