@@ -293,9 +293,6 @@ impl Report {
             };
             add(urgency, check.describe());
         }
-        for what in &self.of_networks {
-            add(Urgency::Critical, what.clone());
-        }
         for refused in &self.refused {
             add(Urgency::Warning, format!("host {refused}"));
         }
@@ -320,7 +317,7 @@ impl Report {
         if self.servers().count() == 2 && !self.leader.is_empty() {
             add(Urgency::Warning, self.risk_of_two_servers());
         }
-        problems.extend(self.problems_of_hosts());
+        problems.extend(self.problems_of_hosts().chain(self.problems_of_networks()));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
     }
@@ -369,6 +366,11 @@ impl Report {
                 what: format!("host {}: {what}", node.name),
             })
         })
+    }
+
+    fn problems_of_networks(&self) -> impl Iterator<Item = Problem> {
+        let problem = |what: &String| Problem { urgency: Urgency::Critical, what: what.clone() };
+        self.of_networks.iter().map(problem)
     }
 
     /// The living members whose name belongs to a node with another id.

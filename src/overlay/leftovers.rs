@@ -54,7 +54,7 @@ impl Overlay {
                 tracing::info!(?leftover, "forgetting what no container uses");
                 match leftover {
                     Leftover::Connection(id) => {
-                        drop(self.note(|state| state.endpoints.remove(&id)))
+                        drop(self.note(|state| state.endpoints.remove(&id)));
                     }
                     Leftover::Address(network, family, address) => {
                         self.release(network, family, address).await;

@@ -6,12 +6,13 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
-use bollard::query_parameters::{ListContainersOptions, ListNetworksOptions};
+use bollard::query_parameters::ListNetworksOptions;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use super::follow::{COMPARE_INTERVAL, RETRY_PAUSE, ask};
 use super::plan::{Origin, Present, Step, plan};
+use super::stopped::{connect_again, containers_of};
 use crate::agent::engine_error;
 use crate::overlay::{DRIVER, DirectoryError, NETWORK_OPTION, NetworkRecord, Overlay, Problem};
 
@@ -188,7 +189,7 @@ impl Round<'_> {
         }
         match ask(self.engine.remove_network(&network.id)).await {
             Ok(()) => {
-                tracing::info!(network = network.name, why, "removed a network from the Engine")
+                tracing::info!(network = network.name, why, "removed a network from the Engine");
             }
             Err(error) => {
                 let why = engine_error(&error);
@@ -224,12 +225,9 @@ impl Round<'_> {
         None
     }
 
-    /// A stopped container can't start if its network was replaced, so it counts too.
+    /// Waits until the network has no containers, so that none has to start while it is replaced.
     async fn renew(self, network: &Present, record: &NetworkRecord) -> Option<Problem> {
-        let filters = HashMap::from([("network".to_owned(), vec![network.name.clone()])]);
-        let options =
-            ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
-        if ask(self.engine.list_containers(Some(options))).await.ok()?.is_empty() {
+        if containers_of(self.engine, &network.name).await.ok()?.is_empty() {
             self.remove(network, "it lacks options that the cluster has").await;
             return None;
         }
@@ -243,8 +241,15 @@ impl Round<'_> {
     }
 
     async fn create(self, record: NetworkRecord) -> Option<Problem> {
-        let why = engine_error(&ask(self.engine.create_network(request(&record))).await.err()?);
         let (name, host) = (&record.name, self.overlay.host());
+        let why = match ask(self.engine.create_network(request(&record))).await {
+            Ok(created) => {
+                let why = engine_error(&connect_again(self.engine, name, &created.id).await.err()?);
+                tracing::warn!(network = name, why, "a stopped container has lost its network");
+                return None;
+            }
+            Err(error) => engine_error(&error),
+        };
         Some(Problem {
             problem: format!("Docker on {host} refuses the network {name}: {why}."),
             cure: "The agent tries again every ten seconds.".to_owned(),

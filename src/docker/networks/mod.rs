@@ -8,6 +8,7 @@ mod compare;
 mod endpoints;
 mod follow;
 mod plan;
+mod stopped;
 
 pub(super) use compare::list_networks;
 pub use follow::follow_networks;

@@ -88,6 +88,14 @@ impl NetworkRequest {
     }
 }
 
+/// The refusal to create a network anew that has stayed in the cluster.
+pub(super) fn has_other_options(NetworkRecord { name, subnet, .. }: &NetworkRecord) -> String {
+    format!(
+        "the cluster still has the network {name} ({subnet}), with other options. Remove its containers \
+         on all hosts, and then the network: portolan network rm {name}"
+    )
+}
+
 impl Overlay {
     pub(super) async fn create_network(&self, body: &[u8]) -> Outcome {
         let request: NetworkRequest = parse(body)?;
@@ -133,11 +141,7 @@ impl Overlay {
             return amended.await.map_err(|error| text(&error));
         }
         if network.ipv6 != ipv6 || !stored.has_effect_of(&options) {
-            let name = &network.name;
-            return Err(format!(
-                "the cluster has the network {name} with the subnet {subnet} and other options; \
-                 \"portolan network rm {name}\" removes it"
-            ));
+            return Err(has_other_options(&network));
         }
         Ok(network)
     }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::{NETWORK_OPTION, Outcome, optional, parse};
+use super::networks::has_other_options;
 use crate::overlay::addresses::Family;
 use crate::overlay::directory::NewNetwork;
 use crate::overlay::host::{Overlay, text};
@@ -108,10 +109,11 @@ impl Overlay {
         };
         let is_missing =
             |it: &NetworkRecord| !it.name.is_empty() && !state.has_in_engine(it.number);
-        let network = if let Some(found) =
-            networks.into_iter().find(|it| is_missing(it) && is_meant(it))
+        let network = if let Some(found) = networks.iter().find(|it| is_missing(it) && is_meant(it))
         {
-            found
+            found.clone()
+        } else if let Some(kept) = networks.iter().find(|it| returning.contains(&it.number)) {
+            return Err(has_other_options(kept));
         } else {
             let new = NewNetwork { subnet, host: self.host().to_owned(), ..NewNetwork::default() };
             self.directory().create_with(&new, options).await.map_err(|error| text(&error))?
