@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst partition resize rolling encryption
-.PHONY: pressure containers network-speed network-steps network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -91,6 +91,8 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/recipes target/release/portolan
 	tests/hosts/cni target/release/portolan
 	tests/hosts/tunnel target/release/portolan
+	.ci/peers
+	STEPS=100 tests/hosts/parity target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture
 
@@ -102,6 +104,11 @@ network-speed: build ## the network between containers on two hosts; Docker's ov
 network-steps: build ## random steps on three hosts with Docker, and whether any host differs at the end: STEPS, SEED
 	tests/hosts/engines get
 	STEPS=$${STEPS:-1000} tests/hosts/drift target/release/portolan
+
+network-parity: build ## random operations of Docker on bridges and on networks over three hosts, and whether containers see a difference: STEPS, SEED
+	tests/hosts/engines get
+	.ci/peers
+	tests/hosts/parity target/release/portolan
 
 network-scale: build ## 200 hosts with simulated containers: what agents cost, how soon all know a new container: SIZE, CONTAINERS, ROUNDS
 	tests/hosts/scale target/release/portolan
