@@ -25,6 +25,7 @@ use crate::time;
 
 use super::container::{Container, short_id};
 use super::names::Reporter;
+use super::process::engine_runs;
 use super::register::Registrar;
 use super::scripts::{SCRIPT_OF_IMAGE, remove_scripts_of_image};
 use super::service::Options;
@@ -54,8 +55,6 @@ const EVENTS: [&str; 11] = [
     "connect",
     "disconnect",
 ];
-/// The file that exists while a Docker Engine with default options runs.
-pub(super) const ENGINE_RUNS: &str = "/run/docker.pid";
 
 /// What connects the containers of this host with others. Both parts may be off.
 #[derive(Clone, Default)]
@@ -91,16 +90,16 @@ pub async fn follow_engine(
 ) {
     let registrar = Registrar::new(agent.clone(), options);
     let mut known = BTreeMap::new();
-    let (mut last_problem, mut had_file) = (LastProblem::default(), false);
+    let (mut last_problem, mut has_run) = (LastProblem::default(), false);
     let attempts = async {
         loop {
             // systemd starts a stopped Engine as soon as somebody connects to its socket.
-            let was_stopped = had_file && !Path::new(ENGINE_RUNS).exists();
+            let was_stopped = has_run && !engine_runs();
             if was_stopped {
                 registrar.problems.engine_fails("it is stopped");
             } else {
                 let Err(error) =
-                    Follower::run(&registrar, &networking, &mut known, &mut had_file).await;
+                    Follower::run(&registrar, &networking, &mut known, &mut has_run).await;
                 let why = engine_error(&error);
                 registrar.problems.engine_fails(&why);
                 if last_problem.is_new(&why) {
@@ -194,7 +193,7 @@ impl Follower<'_> {
         registrar: &Registrar,
         networking: &Networking,
         known: &mut BTreeMap<String, Known>,
-        had_file: &mut bool,
+        has_run: &mut bool,
     ) -> Result<Infallible, Error> {
         let engine = Docker::connect_with_defaults()?;
         let began = time::wall_seconds();
@@ -225,7 +224,7 @@ impl Follower<'_> {
             tasks: FuturesUnordered::new(),
         };
         follower.look_at_all().await?;
-        *had_file = Path::new(ENGINE_RUNS).exists();
+        *has_run |= engine_runs();
         registrar.problems.engine_answers();
         tracing::info!("following the Docker Engine");
         let mut ticks = interval_at(Instant::now() + COMPARE_INTERVAL, COMPARE_INTERVAL);

@@ -27,6 +27,7 @@ mod names;
 mod networks;
 mod place;
 mod problems;
+mod process;
 mod register;
 mod remove;
 mod restart;

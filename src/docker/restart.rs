@@ -4,7 +4,6 @@
 //! down. The only trace is the error in the container's state, which then has the name of the driver.
 
 use std::collections::{BTreeSet, HashMap};
-use std::path::Path;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -13,8 +12,8 @@ use bollard::models::{ContainerInspectResponse, RestartPolicyNameEnum};
 use bollard::query_parameters::ListContainersOptions;
 use tokio::time::{Instant, sleep};
 
-use super::follow::ENGINE_RUNS;
 use super::networks::list_networks;
+use super::process::engine_runs;
 use crate::agent::engine_error;
 use crate::lifecycle::Shutdown;
 use crate::overlay::{DRIVER, Overlay};
@@ -38,13 +37,13 @@ pub async fn restart_refused(overlay: Overlay, mut shutdown: Shutdown) {
 }
 
 async fn rounds(overlay: &Overlay) {
-    let (mut pause, mut first_answer, mut had_file) = (FIRST_PAUSE, None, false);
+    let (mut pause, mut first_answer, mut has_run) = (FIRST_PAUSE, None, false);
     let mut failed = BTreeSet::new();
     loop {
-        let has_file = Path::new(ENGINE_RUNS).exists();
-        had_file |= has_file;
+        let runs = engine_runs();
+        has_run |= runs;
         // systemd starts a stopped Engine as soon as somebody connects to its socket.
-        let may_ask = has_file || (!had_file && !overlay.engine_networks().is_empty());
+        let may_ask = runs || (!has_run && !overlay.engine_networks().is_empty());
         if may_ask && round(&mut failed).await.is_ok() {
             let since = first_answer.get_or_insert_with(Instant::now).elapsed();
             if since > if failed.is_empty() { SEARCH_MAX } else { ATTEMPTS_MAX } {

@@ -1,6 +1,5 @@
 //! Repeats the comparisons with the Engine.
 
-use std::path::Path;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -10,7 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::compare::Networks;
 use super::endpoints::Endpoints;
 use crate::agent::engine_error;
-use crate::docker::follow::{ANSWER_MAX, ENGINE_RUNS};
+use crate::docker::follow::ANSWER_MAX;
+use crate::docker::process::engine_runs;
 use crate::lifecycle::Shutdown;
 use crate::overlay::Overlay;
 use crate::telemetry::LastProblem;
@@ -73,7 +73,7 @@ struct Attempts<'a> {
     /// What the log says about an error.
     failure: &'static str,
     last_problem: LastProblem,
-    had_file: bool,
+    has_run: bool,
     had_networks: bool,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Attempts<'a> {
             overlay,
             failure,
             last_problem: LastProblem::default(),
-            had_file: false,
+            has_run: false,
             had_networks: false,
         }
     }
@@ -96,7 +96,7 @@ impl<'a> Attempts<'a> {
             return Err(COMPARE_INTERVAL);
         }
         // systemd starts a stopped Engine as soon as somebody connects to its socket.
-        if self.had_file && !Path::new(ENGINE_RUNS).exists() {
+        if self.has_run && !engine_runs() {
             return Err(RETRY_PAUSE);
         }
         Docker::connect_with_defaults().map_err(|error| self.pause(Err(error)))
@@ -105,7 +105,7 @@ impl<'a> Attempts<'a> {
     /// How long to wait after a comparison.
     fn pause(&mut self, outcome: Result<Duration, Error>) -> Duration {
         if outcome.is_ok() {
-            self.had_file = Path::new(ENGINE_RUNS).exists();
+            self.has_run |= engine_runs();
         }
         outcome.unwrap_or_else(|error| {
             let why = engine_error(&error);
