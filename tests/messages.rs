@@ -179,6 +179,8 @@ async fn status_says_at_once_why_a_new_check_fails() {
     );
     let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[&config]);
     agent.start();
+    // Until the agent listens, the command itself reports a refused connection.
+    until_printed(&agent, "status", "service web on n1").await;
     let (code, out) = until_printed(&agent, "status", "connection refused").await;
     assert!(code == 2 && out.contains("service web on n1 is critical"), "{out}");
     assert_eq!(agent.logged("ports.https").len(), 1);
