@@ -328,6 +328,11 @@ impl Report {
     }
 
     fn why_no_leader(&self) -> String {
+        if self.members.len() == 1 {
+            return "there is no leader, and this host knows no other member. If it has left a \
+                    cluster, run the line here that \"portolan cluster token\" prints on a member"
+                .to_owned();
+        }
         let mut missing = self.voters();
         let voters = missing.len();
         missing.retain(|name| !self.servers().any(|server| server.name == *name));
@@ -510,11 +515,22 @@ mod tests {
 
     fn status(line: &[&str], members: &str, leader: &str, checks: &str) -> (u8, String) {
         let nodes = (200, r#"[{"Node":"h1","ID":""},{"Node":"H2","ID":"2"}]"#);
-        let answers = [AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes];
-        let (code, out, err, requests) = run_with(line, &answers);
+        let last = if leader == "\"\"" { (200, r#"{"Servers":[]}"#) } else { (200, "[]") };
+        let answers = [AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes, last];
+        let (code, out, err, _) = run_with(line, &answers);
         assert_eq!(err, "");
-        assert_eq!(requests.len(), 6, "{requests:?}");
         (code, out)
+    }
+
+    #[test]
+    fn only_an_earlier_version_may_fail_to_report_the_networks() {
+        let (members, leader) = (members(1, "0.2.0"), (200, "\"10.0.0.1:8300\""));
+        for (answer, expected) in [(404, 0), (500, 2)] {
+            let none = (200, "[]");
+            let answers = [AGENT, (200, &*members), leader, SERVICES, none, none, (answer, "no")];
+            let (code, out, _, _) = run_with(&["status"], &answers);
+            assert_eq!((code, out.contains("networks can't be read")), (expected, expected == 2));
+        }
     }
 
     #[test]

@@ -1,13 +1,17 @@
 //! Removes the networks of the cluster from the Engine, for a host that needs them no longer.
 //!
 //! Without their driver, the Engine can't remove them, and waits for it whenever one of their containers
-//! starts or stops.
+//! starts or stops. A network that has containers is replaced by a bridge of the same name: the Engine
+//! refuses to start a container whose first network is gone.
 
 use std::collections::BTreeMap;
 
 use bollard::Docker;
 use bollard::errors::Error;
-use bollard::models::{ContainerSummary, NetworkConnectRequest, NetworkDisconnectRequest};
+use bollard::models::{
+    ContainerSummary, EndpointSettings, Network, NetworkConnectRequest, NetworkCreateRequest,
+    NetworkDisconnectRequest,
+};
 use bollard::query_parameters::ListContainersOptions;
 
 use super::networks::list_networks;
@@ -16,7 +20,6 @@ use crate::agent::engine_error;
 /// The network through which the Engine connects the containers of our networks to the outside. It
 /// creates this network whenever it needs it.
 const GATEWAY_NETWORK: &str = "docker_gwbridge";
-const DEFAULT_NETWORK: &str = "bridge";
 
 /// What was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,15 +28,13 @@ pub enum Removal {
     Removed(String),
     /// A network stays, because containers use it.
     Kept(String),
-    /// A container has lost a network.
-    Disconnected {
+    /// A container has lost a network of the cluster, and is in a bridge of the same name.
+    Moved {
         /// The container's name.
         container: String,
         /// The network's name.
         network: String,
     },
-    /// A container that had no network left is on the default bridge, so that its ports stay published.
-    Bridged(String),
 }
 
 /// The Engine can't be reached, or has refused a step.
@@ -42,7 +43,7 @@ pub enum Removal {
 pub struct RemovalError(Error);
 
 /// Removes the networks of our driver, and reports each step. Those that containers use, also stopped
-/// ones, stay with `keep_used`; otherwise their containers are disconnected. A host without an Engine
+/// ones, stay with `keep_used`; otherwise each is replaced by a bridge. A host without an Engine
 /// has nothing to remove.
 ///
 /// # Errors
@@ -70,66 +71,80 @@ async fn remove_from(
     }
     let all = ListContainersOptions { all: true, ..ListContainersOptions::default() };
     let containers = engine.list_containers(Some(all)).await?;
-    let mut users: Vec<User> = containers.into_iter().map(User::new).collect();
     let mut outcome = Ok(());
     for network in networks {
-        let (name, id) = (network.name.unwrap_or_default(), network.id.unwrap_or_default());
-        let is_it = |key: &String, its: &String| *its == id || (its.is_empty() && *key == name);
-        let uses = |user: &User| user.networks.iter().any(|(key, its)| is_it(key, its));
-        if keep_used && users.iter().any(uses) {
+        let name = network.name.clone().unwrap_or_default();
+        let users = containers.iter().filter(|container| is_in(container, &network));
+        let users: Vec<_> = users.map(name_of).collect();
+        if keep_used && !users.is_empty() {
             report(Removal::Kept(name));
-            continue;
+        } else {
+            outcome = outcome.and(replace(engine, network, users, report).await);
         }
-        for user in users.iter_mut().filter(|user| uses(user)) {
-            user.networks.retain(|key, its| !is_it(key, its));
-            let is_internal = network.internal.unwrap_or_default();
-            outcome = outcome.and(user.disconnect(engine, &name, is_internal, report).await);
-        }
-        let removed = engine.remove_network(&id).await;
-        outcome = outcome.and(removed.map(|()| report(Removal::Removed(name))));
     }
     drop(engine.remove_network(GATEWAY_NETWORK).await); // the Engine refuses this while it is in use
     outcome
 }
 
-/// A container.
-struct User {
-    name: String,
-    /// The ids of its networks by their names. A container that has never run may have no ids.
-    networks: BTreeMap<String, String>,
-    publishes: bool,
+/// A container that has never run may have only the name of its network.
+fn is_in(container: &ContainerSummary, network: &Network) -> bool {
+    let networks = container.network_settings.iter().flat_map(|it| it.networks.iter().flatten());
+    networks.into_iter().any(|(name, endpoint)| match endpoint.network_id.as_deref() {
+        None | Some("") => Some(name) == network.name.as_ref(),
+        id => id == network.id.as_deref(),
+    })
 }
 
-impl User {
-    fn new(container: ContainerSummary) -> Self {
-        let networks = container.network_settings.and_then(|settings| settings.networks);
-        let networks = networks.unwrap_or_default().into_iter();
-        // The other names are those of links: /web/db.
-        let names = container.names.unwrap_or_default().into_iter();
-        let mut names = names.map(|name| name.trim_start_matches('/').to_owned());
-        Self {
-            name: names.find(|name| !name.contains('/')).or(container.id).unwrap_or_default(),
-            networks: networks.map(|(key, it)| (key, it.network_id.unwrap_or_default())).collect(),
-            publishes: container.ports.iter().flatten().any(|port| port.public_port.is_some()),
-        }
-    }
+fn name_of(container: &ContainerSummary) -> String {
+    // The other names are those of links: /web/db.
+    let mut names = container.names.iter().flatten().map(|name| name.trim_start_matches('/'));
+    names.find(|name| !name.contains('/')).or(container.id.as_deref()).unwrap_or("").to_owned()
+}
 
-    async fn disconnect(
-        &self,
-        engine: &Docker,
-        network: &str,
-        is_internal: bool,
-        report: &mut impl FnMut(Removal),
-    ) -> Result<(), Error> {
-        let container = || self.name.clone();
-        let request = NetworkDisconnectRequest { container: container(), force: Some(true) };
-        engine.disconnect_network(network, request).await?;
-        report(Removal::Disconnected { container: container(), network: network.to_owned() });
-        if self.networks.is_empty() && self.publishes && !is_internal {
-            let request = NetworkConnectRequest { container: container(), endpoint_config: None };
-            engine.connect_network(DEFAULT_NETWORK, request).await?;
-            report(Removal::Bridged(container()));
-        }
-        Ok(())
+/// Removes a network. If it has `containers`, they get a bridge with its name and keep their aliases.
+async fn replace(
+    engine: &Docker,
+    network: Network,
+    containers: Vec<String>,
+    report: &mut impl FnMut(Removal),
+) -> Result<(), Error> {
+    let name = network.name.unwrap_or_default();
+    let mut aliases = BTreeMap::new();
+    let mut outcome = Ok(());
+    for container in containers {
+        let disconnected = disconnect(engine, &container, &name).await;
+        outcome = outcome.and(disconnected.map(|its| drop(aliases.insert(container, its))));
     }
+    if let Err(error) = engine.remove_network(&network.id.unwrap_or_default()).await {
+        return outcome.and(Err(error));
+    }
+    report(Removal::Removed(name.clone()));
+    if aliases.is_empty() {
+        return outcome;
+    }
+    // With the labels, Compose still knows the network as its own.
+    let Network { internal, labels, .. } = network;
+    let bridge =
+        NetworkCreateRequest { name: name.clone(), internal, labels, ..Default::default() };
+    let id = engine.create_network(bridge).await?.id;
+    for (container, aliases) in aliases {
+        let endpoint_config = Some(EndpointSettings { aliases, ..EndpointSettings::default() });
+        let request = NetworkConnectRequest { container: container.clone(), endpoint_config };
+        let connected = engine.connect_network(&id, request).await;
+        let moved = Removal::Moved { container, network: name.clone() };
+        outcome = outcome.and(connected.map(|()| report(moved)));
+    }
+    outcome
+}
+
+/// Returns the aliases that the container had in the network.
+async fn disconnect(
+    engine: &Docker,
+    container: &str,
+    network: &str,
+) -> Result<Option<Vec<String>>, Error> {
+    let settings = engine.inspect_container(container, None).await?.network_settings;
+    let request = NetworkDisconnectRequest { container: container.to_owned(), force: Some(true) };
+    engine.disconnect_network(network, request).await?;
+    Ok(settings.and_then(|settings| settings.networks?.remove(network)?.aliases))
 }

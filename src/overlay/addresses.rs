@@ -208,7 +208,9 @@ impl Overlay {
         let before = self.state();
         for (network, blocks) in before.blocks {
             let lost = self.directory().lost_blocks(network, self.host(), &blocks).await;
-            let lost = lost.map_err(|error| text(&error))?;
+            let (lost, singles) = lost.map_err(|error| text(&error))?;
+            // An earlier version that has run here in between has dropped them from the journal.
+            self.note(|state| state.singles.extend(singles.iter().map(|it| (network, *it))));
             if !lost.is_empty() {
                 tracing::warn!(network, ?lost, "another host has these addresses of this host");
                 self.note(|state| {

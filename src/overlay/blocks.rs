@@ -36,6 +36,11 @@ impl Owners<'_> {
         self.owner(block) == Some(self.host)
     }
 
+    fn singles_in(&self, block: Ipv4Net) -> impl Iterator<Item = Ipv4Addr> {
+        let inside = self.entries.keys().filter(move |it| is_single(**it) && block.contains(*it));
+        inside.map(Ipv4Net::addr)
+    }
+
     /// The other hosts that own anything.
     pub(super) fn others(&self) -> BTreeSet<&str> {
         let owners = self.entries.keys().filter_map(|block| self.owner(*block));
@@ -128,8 +133,7 @@ impl Directory {
     ///
     /// If the store can't be reached.
     pub(super) async fn singles_in(&self, network: u32, block: Ipv4Net) -> Result<Vec<Ipv4Addr>> {
-        let all = self.owners(network, "").await?.entries.into_keys();
-        Ok(all.filter(|it| is_single(*it) && block.contains(it)).map(|it| it.addr()).collect())
+        Ok(self.owners(network, "").await?.singles_in(block).collect())
     }
 
     /// The names of all hosts in the catalog, also of those that have failed.
@@ -141,7 +145,8 @@ impl Directory {
         })
     }
 
-    /// Returns those of the blocks that belong to another host. A block that has no owner in the store,
+    /// Returns those of the blocks that belong to another host, and the single addresses inside the
+    /// others. A block that has no owner in the store,
     /// as with an old backup, belongs to `host` again.
     ///
     /// # Errors
@@ -152,7 +157,7 @@ impl Directory {
         network: u32,
         host: &str,
         blocks: &[Ipv4Net],
-    ) -> Result<Vec<Ipv4Net>> {
+    ) -> Result<(Vec<Ipv4Net>, Vec<Ipv4Addr>)> {
         let owners = self.owners(network, host).await?;
         let mut lost = Vec::new();
         for block in blocks {
@@ -168,7 +173,7 @@ impl Directory {
                 lost.push(*block);
             }
         }
-        Ok(lost)
+        Ok((lost, blocks.iter().flat_map(|block| owners.singles_in(*block)).collect()))
     }
 
     /// The index at which this host took a block. `None` if the block isn't its own.

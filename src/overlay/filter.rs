@@ -7,12 +7,24 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::check::Problem;
 use super::host::Overlay;
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::telemetry::LastProblem;
 
 /// How often the filter is compared with the kernel. The reload of a firewall can remove it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Describes a host whose tunnel accepts packets from every sender.
+pub(super) fn problem(host: &str, why: &str) -> Problem {
+    Problem {
+        problem: format!("{host} can't filter UDP port 4789: {why}."),
+        cure: format!(
+            "Until this is mended, strangers can send packets into the networks. The kernel of \
+             {host} needs the modules nf_tables and nft_fib_inet; the agent's log has details."
+        ),
+    }
+}
 
 impl Overlay {
     /// Starts the task that keeps the filter. Each tunnel that is created afterwards has the filter first.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Problem;
 use super::directory::{Directory, Result, json, parse};
+use super::filter;
 use super::host::Overlay;
 use super::layout::DIVIDED_LENGTH_MAX;
 use super::options::NetworkOptions;
@@ -159,6 +160,9 @@ impl Overlay {
     ) -> bool {
         let Some(session) = self.state().lease else { return false };
         problems.extend(self.address_problems());
+        if let Err(error) = self.inner.kernel.keep_filter().await {
+            problems.push(filter::problem(self.host(), &error.kind().to_string()));
+        }
         problems.truncate(ITEMS_MAX);
         let networks = networks.into_iter().take(ITEMS_MAX).collect();
         let value = json(&Surroundings { routes: routes(), networks, problems });

@@ -170,15 +170,22 @@ impl Join {
                 }
                 self.place.must_be_free()?;
             }
-            Some(false) => {}
-            Some(true) => return console.fail("This host is a server of this cluster already"),
+            Some(true)
+                if self.place.no_start || self.agent_only || self.place.has_leader().await? =>
+            {
+                return console.fail("This host is a server of this cluster already");
+            }
+            // After `leave`, the first server of a cluster knows the address of no other member.
+            Some(_) => {}
         }
         let bind = self.place.bind.map_or_else(|| address_towards(token.address), Ok);
         let bind = bind.map_err(|why| anyhow!("{why}"))?;
         if bind == token.address {
             return console.fail(format_args!("The token is of this host itself, {bind}"));
         }
-        let mut membership = Membership { token, bind, role: Role::Agent };
+        let was_server = earlier == Some(true);
+        let role = if was_server { Role::Server } else { Role::Agent };
+        let mut membership = Membership { token, bind, role };
         self.place.write(&membership)?;
         if self.place.no_start {
             return self.place.print_start(console, &membership.token);
@@ -191,6 +198,11 @@ impl Join {
             }
             api => api?,
         };
+        if was_server {
+            console
+                .print(format_args!("This host is a server of the cluster again, at {bind}."))?;
+            return Ok(DONE);
+        }
         let lock = if self.agent_only { None } else { take_lock(&api).await? };
         if let Some(session) = lock {
             membership.role = Role::Server;
@@ -323,13 +335,18 @@ impl Place {
         std::fs::remove_dir_all(&keys).with_context(|| format!("Error removing {}", keys.display()))
     }
 
+    /// Whether the agent runs and knows a leader.
+    async fn has_leader(&self) -> Result<bool> {
+        let leader = self.target.open()?.get_json::<String>("status/leader", &[]).await;
+        Ok(leader.is_ok_and(|leader| !leader.is_empty()))
+    }
+
     /// Waits until the agent answers and its cluster has a leader. Fails at once with [`KeyRefused`].
     async fn wait_for_leader(&self) -> Result<Api> {
         let api = self.target.open()?;
         let until = Instant::now() + ANSWER_MAX;
         loop {
-            let leader = api.get_json::<String>("status/leader", &[]).await;
-            if leader.is_ok_and(|leader| !leader.is_empty()) {
+            if self.has_leader().await? {
                 return Ok(api);
             }
             let agent = api.get_json::<Value>("agent/self", &[]).await;

@@ -7,7 +7,7 @@ use crate::docker::Removal;
 use crate::{node, plugin_proxy};
 
 /// Removes the networks of the cluster from this host, whose agent must be stopped. Their containers
-/// are disconnected and go on running. Other hosts keep the networks.
+/// go on running in bridges of the same names. Other hosts keep the networks.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct RemoveNetworks {
     /// Keep the networks that containers use.
@@ -50,12 +50,9 @@ fn describe(step: &Removal) -> String {
     match step {
         Removal::Removed(network) => format!("Removed the network {network} from Docker."),
         Removal::Kept(network) => format!("The network {network} stays: containers use it."),
-        Removal::Disconnected { container, network } => {
-            format!("Disconnected the container {container} from {network}.")
-        }
-        Removal::Bridged(container) => {
+        Removal::Moved { container, network } => {
             format!(
-                "Connected {container} to the network bridge, so that its ports stay published."
+                "Moved the container {container} to a bridge named {network}, with a new address."
             )
         }
     }

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
+use crate::cli::answer::StatusError;
 use crate::cli::api::Api;
 use crate::cli::columns::table;
 use crate::cli::console::{Console, DONE, FAILED};
@@ -53,8 +54,12 @@ struct Problem {
 
 /// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.
 pub(in crate::cli) async fn problems(api: &Api) -> Vec<String> {
-    let found: Vec<Problem> =
-        api.get_json("internal/network-problems", &[]).await.unwrap_or_default();
+    let is_unknown = |error: &StatusError| error.status == 404;
+    let found: Vec<Problem> = match api.get_json("internal/network-problems", &[]).await {
+        Ok(found) => found,
+        Err(error) if error.downcast_ref().is_some_and(is_unknown) => Vec::new(),
+        Err(error) => return vec![format!("the state of the networks can't be read: {error:#}")],
+    };
     found.iter().map(|Problem { problem, cure }| format!("{problem} {cure}")).collect()
 }
 

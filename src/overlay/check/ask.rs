@@ -68,7 +68,9 @@ impl Directory {
         // All records of the check disappear with its lease, which also ends by itself.
         drop(self.client().write(Command::SessionDestroy(lease)).await);
         let mut report = CheckReport::new(&request, &findings?, members);
-        report.problems.extend(self.problems().await?);
+        let mut published = self.problems().await?;
+        published.retain(|problem| !report.problems.contains(problem));
+        report.problems.extend(published);
         Ok(report)
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::records::{Finding, Request};
 use crate::model::{Member, MemberStatus};
+use crate::overlay::filter;
 use crate::overlay::kernel::VXLAN_BYTES;
 
 /// How many hosts are named in one sentence.
@@ -143,12 +144,7 @@ impl CheckReport {
     /// Hosts whose tunnel accepts packets from every sender.
     fn explain_filters(&mut self, findings: &BTreeMap<String, Finding>) {
         for (host, finding) in findings {
-            let Some(why) = &finding.unfiltered else { continue };
-            let cure = format!(
-                "Until this is mended, strangers can send packets into the networks. The kernel of \
-                 {host} needs the modules nf_tables and nft_fib_inet; the agent's log has details."
-            );
-            self.add(format!("{host} can't filter UDP port 4789: {why}."), cure);
+            self.problems.extend(finding.unfiltered.as_ref().map(|why| filter::problem(host, why)));
         }
     }
 
