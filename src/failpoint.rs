@@ -1,4 +1,4 @@
-//! Lists the failpoints of this crate. Tests can set these failpoints and those of the raft crate.
+//! Lists the failpoints of the program. Tests can set these failpoints and those of the raft crate.
 //!
 //! A failpoint is a named point in the code at which a test can inject an error, a delay or a
 //! crash. Without the feature `failpoints`, a failpoint compiles to nothing, and only the table of
@@ -7,12 +7,12 @@
 //! With the feature, there are two ways to set failpoints. The environment variable
 //! `FAILPOINTS=name=actions;…` sets them when the process starts. With `PORTOLAN_FAILPOINTS=/path`,
 //! the process listens on this Unix socket for lines `name=actions`, and answers each line with
-//! `ok` or an error; the line `list` returns all names. [`mod@raft::failpoint`] describes the
+//! `ok` or an error; the line `list` returns all names. [`mod@support::failpoint`] describes the
 //! actions.
 
-use raft::failpoint::{Point, fails, stops};
+use support::failpoint::{Point, fails, stops};
 
-/// Every failpoint of this crate.
+/// Every failpoint outside of the raft crate.
 pub const POINTS: &[Point] = &[
     stops("checkpoint.make.after"),
     fails("checkpoint.make.before"),
@@ -59,7 +59,7 @@ mod control {
 
     /// The failpoints of this crate and of the raft crate.
     fn points() -> Vec<Point> {
-        raft::failpoint::POINTS.iter().chain(POINTS).copied().collect()
+        server::RAFT_FAILPOINTS.iter().chain(POINTS).copied().collect()
     }
 
     /// Sets the failpoints that `FAILPOINTS` lists, and starts to listen on the socket if
@@ -116,6 +116,6 @@ mod control {
     fn set(line: &str) -> Result<(), String> {
         let (name, actions) =
             line.split_once('=').ok_or_else(|| format!("{line:?} is not name=actions"))?;
-        raft::failpoint::set(&points(), name.trim(), actions)
+        support::failpoint::set(&points(), name.trim(), actions)
     }
 }

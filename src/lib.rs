@@ -3,50 +3,29 @@
 // `failpoint!` marks a point at which tests can inject a failure. Without the feature `failpoints`,
 // the macro does nothing.
 #[macro_use(failpoint)]
-extern crate raft;
+extern crate support;
 
-// The modules follow in the order of their layers: each imports only modules that stand before it.
-// `tests/tidy.rs` has the exact table.
-
-pub mod failpoint;
 #[cfg(feature = "fuzz")]
-pub mod fuzz;
+pub use base::fuzz;
+pub use base::{codec, lifecycle, limits, model, netns, proxy, seal, telemetry, time};
+pub use discovery::{agent, container_dns, dns, docker};
+pub use overlay;
+pub use server::{replica, store, watch};
 
-pub mod limits;
-pub mod time;
+/// The crate `client`, with the connections to servers that this program uses.
+pub mod client {
+    pub use client::*;
 
-pub mod codec;
-pub mod lifecycle;
-pub mod netns;
-mod nftables;
-pub mod proxy;
-pub mod seal;
-pub mod telemetry;
-
-pub mod memory;
-
-pub mod model;
-
-pub mod config;
-pub mod gossip;
-pub mod store;
-pub mod watch;
-
-pub mod replica;
-
-pub mod client;
-
-pub mod agent;
-
-pub mod dns;
-pub mod http;
-
-pub mod container_dns;
-pub mod overlay;
-
-pub mod docker;
-pub mod plugin_proxy;
-
-pub mod node;
+    /// Sends requests to the servers, for an agent without a replica.
+    pub type Remote = client::Remote<server::replica::ServerClient>;
+}
 
 pub mod cli;
+pub mod config;
+pub mod failpoint;
+pub mod gossip;
+pub mod http;
+pub mod memory;
+pub mod node;
+pub mod plugin_proxy;
+mod snapshot;

@@ -190,7 +190,7 @@ async fn a_snapshot_goes_round() {
     assert_eq!(saved.status, 200, "{}", saved.text());
     servers[2].done("/v1/kv/kept", "later").await;
     servers[2].done("/v1/kv/late", "later").await;
-    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let client = base::http_client::builder().build().expect("a client");
     let url = format!("http://{}/v1/snapshot", servers[2].address());
     let restored = client.put(url).body(saved.body).send().await.expect("an answer");
     assert_eq!(restored.status().as_u16(), 200);

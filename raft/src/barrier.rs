@@ -4,13 +4,13 @@
 //! only what was acknowledged before the request began. So each caller needs a request that begins
 //! after the caller has arrived.
 
+use support::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::limits::BARRIER_QUEUE;
 use crate::read_index::ReadIndex;
 use crate::status::Status;
-use crate::tasks::Tasks;
 use crate::wal::LogPosition;
 
 /// A caller that waits for a read index. It receives `None` if there is no leader.

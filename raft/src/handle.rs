@@ -14,6 +14,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, Instant as _, ServerState};
 use parking_lot::Mutex;
+use support::tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -28,7 +29,6 @@ use crate::read_index::is_reached;
 use crate::snapshot::SnapshotStore;
 use crate::start::start;
 use crate::status::{Leadership, Status, majority_age};
-use crate::tasks::Tasks;
 use crate::types::{Core, Position, Types};
 use crate::wal::Wal;
 

@@ -66,11 +66,12 @@
 //!   through the same writer, so that they reach the disk in the order in which they were
 //!   requested.
 
-#[macro_use]
+#[macro_use(failpoint)]
+extern crate support;
+
 pub mod failpoint;
 
 mod barrier;
-pub mod codec;
 mod error;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
@@ -91,7 +92,6 @@ mod start;
 mod status;
 #[cfg(test)]
 mod storage_suite;
-mod tasks;
 mod types;
 mod wal;
 
@@ -102,4 +102,5 @@ pub use options::{NodeId, Options, Peer, Sync};
 pub use peer::{Caller, CallerOptions, Encryption, Halves, Listener, ReadHalf, WriteHalf};
 pub use recover::{FolderSummary, Recovery};
 pub use status::{Leadership, Status};
-pub use tasks::{Shutdown, Tasks};
+pub use support::codec;
+pub use support::tasks::{Shutdown, Tasks};

@@ -16,9 +16,6 @@ pub(crate) const BATCH_ENTRIES: usize = 1024;
 /// Maximum size of a frame's body in the peer protocol, in bytes.
 pub(crate) const FRAME_BYTES_MAX: usize = 16 * MIB;
 
-/// Maximum memory for decoding one value with `codec`, in bytes.
-pub(crate) const CODEC_BYTES_MAX: usize = 16 * MIB;
-
 /// Maximum number of requests that wait for the writer of the log.
 pub(crate) const WAL_QUEUE: usize = 1024;
 
@@ -133,10 +130,6 @@ pub(crate) const ANSWER_PART: usize = MIB;
 /// Maximum memory for all answers that a node sends in parts, in KiB: enough for two answers of the
 /// maximum length. The value is the number of permits of a semaphore, so one permit is 1 KiB.
 pub(crate) const ANSWERS_KIB: usize = 512 * 1024;
-
-/// Maximum memory for decoding one answer, in bytes. The decoder counts eight bytes even for a
-/// small number, so this limit is higher than the maximum length of an answer.
-pub(crate) const ANSWER_DECODED_MAX: usize = 4 * ANSWER_BYTES_MAX;
 
 /// Maximum time to connect to a peer and to exchange the first frames.
 pub(crate) const CONNECT_WAIT: Duration = Duration::from_millis(1500);

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use support::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::codec;
@@ -22,7 +23,6 @@ use crate::limits::{
     BATCH_BYTES, BATCH_ENTRIES, MACHINE_QUEUE, SNAPSHOT_RETRY_FIRST, SNAPSHOT_RETRY_LONGEST,
 };
 use crate::snapshot::{SnapshotFolder, SnapshotStore};
-use crate::tasks::Tasks;
 use crate::types::{self, LogId, Payload, Position, StoredMembership, Types};
 use crate::wal::LogPosition;
 
@@ -112,7 +112,7 @@ impl Machine {
         fault: watch::Sender<Option<String>>,
     ) -> Result<Machine, Fault> {
         let (commands, queue) = mpsc::channel(MACHINE_QUEUE);
-        tasks.spawn_thread("raft-apply", run(machine, queue))?;
+        tasks.spawn_thread("raft-apply", run(machine, queue)).map_err(|e| Fault(e.to_string()))?;
         Ok(Machine { commands, fault })
     }
 

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::StorageHelper;
+use support::tasks::Tasks;
 use tokio::sync::watch;
 
 use crate::codec;
@@ -28,7 +29,6 @@ use crate::machine::{Adapter, Machine, StateMachine};
 use crate::options::{NodeId, Options, Peer};
 use crate::snapshot::SnapshotStore;
 use crate::start::open_log;
-use crate::tasks::Tasks;
 use crate::types::{self, MembershipRecord, Position, StoredMembership};
 use crate::wal::{Kind, LogPosition, VoteRecord, Wal};
 

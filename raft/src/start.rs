@@ -15,6 +15,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
+use support::tasks::{Tasks, blocking};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
@@ -31,7 +32,6 @@ use crate::read_index::ReadIndex;
 use crate::schedule::Schedule;
 use crate::snapshot::SnapshotStore;
 use crate::status::{Configurations, Leadership, Status, majority_age};
-use crate::tasks::{Tasks, blocking};
 use crate::types::{Core, Position};
 use crate::wal::{Wal, WalOptions};
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::testing::log::{StoreBuilder, Suite};
+use support::tasks::Tasks;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -14,7 +15,6 @@ use crate::log::LogStore;
 use crate::machine::{Adapter, CheckpointJob, Entry, Machine, StateMachine};
 use crate::options::Sync;
 use crate::snapshot::SnapshotStore;
-use crate::tasks::Tasks;
 use crate::types::Types;
 use crate::wal::{Wal, WalOptions};
 

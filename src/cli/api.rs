@@ -58,10 +58,9 @@ impl Api {
         login: &Login,
         query: Vec<(&'static str, String)>,
     ) -> Result<Self> {
-        let mut builder = Client::builder()
+        let mut builder = base::http_client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
-            .redirect(redirect::Policy::none())
-            .no_proxy();
+            .redirect(redirect::Policy::none());
         let base = match address.strip_prefix("unix://") {
             Some(path) => {
                 builder = builder.unix_socket(std::path::PathBuf::from(path));
@@ -85,12 +84,14 @@ impl Api {
             detour = Some(format!("proxyconnect tcp: dial tcp {host}:{port}"));
             builder = builder.proxy(Proxy::custom(move |url| proxies.of(url).cloned()));
         }
-        for path in authorities(login)? {
-            let pem = read(&path)?;
-            for certificate in reqwest::Certificate::from_pem_bundle(&pem)? {
-                builder = builder.add_root_certificate(certificate);
-            }
+        let mut trusted = Vec::new();
+        for der in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
+            trusted.push(reqwest::Certificate::from_der(der)?);
         }
+        for path in authorities(login)? {
+            trusted.extend(reqwest::Certificate::from_pem_bundle(&read(&path)?)?);
+        }
+        builder = builder.tls_certs_only(trusted);
         match (&login.client_cert, &login.client_key) {
             (Some(cert), Some(key)) => {
                 let mut pem = read(cert)?;
@@ -100,7 +101,7 @@ impl Api {
             (None, None) => {}
             _ => bail!("both client cert and client key must be provided"),
         }
-        let client = builder.danger_accept_invalid_certs(login.any_certificate).build()?;
+        let client = builder.tls_danger_accept_invalid_certs(login.any_certificate).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
         Ok(Self { client, base, detour, token, basic, query })
     }

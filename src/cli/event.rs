@@ -10,7 +10,7 @@ use super::console::{Console, DONE};
 use super::membership::usage;
 use super::path::ApiPath;
 use super::target::Target;
-use crate::model::go_regex;
+use crate::model::compile_go_regex;
 
 /// Maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
@@ -95,7 +95,7 @@ impl Event {
 
 /// Compiles a regular expression. The error has Go's form.
 pub(super) fn compile(text: &str) -> Result<Regex> {
-    go_regex(text, PATTERN_BYTES_MAX)
+    compile_go_regex(text, PATTERN_BYTES_MAX)
         .map_err(|why| anyhow!("error parsing regexp: {why}: `{text}`"))
 }
 

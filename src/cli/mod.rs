@@ -7,7 +7,6 @@
 mod agent;
 mod answer;
 mod api;
-mod archive;
 mod autopilot;
 mod catalog;
 mod child;

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, anyhow};
 
 use super::answer::{ERROR_BYTES_MAX, foreign, status_error};
 use super::api::read_body;
-use super::archive::{Meta, verify};
 use super::columns::pairs;
 use super::console::{Console, DONE};
 use super::target::Servers;
 use crate::config::os_error_text;
+use crate::snapshot::{ArchiveError, Meta, inspect};
 
 /// Maximum length of an archive that can be restored, in bytes. The archive is read into memory.
 const RESTORE_BYTES_MAX: u64 = 8 << 30;
@@ -180,7 +180,7 @@ async fn upload(
 impl Inspect {
     fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let [file] = self.args.as_slice() else { return one_file(console, self.args.len()) };
-        let meta = verify(std::io::BufReader::new(open(file)?));
+        let meta = verify(open(file)?);
         let meta = meta.context("Error verifying snapshot")?;
         console.print(pairs(&[
             ("ID", meta.id),
@@ -207,8 +207,23 @@ fn create_private(path: &Path) -> std::io::Result<std::fs::File> {
     std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
+/// Checks an archive. The errors are those of Consul's command line, which differ from its server's.
+fn verify(archive: impl std::io::Read) -> Result<Meta> {
+    let head = "failed checking integrity of snapshot:";
+    inspect(archive).map_err(|error| match error {
+        ArchiveError::Missing(name) if name == "SHA256SUMS" => {
+            anyhow::anyhow!("{head} no hash for \"meta.json\"")
+        }
+        ArchiveError::Missing(name) => anyhow::anyhow!("{head} file missing for {name:?}"),
+        ArchiveError::NoSum(name) => anyhow::anyhow!("{head} no hash for {name:?}"),
+        ArchiveError::Sum(name) => anyhow::anyhow!("{head} hash check failed for {name:?}"),
+        ArchiveError::Unexpected(name) => anyhow::anyhow!("unexpected file {name:?} in snapshot"),
+        other => other.into(),
+    })
+}
+
 fn verify_file(path: &Path) -> Result<Meta> {
-    verify(std::io::BufReader::new(std::fs::File::open(path)?))
+    verify(std::fs::File::open(path)?)
 }
 
 /// Syncs the folder of a renamed file, so that the new name survives a power failure.
@@ -228,8 +243,9 @@ fn one_file(console: &mut Console<'_>, got: usize) -> Result<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::archive::tests::valid;
     use super::super::fake_agent::run_with;
+    use super::verify;
+    use crate::snapshot::tests::{archive_of, valid};
 
     #[test]
     fn inspect_and_restore_read_a_file() {
@@ -280,5 +296,41 @@ mod tests {
         let (code, _, err, _) = run_with(&["snapshot", "save", &name], &[(500, "no leader")]);
         let expected = "Error saving snapshot: Unexpected response code: 500 (no leader)\n";
         assert_eq!((code, err.as_str()), (1, expected));
+    }
+
+    #[test]
+    fn valid_archive_returns_its_metadata() {
+        let meta = verify(&valid(b"state")[..]).unwrap();
+        assert_eq!((meta.id.as_str(), meta.index, meta.term, meta.size), ("2-5-9", 5, 2, 5));
+    }
+
+    #[test]
+    fn invalid_archives_are_rejected() {
+        let good = valid(b"state");
+        let error_of = |bytes: &[u8]| verify(bytes).unwrap_err().to_string();
+        assert_eq!(
+            error_of(b"hello, world"),
+            "failed to decompress snapshot: gzip: invalid header"
+        );
+        assert_eq!(error_of(&good[..20]), "failed to decompress snapshot: unexpected EOF");
+        let head = "failed checking integrity of snapshot:";
+        let meta = br#"{"Version":1,"ID":"x","Index":1,"Term":1}"#;
+        let none = archive_of(&[("meta.json", meta), ("state.bin", b"x")]);
+        assert_eq!(error_of(&none), format!("{head} no hash for \"meta.json\""));
+        let wrong = archive_of(&[
+            ("meta.json", meta),
+            ("state.bin", b"x"),
+            ("SHA256SUMS", b"00  meta.json\n00  state.bin\n"),
+        ]);
+        assert_eq!(error_of(&wrong), format!("{head} hash check failed for \"meta.json\""));
+        let empty = archive_of(&[("SHA256SUMS", b"")]);
+        assert_eq!(error_of(&empty), format!("{head} file missing for \"meta.json\""));
+        let more = archive_of(&[("x", b"")]);
+        assert_eq!(error_of(&more), "unexpected file \"x\" in snapshot");
+        for at in [good.len() / 3, good.len() / 2, good.len() - 6] {
+            let mut bad = good.clone();
+            bad[at] ^= 1;
+            assert!(verify(&bad[..]).is_err(), "a changed byte {at} was not noticed");
+        }
     }
 }

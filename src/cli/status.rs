@@ -224,6 +224,9 @@ impl Report {
         let (services, checks, nodes) = catalog.unwrap_or_default();
         let leader: String = leader.unwrap_or_default();
         let members: Vec<Member> = members.context("Error reading the members")?;
+        // A server that has left still has the leader of its last log, who no longer serves it.
+        let is_outside = matches!(members.as_slice(), [own] if !own.is_at(&leader));
+        let leader = if is_outside { String::new() } else { leader };
         let servers = members.iter().filter(|member| member.is_server() && member.is_alive());
         let peers: Peers = if leader.is_empty() || servers.count() == 2 {
             api.get_json("operator/raft/configuration", stale).await.unwrap_or_default()
@@ -403,11 +406,7 @@ impl Report {
     }
 
     fn leader_name(&self) -> &str {
-        let (host, port) = split_host_port(&self.leader);
-        let leads = |member: &&Member| {
-            member.addr == host && member.tags.get("port").is_some_and(|own| own == port)
-        };
-        self.servers().find(leads).map_or("none", |member| &member.name)
+        self.servers().find(|it| it.is_at(&self.leader)).map_or("none", |member| &member.name)
     }
 
     fn summary(&self) -> String {
@@ -452,6 +451,12 @@ impl Report {
 impl Member {
     fn is_alive(&self) -> bool {
         self.status == 1
+    }
+
+    /// Whether this is the server with this address in Raft.
+    fn is_at(&self, address: &str) -> bool {
+        let (host, port) = split_host_port(address);
+        self.addr == host && self.tags.get("port").is_some_and(|own| own == port)
     }
 
     fn is_gone(&self) -> bool {

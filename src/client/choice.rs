@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::limits;
+use base::model::{Member, MemberStatus, host_port};
+use base::time;
 use tokio::time::Instant;
-
-use crate::limits;
-use crate::model::{Member, MemberStatus, host_port};
-use crate::time;
 
 /// A server that can be used.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

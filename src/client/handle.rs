@@ -1,52 +1,42 @@
 //! [`Client`], with one method for each request.
 //!
-//! Each method creates a [`Request`]. `Client::send` passes it to the replica of this process, or
-//! sends it to a server.
+//! Each method creates a [`Request`] and passes it to a [`Backend`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-
-use super::remote::Remote;
-use crate::codec;
-use crate::model::{
-    Command, Consistency, Index, Query, Read, ReadOptions, ServerHealth, Session, SessionId,
-    Unavailable, Written,
+use base::codec;
+use base::model::{
+    Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerHealth, Session,
+    SessionId, Unavailable, Written,
 };
-use crate::replica::{Replica, Request, Response};
 
-pub use crate::replica::{ClusterStatus, Digest};
+use super::backend::Backend;
+use super::remote::Remote;
+use super::requests::{ClusterStatus, Digest, Request, Response};
+use super::transport::Transport;
 
 /// Reads and writes the cluster's data. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
-    backend: Backend,
-}
-
-/// Where a client sends its requests: to the replica of this process, or to the servers.
-#[derive(Clone)]
-enum Backend {
-    Local(Replica),
-    Remote(Remote),
+    backend: Arc<dyn Backend>,
 }
 
 impl Client {
     /// Creates a client of the replica in this process.
-    pub fn local(replica: Replica) -> Self {
-        Self { backend: Backend::Local(replica) }
+    pub fn local(replica: impl Backend) -> Self {
+        Self { backend: Arc::new(replica) }
     }
 
     /// Creates a client of the servers, for an agent without a replica.
-    pub fn remote(remote: Remote) -> Self {
-        Self { backend: Backend::Remote(remote) }
+    pub fn remote(remote: Remote<impl Transport>) -> Self {
+        Self { backend: Arc::new(remote) }
     }
 
-    async fn send(&self, request: Request) -> Result<Response, Unavailable> {
-        match &self.backend {
-            Backend::Local(replica) => replica.answer(request).await,
-            Backend::Remote(remote) => remote.send(request).await,
-        }
+    /// Whether every server can read what this feature needs. Sends no request. The leader refuses a
+    /// command that not all can read, so a caller asks only to choose another way or a better error.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.backend.supports(feature)
     }
 
     /// Writes. Returns when a majority of the servers has the command on disk and the leader has
@@ -59,7 +49,7 @@ impl Client {
     /// [`Unavailable::NoServers`] means that this agent knows no living server.
     pub async fn write(&self, command: Command) -> Result<Written, Unavailable> {
         let command = codec::to_bytes(&command);
-        match self.send(Request::Write(command)).await? {
+        match self.backend.send(Request::Write(command)).await? {
             Response::Written(written) => Ok(written),
             other => Err(other.unexpected()),
         }
@@ -74,7 +64,7 @@ impl Client {
     /// no read barrier has passed on the server since its start. [`Unavailable::NoServers`] means
     /// that this agent knows no living server.
     pub async fn read(&self, query: Query, options: ReadOptions) -> Result<Read, Unavailable> {
-        match self.send(Request::Read(query, options)).await? {
+        match self.backend.send(Request::Read(query, options)).await? {
             Response::Read(read) => Ok(read),
             other => Err(other.unexpected()),
         }
@@ -91,7 +81,7 @@ impl Client {
         query: &Query,
         consistency: Consistency,
     ) -> Result<Index, Unavailable> {
-        match self.send(Request::Changed(query.clone(), consistency)).await? {
+        match self.backend.send(Request::Changed(query.clone(), consistency)).await? {
             Response::Changed(index) => Ok(index),
             other => Err(other.unexpected()),
         }
@@ -101,12 +91,7 @@ impl Client {
     /// server. `None` on an agent without a replica, for linearizable consistency, and if the state
     /// of this server is too old.
     pub fn changed_now(&self, query: &Query, consistency: Consistency) -> Option<Index> {
-        match &self.backend {
-            Backend::Local(replica) if consistency != Consistency::Linearizable => {
-                replica.changed(query, consistency).now_or_never()?.ok()
-            }
-            Backend::Local(_) | Backend::Remote(_) => None,
-        }
+        self.backend.changed_now(query, consistency)
     }
 
     /// Restarts the TTL of a session. `Ok(None)` means that there is no such session.
@@ -118,7 +103,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn renew(&self, id: SessionId) -> Result<Option<Arc<Session>>, Unavailable> {
-        match self.send(Request::Renew(id)).await? {
+        match self.backend.send(Request::Renew(id)).await? {
             Response::Renewed(session) => Ok(session),
             other => Err(other.unexpected()),
         }
@@ -131,7 +116,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no server answers. Never fails on a server.
     pub async fn status(&self) -> Result<ClusterStatus, Unavailable> {
-        match self.send(Request::Status).await? {
+        match self.backend.send(Request::Status).await? {
             Response::Status(status) => Ok(*status),
             other => Err(other.unexpected()),
         }
@@ -141,10 +126,7 @@ impl Client {
     /// replica, this is how long ago the agent last received something from its current server.
     /// Sends no request.
     pub fn last_contact(&self) -> Duration {
-        match &self.backend {
-            Backend::Local(replica) => replica.status().last_contact,
-            Backend::Remote(remote) => remote.last_contact(),
-        }
+        self.backend.last_contact()
     }
 
     /// Removes the server with this UUID from the cluster. `Ok(false)` means that it was not a
@@ -154,7 +136,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn remove_server(&self, id: &str) -> Result<bool, Unavailable> {
-        match self.send(Request::RemoveServer(id.to_owned())).await? {
+        match self.backend.send(Request::RemoveServer(id.to_owned())).await? {
             Response::Flag(removed) => Ok(removed),
             other => Err(other.unexpected()),
         }
@@ -167,7 +149,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn transfer_leader(&self, to: Option<&str>) -> Result<(), Unavailable> {
-        match self.send(Request::Transfer(to.map(ToOwned::to_owned))).await? {
+        match self.backend.send(Request::Transfer(to.map(ToOwned::to_owned))).await? {
             Response::Flag(_) => Ok(()),
             other => Err(other.unexpected()),
         }
@@ -179,7 +161,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no leader answers in time.
     pub async fn health(&self) -> Result<Vec<ServerHealth>, Unavailable> {
-        match self.send(Request::Health).await? {
+        match self.backend.send(Request::Health).await? {
             Response::Health(servers) => Ok(servers),
             other => Err(other.unexpected()),
         }
@@ -192,7 +174,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn digest(&self) -> Result<Digest, Unavailable> {
-        match self.send(Request::Digest).await? {
+        match self.backend.send(Request::Digest).await? {
             Response::Digest(digest) => Ok(digest),
             other => Err(other.unexpected()),
         }
@@ -201,9 +183,6 @@ impl Client {
     /// Waits until requests that have failed may succeed. On a server, this is when the leader has
     /// changed. On an agent without a replica, this is when a server has joined or come back.
     pub async fn leader_changed(&self) {
-        match &self.backend {
-            Backend::Local(replica) => replica.leader_changed().await,
-            Backend::Remote(remote) => remote.servers_came().await,
-        }
+        self.backend.leader_changed().await;
     }
 }

@@ -9,15 +9,19 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::model::{Consistency, Feature, Index, MemberList, Query, ReadOptions, Unavailable};
+use base::seal::Streams;
+use base::{limits, time};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
+use super::backend::Backend;
 use super::choice::{Choice, Failure, FailureStreak, Target, may_retry, targets};
-use crate::model::{MemberList, ReadOptions, Unavailable};
-use crate::replica::{Request, Response, SendError, ServerClient, ServerClientOptions};
-use crate::seal::Streams;
-use crate::{limits, time};
+use super::requests::{Request, Response};
+use super::transport::{SendError, ServerClientOptions, Transport};
 
 /// If a server sends nothing for this time while requests are pending, the agent sends a ping. If
 /// the server then sends nothing for the same time, the agent closes the connection. A server also
@@ -44,14 +48,19 @@ pub struct RemoteOptions {
 }
 
 /// Sends requests to the servers, for an agent without a replica. Cheap to clone.
-#[derive(Clone)]
-pub struct Remote {
-    inner: Arc<Inner>,
+pub struct Remote<T> {
+    inner: Arc<Inner<T>>,
 }
 
-struct Inner {
+impl<T> Clone for Remote<T> {
+    fn clone(&self) -> Self {
+        Self { inner: Arc::clone(&self.inner) }
+    }
+}
+
+struct Inner<T> {
     options: RemoteOptions,
-    servers: ServerClient,
+    servers: T,
     members: watch::Receiver<MemberList>,
     choice: Mutex<Choice>,
     /// The permits for writes.
@@ -60,16 +69,16 @@ struct Inner {
     waits: Semaphore,
 }
 
-impl fmt::Debug for Remote {
+impl<T> fmt::Debug for Remote<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Remote").field("options", &self.inner.options).finish_non_exhaustive()
     }
 }
 
-impl Remote {
+impl<T: Transport> Remote<T> {
     /// Creates a client of the servers among `members`. The caller must run within tokio's runtime.
     pub fn new(options: RemoteOptions, members: watch::Receiver<MemberList>) -> Self {
-        let servers = ServerClient::new(&ServerClientOptions {
+        let servers = T::new(&ServerClientOptions {
             streams: options.streams.clone(),
             number: options.number,
             datacenter: options.datacenter.clone(),
@@ -93,7 +102,7 @@ impl Remote {
 
     /// Sends a request to one server after another until one answers. Gives up if a retry is not
     /// safe, or if the request has been failing for the time `hold` of the options.
-    pub(super) async fn send(&self, request: Request) -> Result<Response, Unavailable> {
+    async fn answer(&self, request: Request) -> Result<Response, Unavailable> {
         let _permit = self.admit(&request)?;
         let inner = &self.inner;
         let repeatable = request.is_repeatable();
@@ -168,16 +177,8 @@ impl Remote {
         }
     }
 
-    /// How long ago this agent last received something from the server that it uses;
-    /// [`Duration::MAX`] if never.
-    pub(super) fn last_contact(&self) -> Duration {
-        let current = self.inner.choice.lock().current();
-        let heard = current.and_then(|raft| self.inner.servers.last_received(raft));
-        heard.map_or(Duration::MAX, |heard| heard.elapsed())
-    }
-
     /// Waits until a server joins or comes back.
-    pub(super) async fn servers_came(&self) {
+    async fn servers_came(&self) {
         let mut members = self.inner.members.clone();
         let mut known: BTreeSet<Target> = self.targets(&members.borrow_and_update());
         while members.changed().await.is_ok() {
@@ -192,9 +193,35 @@ impl Remote {
     }
 
     /// The living servers of the data center that this agent uses.
-    fn targets<T: FromIterator<Target>>(&self, members: &MemberList) -> T {
+    fn targets<C: FromIterator<Target>>(&self, members: &MemberList) -> C {
         let members = members.iter().map(|member| &**member);
         targets(members, &self.inner.options.datacenter).into_iter().collect()
+    }
+}
+
+impl<T: Transport> Backend for Remote<T> {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+        self.answer(request).boxed()
+    }
+
+    fn changed_now(&self, _: &Query, _: Consistency) -> Option<Index> {
+        None
+    }
+
+    fn last_contact(&self) -> Duration {
+        let current = self.inner.choice.lock().current();
+        let heard = current.and_then(|raft| self.inner.servers.last_received(raft));
+        heard.map_or(Duration::MAX, |heard| heard.elapsed())
+    }
+
+    fn leader_changed(&self) -> BoxFuture<'_, ()> {
+        self.servers_came().boxed()
+    }
+
+    fn supports(&self, feature: Feature) -> bool {
+        let members = self.inner.members.borrow();
+        let own = members.iter().filter(|it| it.datacenter == self.inner.options.datacenter);
+        feature.is_read_by(own.map(|member| &**member))
     }
 }
 
@@ -217,12 +244,12 @@ fn attempt(request: &Request, deadline: Instant) -> (Request, Duration) {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::net::TcpListener;
+
+    use base::codec;
+    use base::model::{Command, Member, MemberStatus};
+    use base::seal::Keyring;
 
     use super::*;
-    use crate::codec;
-    use crate::model::{Command, Index, Member, MemberStatus, Query};
-    use crate::seal::Keyring;
 
     fn member(raft: u64, server_port: u16, status: MemberStatus) -> Arc<Member> {
         Arc::new(Member {
@@ -242,7 +269,7 @@ mod tests {
     }
 
     /// An agent with these cluster members.
-    fn remote(members: Vec<Arc<Member>>) -> (Remote, watch::Sender<MemberList>) {
+    fn remote(members: Vec<Arc<Member>>) -> (Remote<Closed>, watch::Sender<MemberList>) {
         let (sender, members) = watch::channel(members.into());
         let options = RemoteOptions {
             number: 7,
@@ -255,9 +282,29 @@ mod tests {
         (Remote::new(options, members), sender)
     }
 
-    /// A port on which no process listens.
-    fn closed_port() -> u16 {
-        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    /// Servers that refuse every connection.
+    struct Closed;
+
+    impl Transport for Closed {
+        fn new(_: &ServerClientOptions) -> Self {
+            Self
+        }
+
+        async fn send(
+            &self,
+            _: u64,
+            _: &str,
+            _: &Request,
+            _: Duration,
+        ) -> Result<Response, SendError> {
+            Err(SendError::NotSent("connection refused".to_owned()))
+        }
+
+        fn last_received(&self, _: u64) -> Option<Instant> {
+            None
+        }
+
+        async fn stop(&self) {}
     }
 
     fn write() -> Request {
@@ -266,7 +313,7 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_server_a_request_fails_at_once() {
-        let failed = member(1, closed_port(), MemberStatus::Failed);
+        let failed = member(1, 8300, MemberStatus::Failed);
         let (remote, _told) = remote(vec![member(0, 0, MemberStatus::Alive), failed]);
         let began = time::now();
         let blocking = ReadOptions { after: Some(Index(5)), ..ReadOptions::default() };
@@ -279,7 +326,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_that_no_server_receives_is_retried_and_not_applied() {
-        let servers = [1, 2].map(|raft| member(raft, closed_port(), MemberStatus::Alive));
+        let servers = [1, 2].map(|raft| member(raft, 8300, MemberStatus::Alive));
         let (remote, _told) = remote(servers.to_vec());
         let began = time::now();
         let written = remote.send(write()).await;

@@ -1,8 +1,9 @@
 //! Restores a backup in several commands, because a backup is too large for one command.
 
+use base::model::{Backup, Command, Reply, Unavailable, Written};
+use base::time;
+
 use super::handle::Client;
-use crate::model::{Backup, Command, Reply, Unavailable, Written};
-use crate::time;
 
 impl Client {
     /// Replaces the whole state with a backup. Each part of the backup is small enough for one

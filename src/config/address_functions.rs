@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::interfaces::{HostAddress, Network, holds, network, number, width};
-use crate::model::go_regex;
+use crate::model::compile_go_regex;
 
 /// Maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
@@ -174,7 +174,7 @@ type Test = Box<dyn Fn(&HostAddress) -> bool>;
 
 /// Creates the filter for the property `what`. `wanted` is a pattern or a list of values.
 fn test(what: &str, wanted: &str) -> Result<Test, String> {
-    let pattern = || go_regex(wanted, PATTERN_BYTES_MAX);
+    let pattern = || compile_go_regex(wanted, PATTERN_BYTES_MAX);
     let parts: Vec<String> = wanted.to_lowercase().split('|').map(str::to_owned).collect();
     Ok(match what.to_lowercase().as_str() {
         "name" => {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base::environment::host_name;
 use uuid::Uuid;
 
 use super::addresses::{read_advertise, read_bind_addr, read_join_addresses, read_recursors};
@@ -15,7 +16,6 @@ use super::autopilot::read_autopilot;
 use super::dns::read_dns;
 use super::docker::read_docker;
 use super::encrypt::read_encrypt;
-use super::environment::host_name;
 use super::http::{read_allowed_hosts, read_http};
 use super::layer::{ConfigError, Layer};
 use super::listen::read_listen_addresses;

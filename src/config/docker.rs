@@ -1,5 +1,7 @@
 //! The section `docker`: how containers register themselves.
 
+pub use discovery::docker::ContainerNaming;
+
 use super::layer::{ConfigError, Layer};
 
 /// The section `docker`.
@@ -13,33 +15,6 @@ pub struct DockerOptions {
     pub dns: bool,
     /// Whether they can be connected to networks that all hosts share.
     pub networks: bool,
-}
-
-/// How the services of containers are named.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum ContainerNaming {
-    /// After `SERVICE_NAME`, the Compose service or the image.
-    #[default]
-    Compose,
-    /// With exactly the names, ids and tags of Registrator.
-    Registrator,
-}
-
-impl ContainerNaming {
-    /// Parses the value of `docker.naming`.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`] with the allowed values.
-    pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        match text.to_ascii_lowercase().as_str() {
-            "compose" => Ok(Self::Compose),
-            "registrator" => Ok(Self::Registrator),
-            _ => Err(ConfigError::new(format!(
-                "docker.naming must be compose or registrator, not {text:?}"
-            ))),
-        }
-    }
 }
 
 pub(super) fn read_docker(layer: &Layer) -> Result<DockerOptions, ConfigError> {

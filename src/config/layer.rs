@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use base::config_error::ConfigError;
 use serde_json::{Map, Value, json};
 
 use super::definitions::{self, Definition};
@@ -15,18 +16,6 @@ use super::duration;
 use super::option_table::DEV;
 use super::options::{Kind, OPTIONS, Setting, find, is_section};
 use super::watches;
-
-/// Why a configuration can't be used: one line that names the key and the source.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(pub(super) String);
-
-impl ConfigError {
-    pub(super) fn new(message: impl Into<String>) -> Self {
-        let message: String = message.into();
-        Self(message.split_whitespace().collect::<Vec<_>>().join(" "))
-    }
-}
 
 /// Values by option. Each has the type that the option table requires.
 #[derive(Debug, Clone, Default, PartialEq)]

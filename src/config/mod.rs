@@ -17,7 +17,6 @@ mod docker;
 mod duration;
 mod encoding;
 mod encrypt;
-mod environment;
 mod flag_help;
 mod flags;
 #[cfg(feature = "fuzz")]
@@ -40,15 +39,12 @@ mod values;
 mod watch_view;
 mod watches;
 
-pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};
-pub use self::{encoding::decode_text, flag_help::flag_help, reference::reference};
-pub use self::{encrypt::EncryptOptions, integer::parse_integer, layer::ConfigError};
+pub use base::environment::{CniEnvironment, Environment, cni_environment, environment, host_name};
 pub(crate) use changes::OptionValues;
 pub use definitions::{Definition, api_name, read_services};
 pub use dns::{DnsOptions, RecursorStrategy, Soa};
 pub use docker::{ContainerNaming, DockerOptions};
 pub use duration::{format as format_duration, parse as parse_duration};
-pub use environment::{CniEnvironment, Environment, cni_environment, environment, host_name};
 pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
 pub use load::{Format, Rules, os_error_text, validate};
 pub use new_address::{CLUSTER_FILE_HEADER, found_address_line, has_address, outward_addresses};
@@ -58,3 +54,7 @@ pub use values::{Config, LimitOptions, LogRotationOptions};
 pub use values::{PerformanceOptions, Ports, TelemetryOptions};
 pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};
+
+pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};
+pub use self::{encoding::decode_text, flag_help::flag_help, reference::reference};
+pub use self::{encrypt::EncryptOptions, integer::parse_integer, layer::ConfigError};

@@ -9,11 +9,10 @@ use axum::http::StatusCode;
 use axum::http::header::ACCEPT;
 use serde::Serialize;
 
-use crate::model::{Check, CheckKind, CheckStatus, Service};
-
 use super::call::{Call, ContentType, Outcome, Output};
 use super::error::Failure;
 use super::wire::{AgentServiceJson, CheckJson};
+use crate::model::{Check, CheckKind, CheckStatus, Service};
 
 /// A service with its own checks and those of its node.
 #[derive(Serialize)]

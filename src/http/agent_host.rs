@@ -3,11 +3,10 @@
 
 use serde_json::{Value, json};
 
-use crate::telemetry::{self, Cpu, Disk, Host, Memory};
-use crate::time;
-
 use super::call::{Call, Outcome};
 use super::error::Failure;
+use crate::telemetry::{self, Cpu, Disk, Host, Memory};
+use crate::time;
 
 /// `GET /v1/agent/host`.
 pub(super) async fn host(call: Call) -> Outcome {

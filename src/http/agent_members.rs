@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use base::go_format::quoted;
 use tokio::sync::oneshot;
-
-use crate::model::Member;
 
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
-use super::go_format::quoted;
 use super::wire::MemberJson;
+use crate::model::Member;
 
 /// `GET /v1/agent/members`: lists the members. With `wan`, lists the servers as members of Consul's
 /// WAN pool, or answers `null` if this agent is not a server. As in Consul, the error for a

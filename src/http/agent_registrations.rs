@@ -9,22 +9,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use base::go_format::{self, quoted};
+use discovery::definitions::{self, DefinitionError};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
+use super::call::{Call, Discovery, Outcome, Output};
+use super::error::Failure;
+use super::filter::{self, Filter};
+use super::json::{self, Fields};
+use super::wire::{AgentServiceJson, CheckJson};
 use crate::agent::{AgentError, ReplaceChecks};
 use crate::limits;
 use crate::model::{CheckStatus, Service};
 use crate::time;
-
-use super::call::{Call, Discovery, Outcome, Output};
-use super::check_definition;
-use super::error::Failure;
-use super::filter::{self, Filter};
-use super::go_format::{self, quoted};
-use super::json::{self, Fields};
-use super::service_definition::{self, DefinitionError};
-use super::wire::{AgentServiceJson, CheckJson};
 
 /// Maximum length of the body of a check update, in bytes. The agent then shortens the check's
 /// output to the limit of the check.
@@ -108,7 +106,7 @@ pub(super) async fn checks(call: Call) -> Outcome {
 /// `PUT /v1/agent/service/register`.
 pub(super) async fn register_service(mut call: Call) -> Outcome {
     let value = call.json_body().await?;
-    let (service, checks) = service_definition::service(&value).map_err(definition_failure)?;
+    let (service, checks) = definitions::service(&value).map_err(definition_failure)?;
     // As in Consul, existing checks are replaced if the parameter has no value or the value `true`.
     let replace = match call.params.get("replace-existing-checks") {
         Some("" | "true") => ReplaceChecks::Yes,
@@ -129,7 +127,7 @@ fn has_sidecar(definition: &Value) -> bool {
 
 fn definition_failure(error: DefinitionError) -> Failure {
     match error {
-        DefinitionError::Decode(text) => Failure::decode(&text),
+        DefinitionError::Decode(text) => Failure::decode(text),
         DefinitionError::Invalid(text) => Failure::bad(text),
     }
 }
@@ -188,7 +186,7 @@ fn maintenance_reason(call: &Call, scope: &str) -> Result<Option<String>, Failur
 /// `PUT /v1/agent/check/register`.
 pub(super) async fn register_check(mut call: Call) -> Outcome {
     let value = call.json_body().await?;
-    let spec = match check_definition::check(&value) {
+    let spec = match definitions::check(&value) {
         Err(DefinitionError::Invalid(_)) if has_no_name(&value) => {
             return Err(Failure::bad("Missing check name"));
         }
@@ -201,7 +199,7 @@ pub(super) async fn register_check(mut call: Call) -> Outcome {
     match call.backends.agent.register_check(spec).await {
         Ok(()) => Ok(Output::empty()),
         Err(AgentError::UnknownService(_)) => {
-            Err(Failure::internal(service_definition::no_such_service(&service)))
+            Err(Failure::internal(definitions::no_such_service(&service)))
         }
         Err(error) => Err(error.into()),
     }
@@ -253,12 +251,11 @@ async fn update_ttl_check(call: &Call, status: CheckStatus, output: String) -> O
 /// `PUT /v1/agent/check/update/<id>`: sets status and output of a TTL check.
 pub(super) async fn update(mut call: Call) -> Outcome {
     let body = call.body(UPDATE_BYTES_MAX, "limits").await?;
-    let value = json::parse(&body).map_err(|text| Failure::decode(&text))?;
-    let decode = |text: String| Failure::decode(&text);
-    let mut fields = Fields::of(&value, "agent.checkUpdate").map_err(decode)?;
-    let status = fields.string("Status").map_err(decode)?;
-    let output = fields.string("Output").map_err(decode)?;
-    fields.finish().map_err(decode)?;
+    let value = json::parse(&body).map_err(Failure::decode)?;
+    let mut fields = Fields::of(&value, "agent.checkUpdate").map_err(Failure::decode)?;
+    let status = fields.string("Status").map_err(Failure::decode)?;
+    let output = fields.string("Output").map_err(Failure::decode)?;
+    fields.finish().map_err(Failure::decode)?;
     if !matches!(status.as_str(), "passing" | "warning" | "critical") {
         return Err(Failure::bad(format!("Invalid check status: '{status}'")));
     }

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::client::ClusterStatus;
-use crate::model::{CONSUL_VERSION, CheckKind, Member, MemberStatus, host_port};
-
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::wire::{CoordinateJson, MemberJson};
+use crate::client::ClusterStatus;
+use crate::model::{CONSUL_VERSION, CheckKind, Member, MemberStatus, host_port};
 
 /// `GET /v1/agent/version`.
 pub(super) fn version(call: &Call) -> Output {

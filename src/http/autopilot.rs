@@ -5,17 +5,16 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use base::go_format::{self, format_duration, millis};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::model::{Answer, Autopilot, Command, Index, MemberStatus, Query, Reply, ServerHealth};
-
 use super::call::{Call, Discovery, Outcome, wrong_answer};
 use super::error::Failure;
-use super::go_format::{self, format_duration, millis};
 use super::json::{self, Fields};
 use super::metrics::rfc3339;
 use super::params::ReadPlan;
+use crate::model::{Answer, Autopilot, Command, Index, MemberStatus, Query, Reply, ServerHealth};
 
 /// Maximum length of a request body with settings, in bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -131,7 +130,7 @@ fn count(value: &Value, name: &str, go_type: &str) -> Result<u64, String> {
                  {go_type}"
             )
         }),
-        other => Err(json::mismatch(other, &field, go_type)),
+        other => Err(json::mismatch(other, &field, go_type).into()),
     }
 }
 

@@ -21,13 +21,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::response;
 use crate::client::Client;
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_IDLE_MAX};
 use crate::model::{Answer, Consistency, Index, Query, Read, ReadOptions, Unavailable};
 use crate::time;
-
-use super::response;
 
 /// How long a background task pauses after its read failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

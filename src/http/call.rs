@@ -16,11 +16,6 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::client::Client;
-use crate::limits;
-use crate::model::{Command, Index, Query, Read, ReadOptions, Reply, Unavailable, Written};
-use crate::time;
-
 use super::cache::{Cached, Refresh};
 use super::context::{Backends, ListenerState, Options};
 use super::error::Failure;
@@ -31,6 +26,10 @@ use super::load::quota::{Quota, Reserved};
 use super::params::{self, Params, ReadDefaults, ReadPlan};
 use super::response::{self, Encoded};
 use super::server::Peer;
+use crate::client::Client;
+use crate::limits;
+use crate::model::{Command, Index, Query, Read, ReadOptions, Reply, Unavailable, Written};
+use crate::time;
 
 /// A request whose route was found. Its path, query string and headers are parsed; its body is not
 /// read yet.
@@ -441,7 +440,7 @@ fn command_kind(command: &Command) -> &'static str {
 fn query_kind(query: &Query) -> &'static str {
     match query {
         Query::Kv(_) => "kv",
-        Query::KvTree(_) => "kv_tree",
+        Query::KvTree(_) | Query::KvChanges { .. } => "kv_tree",
         Query::KvKeys { .. } => "kv_keys",
         Query::Session(_) | Query::NodeSessions(_) | Query::Sessions => "session",
         Query::Nodes | Query::NodesByAddress(_) => "nodes",

@@ -9,6 +9,10 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::cache::Cache;
+use super::head::Access;
+use super::load::large::LargeQueries;
+use super::response::Encodings;
 use crate::agent::Agent;
 use crate::client::Client;
 use crate::gossip::Gossip;
@@ -16,11 +20,6 @@ use crate::lifecycle::{Shutdown, Tasks};
 use crate::limits::{ARCHIVES_MAX, HTTP_REQUESTS_MAX};
 use crate::overlay::Directory;
 use crate::telemetry::{LogMonitor, Metrics};
-
-use super::cache::Cache;
-use super::head::Access;
-use super::load::large::LargeQueries;
-use super::response::Encodings;
 
 /// The settings of the HTTP API, and the facts about its node that it shows.
 #[derive(Clone, Debug)]

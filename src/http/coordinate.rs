@@ -7,15 +7,14 @@
 use axum::http::StatusCode;
 use serde_json::Value;
 
-use crate::limits::NAME_BYTES_MAX;
-use crate::model::{
-    Answer, Command, Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate, Query, Read,
-};
-
 use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::json::{self, Fields};
 use super::wire::{DatacenterCoordinatesJson, NodeCoordinateJson};
+use crate::limits::NAME_BYTES_MAX;
+use crate::model::{
+    Answer, Command, Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate, Query, Read,
+};
 
 /// Maximum length of the body of an update, in bytes.
 const BODY_BYTES_MAX: usize = 16 * 1024;
@@ -31,7 +30,7 @@ const INITIAL_HEIGHT: f64 = 1e-5;
 pub(super) async fn update(mut call: Call) -> Outcome {
     call.check_datacenter()?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
-    let value = json::parse(&body).map_err(|text| Failure::decode(&text))?;
+    let value = json::parse(&body).map_err(Failure::decode)?;
     let (update, datacenter) = decode_update(&value)?;
     call.own_datacenter(&datacenter)?;
     let written = call.write(Command::CoordinateUpdate(vec![update])).await?;
@@ -40,14 +39,14 @@ pub(super) async fn update(mut call: Call) -> Outcome {
 
 /// Decodes the body of an update. Also returns the data center that the body names.
 pub(super) fn decode_update(value: &Value) -> Result<(NodeCoordinate, String), Failure> {
-    let decode = |text: String| Failure::decode(&text);
-    let mut fields = Fields::of(value, "structs.CoordinateUpdateRequest").map_err(decode)?;
-    let datacenter = fields.string("Datacenter").map_err(decode)?;
-    let node = fields.string("Node").map_err(decode)?;
-    let segment = fields.string("Segment").map_err(decode)?;
+    let mut fields =
+        Fields::of(value, "structs.CoordinateUpdateRequest").map_err(Failure::decode)?;
+    let datacenter = fields.string("Datacenter").map_err(Failure::decode)?;
+    let node = fields.string("Node").map_err(Failure::decode)?;
+    let segment = fields.string("Segment").map_err(Failure::decode)?;
     let given = fields.take("Coord");
     fields.ignore(&["Token", "WriteRequest", "Namespace", "Partition"]);
-    fields.finish().map_err(decode)?;
+    fields.finish().map_err(Failure::decode)?;
     if node.len() > NAME_BYTES_MAX || segment.len() > NAME_BYTES_MAX {
         return Err(Failure::bad(format!("a name is at most {NAME_BYTES_MAX} bytes long")));
     }
@@ -58,17 +57,16 @@ pub(super) fn decode_update(value: &Value) -> Result<(NodeCoordinate, String), F
 /// Decodes a coordinate. Fails with "incompatible coordinate" if the coordinate is missing or has a
 /// wrong number of dimensions. (Consul closes the connection if the coordinate is missing.)
 fn decode_coordinate(given: Option<&Value>) -> Result<Coordinate, Failure> {
-    let decode = |text: String| Failure::decode(&text);
     let incompatible = || Failure::internal("incompatible coordinate");
     let given = given.ok_or_else(incompatible)?;
-    let mut fields = Fields::of(given, "coordinate.Coordinate").map_err(decode)?;
-    let parts = fields.list("Vec").map_err(decode)?;
+    let mut fields = Fields::of(given, "coordinate.Coordinate").map_err(Failure::decode)?;
+    let parts = fields.list("Vec").map_err(Failure::decode)?;
     let parts: Vec<FiniteF64> =
         parts.iter().map(|part| decode_real(Some(part), "Vec")).collect::<Result<_, _>>()?;
     let error = decode_real(fields.take("Error"), "Error")?;
     let adjustment = decode_real(fields.take("Adjustment"), "Adjustment")?;
     let height = decode_real(fields.take("Height"), "Height")?;
-    fields.finish().map_err(decode)?;
+    fields.finish().map_err(Failure::decode)?;
     let vec = <[FiniteF64; DIMENSIONS]>::try_from(parts).map_err(|_parts| incompatible())?;
     Ok(Coordinate { vec, error, adjustment, height })
 }
@@ -77,7 +75,7 @@ fn decode_coordinate(given: Option<&Value>) -> Result<Coordinate, Failure> {
 fn decode_real(value: Option<&Value>, name: &str) -> Result<FiniteF64, Failure> {
     let Some(value) = value else { return Ok(FiniteF64::default()) };
     let number = value.as_f64().and_then(FiniteF64::of);
-    number.ok_or_else(|| Failure::decode(&json::mismatch(value, name, "float64")))
+    number.ok_or_else(|| Failure::decode(json::mismatch(value, name, "float64")))
 }
 
 /// `GET /v1/coordinate/nodes`: the coordinates of all nodes. With `segment`, only those of one
@@ -138,8 +136,9 @@ fn initial_coordinate() -> Coordinate {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn decoded(value: &Value) -> Result<NodeCoordinate, (u16, String)> {
         decode_update(value)

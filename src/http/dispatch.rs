@@ -14,10 +14,6 @@ use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::agent::is_own_container_check;
-use crate::lifecycle::Tasks;
-use crate::time;
-
 use super::call::{Call, Outcome, Output};
 use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
@@ -28,6 +24,9 @@ use super::params::Params;
 use super::response::{Extras, plain_text, redirect, respond, response};
 use super::routes::{self, Found, Handler, HandlerFuture};
 use super::server::{self, Peer};
+use crate::agent::is_own_container_check;
+use crate::lifecycle::Tasks;
+use crate::time;
 
 /// The answer to an unknown path. Source: Consul since 1.11.
 const UNKNOWN_PATH: &str = "Invalid URL path: not a recognized HTTP API endpoint";

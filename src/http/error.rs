@@ -9,11 +9,10 @@ use std::error::Error;
 use std::io;
 
 use axum::http::StatusCode;
+use base::go_format::quoted;
 
 use crate::agent::AgentError;
 use crate::model::{RecordKey, Refusal, SessionId, Unavailable};
-
-use super::go_format::quoted;
 
 /// The answer to a failed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +70,7 @@ impl Failure {
     }
 
     /// The body cannot be decoded.
-    pub(super) fn decode(text: &str) -> Self {
+    pub(super) fn decode(text: impl std::fmt::Display) -> Self {
         Self::bad(format!("Request decode failed: {text}"))
     }
 
@@ -279,9 +278,10 @@ pub(super) fn lock_not_held(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
     use crate::model::Index;
-    use uuid::Uuid;
 
     #[test]
     fn unavailable_texts_say_whether_a_retry_is_safe() {

@@ -8,13 +8,12 @@ use axum::http::HeaderValue;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::limits::{BODY_BYTES_MAX, EVENT_BYTES_MAX, WAIT_JITTER_PART};
-use crate::model::Event;
-use crate::time;
-
 use super::call::{Call, Discovery, INDEX, Outcome};
 use super::error::Failure;
 use super::wire::EventJson;
+use crate::limits::{BODY_BYTES_MAX, EVENT_BYTES_MAX, WAIT_JITTER_PART};
+use crate::model::Event;
+use crate::time;
 
 /// Consul checks the size of an event before and after encoding it. The encoding adds this many
 /// bytes.

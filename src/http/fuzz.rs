@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL};
 use axum::http::{HeaderMap, HeaderValue};
+use base::go_format;
 use bytes::Bytes;
+use discovery::definitions;
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::archive::{self, Peers};
 use super::head::path;
 use super::params::{self, Params, ReadDefaults, Selection};
 use super::wire::{AgentServiceJson, CheckJson, KvListJson, NodeCoordinateJson, NodeJson};
 use super::wire::{EventJson, PreparedJson, SessionJson};
 use super::{
-    autopilot, catalog, check_definition, coordinate, filter, go_format, json as go, keyring,
-    msgpack, prepared_definition, response, routes, service_definition, session, txn,
+    autopilot, catalog, coordinate, filter, json as go, keyring, prepared_definition, response,
+    routes, session, txn,
 };
 use crate::codec;
 use crate::fuzz::{Input, Target, pieces};
@@ -26,6 +27,8 @@ use crate::model::{
     Autopilot, Backup, Command, Event, Index, KvEntry, KvOp, KvVerb, Node, PreparedId,
     PreparedQuery, SessionId, Template,
 };
+use crate::snapshot::consul::msgpack::{self, PackedExt as _};
+use crate::snapshot::{self, Peers};
 
 /// All targets of this module.
 pub const TARGETS: &[Target] = &[
@@ -127,7 +130,7 @@ const ID: Uuid = Uuid::from_u128(7);
 /// function.
 const BODIES: &[fn(&Value)] = &[
     |value| {
-        if let Ok((service, checks)) = service_definition::service(value) {
+        if let Ok((service, checks)) = definitions::service(value) {
             survives_encoding(&service);
             can_be_shown(&AgentServiceJson::of(&service, ""));
             for spec in &checks {
@@ -136,7 +139,7 @@ const BODIES: &[fn(&Value)] = &[
         }
     },
     |value| {
-        if let Ok(spec) = check_definition::check(value) {
+        if let Ok(spec) = definitions::check(value) {
             survives_encoding(&spec.check);
             can_be_shown(&CheckJson::of(&spec.check));
         }
@@ -214,7 +217,7 @@ fn prepared(query: PreparedQuery) {
     can_be_shown(&PreparedJson::of(&query));
     can_be_proposed(&Command::PreparedCreate(Box::new(query.clone())));
     if query.is_template() {
-        drop(Template::compile(query.into()));
+        drop(Template::new(query.into()));
     }
 }
 
@@ -383,13 +386,13 @@ fn restored(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let whole = input.byte() & 1 == 0;
     let bytes = input.rest();
-    let packed = if whole { bytes.to_vec() } else { archive::packed(bytes, &peers()) };
-    let Ok((backup, left_out)) = archive::unpack(&packed) else { return };
+    let packed = if whole { bytes.to_vec() } else { snapshot::packed(bytes, &peers(), || {}) };
+    let Ok((backup, left_out)) = snapshot::unpack(&packed, || {}) else { return };
     assert!(
         left_out.is_empty() != left_out.to_string().contains(' '),
         "the text lists records only if some were left out"
     );
-    let again = archive::unpack(&archive::pack(&backup, &peers()));
+    let again = snapshot::unpack(&snapshot::pack(&backup, &peers(), || {}), || {});
     assert!(again.is_ok_and(|(again, _)| again == backup), "a restored backup can be saved again");
     backup.sessions.iter().for_each(|it| can_be_shown(&SessionJson::of(it)));
     backup.nodes.iter().for_each(|it| can_be_shown(&NodeJson::of(it)));
@@ -415,8 +418,8 @@ fn archive_seeds() -> Vec<Vec<u8>> {
     backup.autopilot = Some(Autopilot::default());
     let seed = |kind: u8, bytes: &[u8]| [&[kind], bytes].concat();
     let mut seeds = vec![
-        seed(0, &archive::pack(&backup, &peers())),
-        seed(1, &archive::state_bytes(&backup)),
+        seed(0, &snapshot::pack(&backup, &peers(), || {})),
+        seed(1, &snapshot::state_bytes(&backup, || {})),
         seed(1, b"portolan state 2\n"),
         seed(1, b"portolan state 2\n\xff\xff\xff\xff\x01"),
         seed(1, b"\x81\xa9LastIndex\x27"),

@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::model::{Answer, Check, Instance, Query, Read};
-
 use super::call::{Call, Outcome, wrong_answer};
 use super::catalog::{read_discovery, read_discovery_or_cached, selected_nodes};
 use super::filter::{self, Filter};
 use super::near;
 use super::params::{ReadPlan, Selection};
 use super::wire::{CheckJson, InstanceJson};
+use crate::model::{Answer, Check, Instance, Query, Read};
 
 /// `GET /v1/health/node/<node>`.
 pub(super) async fn node(call: Call) -> Outcome {

@@ -4,12 +4,12 @@
 //! shows all members as the LAN pool, and the servers also as the WAN pool.
 //! Source: Consul HTTP API, "Keyring".
 
+use base::go_format::{self, quoted};
 use serde_json::{Value, json};
 
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::go_base64;
-use super::go_format::{self, quoted};
 use super::json::{self, Fields};
 use crate::gossip::{KeyringOperation, KeyringReport};
 

@@ -2,17 +2,16 @@
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use base::go_format;
 
+use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
+use super::error::Failure;
+use super::session::parse_id;
+use super::wire::KvListJson;
 use crate::limits::KEY_BYTES_MAX;
 use crate::model::{
     Answer, Command, Index, KvOp, KvVerb, Query, RESERVED_PREFIX, Read, Reply, SessionId, Written,
 };
-
-use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
-use super::error::Failure;
-use super::go_format;
-use super::session::parse_id;
-use super::wire::KvListJson;
 
 /// `GET /v1/kv/<key>`: one key, or with `recurse` or `keys` all keys with this prefix.
 ///
@@ -156,7 +155,8 @@ fn session(text: &str) -> Result<SessionId, Failure> {
 
 /// Parses an optional parameter as a number. As in Consul, the status for an invalid number is 500.
 fn number_param(call: &Call, name: &str) -> Result<Option<u64>, Failure> {
-    call.params.get(name).map(go_format::parse_unsigned).transpose().map_err(Failure::internal)
+    let number = call.params.get(name).map(go_format::parse_unsigned).transpose();
+    number.map_err(|error| Failure::internal(error.to_string()))
 }
 
 /// Fails if the key is too long or reserved.

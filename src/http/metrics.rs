@@ -15,14 +15,13 @@ use serde::Serialize;
 use serde_json::{Number, Value};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::lifecycle::Shutdown;
-use crate::telemetry::{Amount, Metrics, Sample};
-use crate::time;
-
 use super::call::{Call, ContentType, Outcome, Output};
 use super::error::{Advice, Failure};
 use super::json;
 use super::load::quota::Reserved;
+use crate::lifecycle::Shutdown;
+use crate::telemetry::{Amount, Metrics, Sample};
+use crate::time;
 
 /// The prefix of Consul's names in the table of metrics. The configuration can replace it.
 const PREFIX: &str = "consul.";

@@ -7,13 +7,12 @@ use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
 use futures::stream;
 
-use crate::lifecycle::Shutdown;
-use crate::limits::{MONITOR_LINES_MAX, MONITORS_MAX};
-use crate::telemetry::{LogFormat, LogSubscription, MonitorLimits, log_level};
-
 use super::call::{Call, ContentType, Outcome, Output};
 use super::error::{Advice, Failure};
 use super::load::quota::Reserved;
+use crate::lifecycle::Shutdown;
+use crate::limits::{MONITOR_LINES_MAX, MONITORS_MAX};
+use crate::telemetry::{LogFormat, LogSubscription, MonitorLimits, log_level};
 
 /// The first piece of the stream. It is empty, but makes the server send the headers of the answer
 /// before there is a log line.

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::model::{Answer, Execution, Near, NodeCoordinate, Query, sort_near};
-
 use super::call::{Call, wrong_answer};
 use super::catalog::read_now;
 use super::error::Failure;
+use crate::model::{Answer, Execution, Near, NodeCoordinate, Query, sort_near};
 
 /// The value of `near` that stands for the agent that gets the request.
 const AGENT: &str = "_agent";

@@ -1,13 +1,12 @@
 //! `/v1/operator/raft`: shows and changes Raft's membership. Source: Consul HTTP API, "Operator".
 
+use base::go_format::quoted;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::model::{Consistency, Server, ServerHealth};
-
 use super::call::{Call, Discovery, Outcome, Output};
 use super::error::Failure;
-use super::go_format::quoted;
+use crate::model::{Consistency, Server, ServerHealth};
 
 /// Consul's version of the Raft protocol, which old clients print.
 const RAFT_PROTOCOL: &str = "3";

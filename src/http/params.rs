@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::CACHE_CONTROL;
+use base::go_format;
 use percent_encoding::percent_decode_str;
-
-use crate::model::{Check, CheckStatus, Consistency, Index, Instance, Node, ReadOptions, Service};
 
 use super::cache::{CacheControl, Cached};
 use super::error::Failure;
-use super::{go_format, head};
+use super::head;
+use crate::model::{Check, CheckStatus, Consistency, Index, Instance, Node, ReadOptions, Service};
 
 /// The parameters, in the order in which they were sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -282,8 +282,9 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::sync::Arc;
+
+    use super::*;
 
     const DEFAULTS: ReadDefaults = ReadDefaults {
         discovery_max_stale: None,

@@ -2,23 +2,23 @@
 
 use axum::http::header::ALLOW;
 use axum::http::{HeaderValue, StatusCode};
+use base::go_format;
 use serde_json::json;
 use uuid::Uuid;
-
-use super::response::plain_text;
-use crate::limits::PREPARED_BYTES_MAX;
-use crate::model::{
-    Answer, Arrangement, Command, Index, PreparedId, Query, Read, Unresolved, arrange,
-};
-use crate::time;
 
 use super::cache::Refresh;
 use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::params::ReadPlan;
+use super::response::plain_text;
 use super::session::parse_id as session_id;
 use super::wire::{ExecutionJson, ExplainedJson, PreparedJson, ReadInfoJson};
-use super::{go_format, json as body, near, prepared_definition};
+use super::{json as body, near, prepared_definition};
+use crate::limits::PREPARED_BYTES_MAX;
+use crate::model::{
+    Answer, Arrangement, Command, Index, PreparedId, Query, Read, Unresolved, arrange,
+};
+use crate::time;
 
 /// The answer if the query doesn't exist.
 const NOT_FOUND: &str = "Query not found";
@@ -29,7 +29,7 @@ const EXPLAIN: &str = "/explain";
 pub(super) async fn create(mut call: Call) -> Outcome {
     call.check_datacenter()?;
     let bytes = call.body(PREPARED_BYTES_MAX, "limits").await?;
-    let value = body::parse(&bytes).map_err(|text| Failure::decode(&text))?;
+    let value = body::parse(&bytes).map_err(Failure::decode)?;
     let id = PreparedId(Uuid::new_v4());
     let query = prepared_definition::new(&value, id)?;
     let written = call.write(Command::PreparedCreate(Box::new(query))).await?;
@@ -76,11 +76,8 @@ pub(super) async fn update(mut call: Call) -> Outcome {
     }
     call.check_datacenter()?;
     let bytes = call.body(PREPARED_BYTES_MAX, "limits").await?;
-    let value = if bytes.is_empty() {
-        json!({})
-    } else {
-        body::parse(&bytes).map_err(|text| Failure::decode(&text))?
-    };
+    let value =
+        if bytes.is_empty() { json!({}) } else { body::parse(&bytes).map_err(Failure::decode)? };
     // Consul's order of errors: a body that can't be decoded, an invalid id, an invalid definition.
     let id = modified_id(&call);
     let known = id.as_ref().map_or(PreparedId(Uuid::nil()), |id| *id);

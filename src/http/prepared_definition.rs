@@ -8,20 +8,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::go_format;
+use discovery::definitions;
 use serde_json::Value;
 
+use super::error::Failure;
+use super::json::Fields;
+use super::session::parse_id as session_id;
+use super::wire::NAME_PREFIX_MATCH;
 use crate::limits::NAME_BYTES_MAX;
 use crate::model::{
     Failover, Index, PreparedId, PreparedQuery, PreparedService, PreparedTemplate, Template,
     TemplateKind,
 };
-
-use super::error::Failure;
-use super::go_format;
-use super::json::Fields;
-use super::service_definition;
-use super::session::parse_id as session_id;
-use super::wire::NAME_PREFIX_MATCH;
 
 /// Consul shows this text in place of a token that the client may not see. This text itself is not
 /// a valid token.
@@ -29,7 +28,7 @@ const REDACTED: &str = "<hidden>";
 
 /// Decodes a new query.
 pub(super) fn new(value: &Value, id: PreparedId) -> Result<PreparedQuery, Failure> {
-    let definition = decode(value, id).map_err(|text| Failure::decode(&text))?;
+    let definition = decode(value, id).map_err(Failure::decode)?;
     if !definition.id.is_empty() {
         return Err(Failure::internal("ID must be empty when creating a new prepared query"));
     }
@@ -38,7 +37,7 @@ pub(super) fn new(value: &Value, id: PreparedId) -> Result<PreparedQuery, Failur
 
 /// Decodes the new definition of an existing query. An id in the body is ignored.
 pub(super) fn changed(value: &Value, id: PreparedId) -> Result<PreparedQuery, Failure> {
-    validated(decode(value, id).map_err(|text| Failure::decode(&text))?)
+    validated(decode(value, id).map_err(Failure::decode)?)
 }
 
 /// A decoded definition, with the fields that are not validated yet.
@@ -117,7 +116,7 @@ fn service(value: &Value) -> Result<(PreparedService, i64), String> {
 
 /// Decodes a map of strings. Returns `None` if the field is absent.
 fn pairs(fields: &mut Fields<'_>, name: &str) -> Result<Option<BTreeMap<String, String>>, String> {
-    fields.take(name).is_some().then(|| fields.string_map(name)).transpose()
+    Ok(fields.take(name).is_some().then(|| fields.string_map(name)).transpose()?)
 }
 
 /// Applies Consul's rules in Consul's order. Errors have Consul's texts.
@@ -138,7 +137,7 @@ fn validated(definition: Decoded) -> Result<PreparedQuery, Failure> {
         query.session = Some(id);
     }
     if query.is_template() {
-        Template::compile(Arc::new(query.clone())).map_err(compiling)?;
+        Template::new(Arc::new(query.clone())).map_err(|error| compiling(error.0))?;
     }
     Ok(query)
 }
@@ -163,7 +162,12 @@ fn check_rules(definition: &Decoded) -> Result<(), String> {
     if *nearest < 0 {
         return Err(format!("Bad NearestN '{nearest}', must be >= 0"));
     }
-    query.service.node_meta.as_ref().map_or(Ok(()), service_definition::metadata)
+    query
+        .service
+        .node_meta
+        .as_ref()
+        .map_or(Ok(()), definitions::metadata)
+        .map_err(|why| why.to_string())
 }
 
 /// Parses the TTL of DNS answers into milliseconds. Returns `None` if the text is empty.
@@ -181,9 +185,10 @@ fn ttl_ms(text: &str) -> Result<Option<u64>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
     use uuid::Uuid;
+
+    use super::*;
 
     const ID: PreparedId = PreparedId(Uuid::from_u128(7));
 

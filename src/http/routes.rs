@@ -12,14 +12,13 @@ use std::sync::LazyLock;
 
 use axum::http::Method;
 
-use crate::gossip::KeyringOperation;
-
 use super::call::{Call, Outcome, Output};
 use super::{
     agent_health, agent_host, agent_members, agent_registrations, agent_self, autopilot, catalog,
     coordinate, event, health, keyring, kv, metrics, monitor, network, operator, prepared, session,
     snapshot, status, txn, unsupported,
 };
+use crate::gossip::KeyringOperation;
 
 /// The handler of a route.
 #[derive(Clone, Copy)]

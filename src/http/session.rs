@@ -3,19 +3,18 @@
 
 use std::time::Duration;
 
+use base::go_format;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::call::{Call, Discovery, Outcome, wrong_answer};
+use super::error::Failure;
+use super::json::{self, Fields};
+use super::wire::SessionJson;
 use crate::limits::{LOCK_DELAY_DEFAULT, NAME_BYTES_MAX, SESSION_TTL_MAX};
 use crate::model::{
     AGENT_CHECK, Answer, Behavior, Command, Query, Reply, SessionId, SessionSpec, Written,
 };
-
-use super::call::{Call, Discovery, Outcome, wrong_answer};
-use super::error::Failure;
-use super::go_format;
-use super::json::{self, Fields};
-use super::wire::SessionJson;
 
 /// Maximum length of a request body that creates a session, in bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -29,11 +28,8 @@ const NANOS_A_SECOND: i64 = 1_000_000_000;
 pub(super) async fn create(mut call: Call) -> Outcome {
     call.check_datacenter()?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
-    let value = if body.is_empty() {
-        json!({})
-    } else {
-        json::parse(&body).map_err(|text| Failure::decode(&text))?
-    };
+    let value =
+        if body.is_empty() { json!({}) } else { json::parse(&body).map_err(Failure::decode)? };
     let id = SessionId(Uuid::new_v4());
     let options = &call.options;
     let agent = AgentSettings { node: &options.node_name, ttl_min: options.session_ttl_min };
@@ -58,16 +54,15 @@ pub(super) fn spec(
     id: SessionId,
     agent: AgentSettings<'_>,
 ) -> Result<SessionSpec, Failure> {
-    let decode = |text: String| Failure::decode(&text);
-    let mut fields = Fields::plain(value, "structs.Session").map_err(decode)?;
-    let lock_delay_ms = lock_delay_ms(fields.take("LockDelay")).map_err(decode)?;
-    let name = fields.string("Name").map_err(decode)?;
+    let mut fields = Fields::plain(value, "structs.Session").map_err(Failure::decode)?;
+    let lock_delay_ms = lock_delay_ms(fields.take("LockDelay")).map_err(Failure::decode)?;
+    let name = fields.string("Name").map_err(Failure::decode)?;
     let node_given = fields.take("Node").is_some();
-    let node = fields.string("Node").map_err(decode)?;
-    let behavior = fields.string("Behavior").map_err(decode)?;
-    let ttl_text = fields.string("TTL").map_err(decode)?;
-    let (node_checks, checks) = checks(&mut fields).map_err(decode)?;
-    let service_checks = service_checks(&mut fields).map_err(decode)?;
+    let node = fields.string("Node").map_err(Failure::decode)?;
+    let behavior = fields.string("Behavior").map_err(Failure::decode)?;
+    let ttl_text = fields.string("TTL").map_err(Failure::decode)?;
+    let (node_checks, checks) = checks(&mut fields).map_err(Failure::decode)?;
+    let service_checks = service_checks(&mut fields).map_err(Failure::decode)?;
     if node_given && node.is_empty() {
         return Err(Failure::internal("Must provide Node"));
     }

@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::gossip::Gossip;
-use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
-use crate::model::{Answer, Query, Unavailable};
-
-use super::archive::{self, Peers};
 use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::load::offload;
 use super::params::ReadPlan;
+use crate::gossip::Gossip;
+use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
+use crate::model::{Answer, Query, Unavailable};
+use crate::snapshot::{self, Peers};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
 /// extension of Consul's API.
@@ -43,7 +42,7 @@ pub(super) async fn save(call: Call) -> Outcome {
         seconds: crate::time::wall_seconds(),
     };
     let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
-    let body = archive::pack(backup, &peers).into();
+    let body = snapshot::pack(backup, &peers, offload::pause).into();
     let (kind, memory) =
         (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
     Ok(Output { kind, body, memory, ..Output::empty() }.about(&read))
@@ -59,7 +58,8 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let body = call.body(ARCHIVE_BYTES_MAX, "limits").await?;
     let _permit = archive_permit(&call.common.archives).await?;
     let read = offload::run(&call.quota, move || {
-        archive::unpack(&body).map(|(backup, left_out)| (backup.parts(BACKUP_PART_BYTES), left_out))
+        snapshot::unpack(&body, offload::pause)
+            .map(|(backup, left_out)| (backup.parts(BACKUP_PART_BYTES), left_out))
     });
     let (parts, left_out) = read.await?.map_err(|why| Failure::internal(why.to_string()))?;
     let sync_agents = SyncAgentsOnDrop(&call.backends.gossip);

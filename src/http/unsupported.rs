@@ -7,11 +7,11 @@
 //! Source: Consul HTTP API, "Config", "Connect", "Intentions", "ACLs".
 
 use axum::http::StatusCode;
+use base::go_format::quoted;
 use serde_json::{Value, json};
 
 use super::call::{Call, Discovery, Outcome, Output};
 use super::error::Failure;
-use super::go_format::quoted;
 use super::params::Selection;
 
 /// The kinds of configuration entries in Consul 1.8 to 1.17.

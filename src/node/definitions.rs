@@ -8,13 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
+use discovery::definitions::{check_in_file, service_in_file, service_metadata};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{NodeError, identity};
 use crate::agent::{Agent, AgentError, CheckSpec, Scripts};
 use crate::config::{Config, Definition};
-use crate::http;
 use crate::model::Service;
 
 /// The definitions of one configuration, parsed and validated.
@@ -54,16 +53,16 @@ impl Definitions {
         validate_meta(&config.node_meta)?;
         let mut definitions = Self::default();
         for definition in &config.services {
-            let (service, checks) =
-                http::parse_service(&definition.fields).map_err(|why| invalid(definition, &why))?;
+            let (service, checks) = service_in_file(&definition.fields)
+                .map_err(|why| invalid(definition, &why.to_string()))?;
             for check in &checks {
                 scripts.validate(check).map_err(|why| invalid(definition, &why.to_string()))?;
             }
             definitions.services.push((service, checks));
         }
         for definition in &config.checks {
-            let check = http::parse_check(&definition.fields);
-            let check = check.map_err(|why| invalid(definition, &why))?;
+            let check = check_in_file(&definition.fields);
+            let check = check.map_err(|why| invalid(definition, &why.to_string()))?;
             if check.check.name.is_empty() && check.check.id.is_empty() {
                 return Err(invalid(definition, "CheckID missing"));
             }
@@ -117,9 +116,7 @@ impl Definitions {
 
 /// Checks the node's metadata by the rules for a service's metadata.
 fn validate_meta(meta: &BTreeMap<String, String>) -> Result<(), NodeError> {
-    let parsed = http::parse_service(&json!({"name": "node", "meta": meta}));
-    let message = |why: String| why.replacen("Invalid Service Meta", "node_meta invalid", 1);
-    parsed.map(drop).map_err(|why| NodeError::Config(message(why)))
+    service_metadata(meta).map_err(|why| NodeError::Config(format!("node_meta invalid: {why}")))
 }
 
 /// The error for a definition. It shows only the name or id, because other fields may hold secrets,

@@ -14,7 +14,9 @@ use uuid::Uuid;
 use super::NodeError;
 use super::local::LocalNode;
 use crate::config::Config;
-use crate::model::{COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus};
+use crate::model::{
+    COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus, SERVER_VERSION, VERSION_TAG,
+};
 use crate::time;
 
 /// The tag with the format of networks that a member knows. Those with the first format have none.
@@ -168,6 +170,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         tags.insert("raft_vsn", "3".to_owned());
         tags.insert("ft_fs", "1".to_owned());
         tags.insert(COMMANDS_TAG, COMMANDS.to_string());
+        tags.insert(VERSION_TAG, SERVER_VERSION.to_string());
         if let Some(port) = config.ports.serf_wan {
             tags.insert("wan_join_port", port.to_string());
         }

@@ -46,6 +46,7 @@ mod unix_socket;
 pub use error::NodeError;
 pub use kept_ports::close_kept_ports;
 pub use keyring::primary_gossip_key;
-pub use recover::{RaftServer, RecoverMode, RecoverOptions, RecoveryReport, recover};
+pub use recover::recover;
 pub use remove_networks::{RemoveNetworksError, remove_networks};
 pub use run::{run, validate};
+pub use server::replica::{RaftServer, RecoverMode, RecoverOptions, RecoveryReport};

@@ -1,70 +1,10 @@
-//! Recovers a cluster that has permanently lost its quorum.
-//!
-//! The recovery changes the data folder of one stopped server. It rewrites the membership in Raft's
-//! log, so that the remaining servers form a majority, and treats every entry of this log as
-//! committed. The data of this server becomes the data of the cluster.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-
-use raft::{NodeId, Peer, Recovery, StateMachine as _};
+//! Locks the data folder of a stopped server, and lets its replica recover a lost quorum.
 
 use super::lock::FolderLock;
 use super::{NodeError, identity};
-use crate::replica::{self, StartError};
+use crate::replica::{self, RecoverError, RecoverOptions, RecoveryReport};
 
-/// What to recover, and how.
-#[derive(Debug, Clone)]
-pub struct RecoverOptions {
-    /// The data folder of this server, which must be stopped.
-    pub data_dir: PathBuf,
-    /// The node ids of the servers that remain, each with its new address, or `None` if the address
-    /// has not changed. If the map is empty, only this server remains.
-    pub survivors: BTreeMap<String, Option<String>>,
-    /// Whether the folder is changed.
-    pub mode: RecoverMode,
-}
-
-/// Whether a recovery changes the data folder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecoverMode {
-    /// Only report what would be done.
-    DryRun,
-    /// Rewrite the membership.
-    Write,
-}
-
-/// A server in Raft's membership.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RaftServer {
-    /// The node's name.
-    pub name: String,
-    /// The node's id.
-    pub id: String,
-    /// The address at which other servers reach this server.
-    pub address: String,
-    /// Whether it has a vote.
-    pub voter: bool,
-}
-
-/// What a recovery found in the log, and the membership that results from it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecoveryReport {
-    /// This server.
-    pub own: RaftServer,
-    /// The servers before the recovery.
-    pub before: Vec<RaftServer>,
-    /// The servers after the recovery. All of them vote.
-    pub after: Vec<RaftServer>,
-    /// Whether the log holds an unfinished change of the membership.
-    pub changing: bool,
-    /// Index and term of the last entry in the log.
-    pub last: (u64, u64),
-    /// Index of the last entry that this server knew to be committed.
-    pub committed: u64,
-}
-
-/// Reads the data folder of a stopped server and, with [`RecoverMode::Write`], rewrites the
+/// Reads the data folder of a stopped server and, with [`replica::RecoverMode::Write`], rewrites the
 /// membership in its log.
 ///
 /// # Errors
@@ -80,98 +20,8 @@ pub async fn recover(options: &RecoverOptions) -> Result<RecoveryReport, NodeErr
         )
     })?;
     let _lock = FolderLock::take(dir)?;
-    let recovery = Recovery::open(&dir.join("raft")).await.map_err(fault)?;
-    let report = recover_log(&recovery, options, &id.to_string()).await;
-    recovery.close().await;
-    report
-}
-
-async fn recover_log(
-    recovery: &Recovery,
-    options: &RecoverOptions,
-    id: &str,
-) -> Result<RecoveryReport, NodeError> {
-    let machine = replica::open_state_machine(&options.data_dir)?;
-    let found = recovery.summary(machine.position().as_deref()).await.map_err(fault)?;
-    let voters: BTreeSet<NodeId> = found.voters.iter().flatten().copied().collect();
-    let server = |(raft_id, peer): (&NodeId, &Peer)| RaftServer {
-        name: peer.name.clone(),
-        id: peer.id.clone(),
-        address: peer.address.clone(),
-        voter: voters.contains(raft_id),
-    };
-    let own = found.members.iter().find(|(_, peer)| peer.id == id).ok_or_else(|| {
-        NodeError::Config(format!("this server, {id}, is not in the membership in its log"))
-    })?;
-    let survivors = survivors(&found.members, &options.survivors, *own.0, own.1)?;
-    let report = RecoveryReport {
-        own: server(own),
-        before: found.members.iter().map(server).collect(),
-        after: survivors.iter().map(|one| RaftServer { voter: true, ..server(one) }).collect(),
-        changing: found.voters.len() > 1,
-        last: (found.last, found.last_term),
-        committed: found.committed,
-    };
-    if options.mode == RecoverMode::Write {
-        recovery.rewrite(*own.0, survivors, machine).await.map_err(fault)?;
-    }
-    Ok(report)
-}
-
-/// Returns the named members with their new addresses, or only this server if none is named.
-/// `own_id` and `own` are this server's entry in `members`.
-fn survivors(
-    members: &BTreeMap<NodeId, Peer>,
-    named: &BTreeMap<String, Option<String>>,
-    own_id: NodeId,
-    own: &Peer,
-) -> Result<BTreeMap<NodeId, Peer>, NodeError> {
-    if named.is_empty() {
-        return Ok(BTreeMap::from([(own_id, own.clone())]));
-    }
-    if !named.contains_key(&own.id) {
-        let why = format!("this server, {} ({}), must be among the survivors", own.name, own.id);
-        return Err(NodeError::Config(why));
-    }
-    let member = |(id, address): (&String, &Option<String>)| {
-        let (raft_id, peer) = members.iter().find(|(_, peer)| peer.id == *id).ok_or_else(|| {
-            NodeError::Config(format!("{id:?} is not a server in the membership of this log"))
-        })?;
-        let address = address.clone().unwrap_or_else(|| peer.address.clone());
-        Ok((*raft_id, Peer { address, ..peer.clone() }))
-    };
-    named.iter().map(member).collect()
-}
-
-/// The error for a fault that Raft reports, for example a damaged log.
-fn fault(fault: raft::Fault) -> NodeError {
-    NodeError::Replica(StartError::Raft(fault))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn survivors_must_be_members_and_include_this_server() {
-        let peer = |of: &str| Peer {
-            id: format!("id-{of}"),
-            name: of.to_owned(),
-            address: format!("{of}:8300"),
-        };
-        let members = BTreeMap::from([(1, peer("a")), (2, peer("b")), (3, peer("c"))]);
-        let of_named = |named: &[(&str, Option<&str>)]| {
-            let named = named.iter().map(|(id, at)| ((*id).to_owned(), at.map(str::to_owned)));
-            survivors(&members, &named.collect(), 2, &members[&2])
-                .map_err(|error| error.to_string())
-        };
-        assert_eq!(of_named(&[]).unwrap(), BTreeMap::from([(2, peer("b"))]));
-        let moved = of_named(&[("id-b", None), ("id-c", Some("d:8300"))]).unwrap();
-        assert_eq!(moved.keys().copied().collect::<Vec<_>>(), [2, 3]);
-        assert_eq!((moved[&2].address.as_str(), moved[&3].address.as_str()), ("b:8300", "d:8300"));
-        let missing = "this server, b (id-b), must be among the survivors";
-        assert_eq!(of_named(&[("id-c", None)]).unwrap_err(), missing);
-        let unknown = "\"id-x\" is not a server in the membership of this log";
-        assert_eq!(of_named(&[("id-b", None), ("id-x", None)]).unwrap_err(), unknown);
-    }
+    replica::recover(options, &id.to_string()).await.map_err(|error| match error {
+        RecoverError::Options(why) => NodeError::Config(why),
+        RecoverError::Disk(error) => NodeError::Replica(error),
+    })
 }

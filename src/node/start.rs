@@ -29,7 +29,7 @@ use crate::limits::{
     REMOVALS_WAITING_MAX,
 };
 use crate::memory::release_after_bursts;
-use crate::model::{COMMANDS, MemberList, MemberStatus};
+use crate::model::{MemberList, MemberStatus};
 use crate::overlay::{self, Directory, Overlay};
 use crate::replica;
 use crate::telemetry::{LogMonitor, Metrics};
@@ -238,9 +238,8 @@ fn start_networking(
 fn members(gossip: Gossip) -> impl Fn() -> overlay::Members + Send + Sync + 'static {
     move || {
         let members = gossip.members();
-        let mut servers = members.iter().filter(|member| member.is_server());
         overlay::Members {
-            are_ready: servers.all(|server| server.reads_commands(COMMANDS)),
+            are_ready: true,
             addresses: members.iter().filter_map(|member| member.address.parse().ok()).collect(),
         }
     }

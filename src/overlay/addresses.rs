@@ -174,8 +174,8 @@ impl Overlay {
     pub(super) async fn give_back(&self, network: u32, block: Ipv4Net) -> Result<(), String> {
         let directory = self.directory();
         // First, so that the deletion can't find an entry that this host adds meanwhile.
-        let index = directory.owned_since(network, block, self.host()).await;
-        let index = index.map_err(|error| text(&error))?;
+        let own = directory.ownership(network, block, self.host()).await;
+        let own = own.map_err(|error| text(&error))?;
         let is_idle = self.note(|state| {
             let is_idle = idle_blocks(state).contains(&(network, block));
             if is_idle && let Some(blocks) = state.blocks.get_mut(&network) {
@@ -183,8 +183,8 @@ impl Overlay {
             }
             is_idle
         });
-        if is_idle && let Some(index) = index {
-            directory.give_back(network, block, index).await.map_err(|error| text(&error))?;
+        if is_idle && let Some(own) = own {
+            directory.give_back(network, block, &own).await.map_err(|error| text(&error))?;
         }
         Ok(())
     }

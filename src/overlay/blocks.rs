@@ -5,20 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
-use bytes::Bytes;
+use base::model::{Answer, Query, ReadOptions};
+use client::{Collection, Operation, Raw, Stored};
 use ipnet::Ipv4Net;
 
 use super::directory::{ATTEMPTS_MAX, Directory, Result};
 use super::layout::{Layout, is_single};
-use super::records::{NetworkRecord, block_key, blocks_prefix};
-use crate::model::{Answer, Index, KvEntry, KvOp, KvVerb, Query, ReadOptions};
+use super::records::NetworkRecord;
 
 /// The owners of a network's blocks, as one host sees them.
 pub(super) struct Owners<'a> {
-    entries: BTreeMap<Ipv4Net, Arc<KvEntry>>,
-    network: u32,
+    entries: BTreeMap<Ipv4Net, Stored<Raw>>,
+    blocks: Collection<Raw>,
     host: &'a str,
 }
 
@@ -28,7 +27,7 @@ impl Owners<'_> {
     }
 
     pub(super) fn owner(&self, block: Ipv4Net) -> Option<&str> {
-        let owner = str::from_utf8(&self.entries.get(&block)?.value).ok();
+        let owner = str::from_utf8(&self.entries.get(&block)?.value.0).ok();
         owner.filter(|owner| !owner.is_empty())
     }
 
@@ -48,34 +47,44 @@ impl Owners<'_> {
     }
 
     /// The change that makes this host the owner, if the block still has the same owner by then.
-    pub(super) fn take(&self, block: Ipv4Net) -> KvOp {
-        let value = Bytes::from(self.host.to_owned());
-        // Other flags make a new entry: a deletion by this host that is still on its way must not
-        // find the old one.
-        let verb = match self.entries.get(&block) {
-            Some(entry) => KvVerb::Cas { value, flags: entry.flags + 1, index: entry.modify },
-            None => KvVerb::Cas { value, flags: 0, index: Index(0) },
-        };
-        KvOp { key: block_key(self.network, block), verb }
+    pub(super) fn take(&self, block: Ipv4Net) -> Operation {
+        let owner = Raw(self.host.to_owned().into());
+        // A deletion by this host that is still on its way must not find the old version.
+        self.blocks.save(&block.to_string(), self.entries.get(&block), &owner).with_new_version()
     }
 
     /// The condition that a block still has the same owner.
-    pub(super) fn is_unchanged(&self, block: Ipv4Net) -> KvOp {
-        let verb = match self.entries.get(&block) {
-            Some(entry) => KvVerb::CheckIndex { index: entry.modify },
-            None => KvVerb::CheckNotExists,
-        };
-        KvOp { key: block_key(self.network, block), verb }
+    pub(super) fn is_unchanged(&self, block: Ipv4Net) -> Operation {
+        self.blocks.expect(&block.to_string(), self.entries.get(&block))
+    }
+
+    /// The blocks among `all` that this host tries to take, in this order. A host that has lost its
+    /// journal still has its blocks, so those come first.
+    fn candidates(&self, all: &[Ipv4Net]) -> Vec<Ipv4Net> {
+        let own = all.iter().copied().filter(|block| self.is_own(*block));
+        let mut free: Vec<_> = all.iter().copied().filter(|block| !self.has_key(*block)).collect();
+        // Hosts that start at the same time begin at different places.
+        if !free.is_empty() {
+            let mix = |sum: usize, byte| sum * 31 % 9_973 + usize::from(byte);
+            let middle = self.host.bytes().fold(7, mix) % free.len();
+            free.rotate_left(middle);
+        }
+        own.chain(free).take(ATTEMPTS_MAX).collect()
+    }
+
+    /// The blocks among `all` whose owners are no `members` any more.
+    fn abandoned(&self, all: &[Ipv4Net], members: &BTreeSet<String>) -> Vec<Ipv4Net> {
+        let has_left = |block: &Ipv4Net| self.owner(*block).is_some_and(|it| !members.contains(it));
+        all.iter().copied().filter(has_left).take(ATTEMPTS_MAX).collect()
     }
 }
 
 impl Directory {
     pub(super) async fn owners<'a>(&self, network: u32, host: &'a str) -> Result<Owners<'a>> {
-        let prefix = blocks_prefix(network);
-        let entries = self.read(Query::KvTree(prefix.clone())).await?.into_iter();
-        let block = |entry: &KvEntry| entry.key.strip_prefix(&prefix)?.parse().ok();
-        let entries = entries.filter_map(|entry| Some((block(&entry)?, entry))).collect();
-        Ok(Owners { entries, network, host })
+        let blocks = self.blocks(network);
+        let entries = blocks.list().await?.into_iter();
+        let entries = entries.filter_map(|(name, owner)| Some((name.parse().ok()?, owner)));
+        Ok(Owners { entries: entries.collect(), blocks, host })
     }
 
     /// Makes a host the owner of one more block of a network. `known` are the blocks that it knows to
@@ -95,26 +104,10 @@ impl Directory {
             return Ok(None);
         }
         let owners = self.owners(network.number, host).await?;
-        // A host that has lost its journal still has its blocks.
-        let own = all.iter().copied().filter(|block| owners.is_own(*block));
-        let mut free: Vec<_> =
-            all.iter().copied().filter(|block| !owners.has_key(*block)).collect();
-        // Hosts that start at the same time begin at different places.
-        if !free.is_empty() {
-            let start =
-                host.bytes().fold(7_usize, |sum, byte| sum * 31 % 9_973 + usize::from(byte));
-            let middle = start % free.len();
-            free.rotate_left(middle);
-        }
-        let candidates: Vec<_> = own.chain(free).take(ATTEMPTS_MAX).collect();
-        if let Some(block) = self.take_one(&owners, &candidates).await? {
+        if let Some(block) = self.take_one(&owners, &owners.candidates(&all)).await? {
             return Ok(Some(block));
         }
-        let members = self.nodes().await?;
-        let has_left =
-            |block: &Ipv4Net| owners.owner(*block).is_some_and(|it| !members.contains(it));
-        let left: Vec<_> = all.iter().copied().filter(has_left).take(ATTEMPTS_MAX).collect();
-        self.take_one(&owners, &left).await
+        self.take_one(&owners, &owners.abandoned(&all, &self.nodes().await?)).await
     }
 
     /// Takes the first of these blocks whose owner has not changed.
@@ -166,7 +159,7 @@ impl Directory {
                 // An earlier request of this host may have arrived meanwhile.
                 None => {
                     self.transact(vec![owners.take(*block)]).await?
-                        || self.owned_since(network, *block, host).await?.is_some()
+                        || self.ownership(network, *block, host).await?.is_some()
                 }
             };
             if !is_own {
@@ -176,34 +169,38 @@ impl Directory {
         Ok((lost, blocks.iter().flat_map(|block| owners.singles_in(*block)).collect()))
     }
 
-    /// The index at which this host took a block. `None` if the block isn't its own.
+    /// The record that makes this host the owner of a block. `None` if the block isn't its own.
     ///
     /// # Errors
     ///
     /// If the store can't be reached.
-    pub(super) async fn owned_since(
+    pub(super) async fn ownership(
         &self,
         network: u32,
         block: Ipv4Net,
         host: &str,
-    ) -> Result<Option<Index>> {
-        let found = self.read(Query::Kv(block_key(network, block))).await?;
-        Ok(found.first().filter(|entry| entry.value == host).map(|entry| entry.modify))
+    ) -> Result<Option<Stored<Raw>>> {
+        let found = self.blocks(network).get(&block.to_string()).await?;
+        Ok(found.filter(|owner| owner.value.0 == host))
     }
 
-    /// Gives a block back, if it is still the one that this host took at `index`.
+    /// Gives a block back, if its record is still the one that makes this host the owner.
     ///
     /// # Errors
     ///
     /// If the store can't be reached.
-    pub(super) async fn give_back(&self, network: u32, block: Ipv4Net, index: Index) -> Result<()> {
-        let verb =
-            if is_single(block) { without_owner(index) } else { KvVerb::DeleteCas { index } };
-        self.transact(vec![KvOp { key: block_key(network, block), verb }]).await.map(drop)
+    pub(super) async fn give_back(
+        &self,
+        network: u32,
+        block: Ipv4Net,
+        own: &Stored<Raw>,
+    ) -> Result<()> {
+        let (blocks, name) = (self.blocks(network), block.to_string());
+        let operation = if is_single(block) {
+            blocks.save(&name, Some(own), &Raw::default())
+        } else {
+            blocks.remove_unchanged(&name, own)
+        };
+        self.transact(vec![operation]).await.map(drop)
     }
-}
-
-/// The change that leaves a single address to whichever host asks next.
-pub(super) fn without_owner(index: Index) -> KvVerb {
-    KvVerb::Cas { value: Bytes::new(), flags: 0, index }
 }

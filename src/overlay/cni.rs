@@ -14,6 +14,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use base::netns::Found;
 use futures::future::join_all;
 use ipnet::Ipv4Net;
 use serde::Deserialize;
@@ -28,7 +29,6 @@ use super::layout::Layout;
 use super::mac;
 use super::plugin::parse;
 use super::records::NetworkRecord;
-use crate::netns::Found;
 
 /// What the names of the calls begin with.
 const CALL_PREFIX: &str = "Portolan.Cni";
@@ -184,7 +184,8 @@ impl Overlay {
         if let Some(address) = request.address {
             Layout::of(&network).check(address).map_err(Refusal::configuration)?;
         }
-        let mac = request.mac.as_deref().map(mac::parse).transpose();
+        let mac = request.mac.as_deref().map(mac::read_mac).transpose();
+        let mac = mac.map_err(|error| error.to_string());
         let mac = mac.map_err(Refusal::configuration)?;
         let (container, id) = (request.container()?, request.id());
         let kernel = &self.inner.kernel;

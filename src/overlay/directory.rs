@@ -4,24 +4,18 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use base::model::{Feature, Unavailable};
+use base::time::random;
+use client::{Client, Operation, Raw, StoreError};
 use ipnet::{Ipv4Net, Ipv6Net};
-use serde::de::DeserializeOwned;
 use serde_json::Map;
 use thiserror::Error;
 
 use super::ipv6;
 use super::options::NetworkOptions;
-use super::records::{
-    HostRecord, NetworkRecord, blocks_prefix, hosts_prefix, name_prefix, networks_key,
-};
+use super::records::{HostRecord, NetworkRecord, ONLY, name_prefix};
 use super::subnets::{self, Taken};
 use super::surroundings::needs_this_version;
-use crate::client::Client;
-use crate::model::{
-    Answer, Command, Index, KvEntry, KvOp, KvVerb, Query, ReadOptions, Reply, TxnOp, Unavailable,
-};
-use crate::time::random;
 
 /// The numbers of networks. Docker Swarm uses lower ones, and VXLAN has 24 bits.
 const NUMBERS: RangeInclusive<u32> = 0x10_0000..=0xff_ffff;
@@ -46,12 +40,24 @@ pub enum DirectoryError {
     Unavailable(#[from] Unavailable),
 }
 
+impl From<StoreError> for DirectoryError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Unavailable(error) => Self::Unavailable(error),
+            StoreError::Unknown(_) => refused("a newer version wrote the networks"),
+            StoreError::Contended => {
+                refused("too many hosts change networks at the same time; try again")
+            }
+        }
+    }
+}
+
 pub(super) type Result<T> = std::result::Result<T, DirectoryError>;
 
 /// What the directory has to know of the members of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// Whether every server can keep the keys of networks apart from those of clients.
+    /// Whether networks may be created. The directory itself also asks whether all servers can store them.
     pub are_ready: bool,
     /// Their addresses, which must stay reachable.
     pub addresses: Vec<Ipv4Addr>,
@@ -85,10 +91,7 @@ impl Directory {
     }
 
     /// `hosts` returns the members whose version knows no options of networks.
-    pub(crate) fn with_outdated(
-        self,
-        hosts: impl Fn() -> Vec<String> + Send + Sync + 'static,
-    ) -> Self {
+    pub fn with_outdated(self, hosts: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
         Self { outdated: Arc::new(hosts), ..self }
     }
 
@@ -115,14 +118,7 @@ impl Directory {
     ///
     /// If the store can't be reached.
     pub async fn networks(&self) -> Result<Vec<NetworkRecord>> {
-        Ok(self.read_networks().await?.0)
-    }
-
-    async fn read_networks(&self) -> Result<(Vec<NetworkRecord>, Index)> {
-        let found = self.read(Query::Kv(networks_key())).await?;
-        let Some(entry) = found.first() else { return Ok((Vec::new(), Index(0))) };
-        let networks = parse(entry).ok_or_else(|| refused("a newer version wrote the networks"))?;
-        Ok((networks, entry.modify))
+        Ok(self.network_list().get(ONLY).await?.map(|stored| stored.value).unwrap_or_default())
     }
 
     /// All hosts that take part in networks, by name.
@@ -131,8 +127,8 @@ impl Directory {
     ///
     /// If the store can't be reached.
     pub async fn hosts(&self) -> Result<Vec<(String, HostRecord)>> {
-        let entries = self.read(Query::KvTree(hosts_prefix())).await?;
-        Ok(parse_hosts(&entries))
+        let hosts = self.host_records().list().await?.into_iter();
+        Ok(hosts.map(|(name, stored)| (name, stored.value)).collect())
     }
 
     /// Creates a network.
@@ -145,7 +141,7 @@ impl Directory {
     }
 
     /// The same, with options.
-    pub(crate) async fn create_with(
+    pub async fn create_with(
         &self,
         new: &NewNetwork,
         options: &NetworkOptions,
@@ -156,7 +152,7 @@ impl Directory {
             check_characters(name)?;
         }
         let members = (self.members)();
-        if !members.are_ready {
+        if !(members.are_ready && self.client.supports(Feature::ReservedKeys)) {
             let why = "networks need this version of Portolan on all servers of the cluster";
             return Err(refused(why));
         }
@@ -204,7 +200,7 @@ impl Directory {
     /// # Errors
     ///
     /// If the network is gone, if the record would be invalid, or if the store can't be reached.
-    pub(crate) async fn amend(
+    pub async fn amend(
         &self,
         number: u32,
         amend: impl Fn(&mut NetworkRecord),
@@ -234,7 +230,7 @@ impl Directory {
         if let Some(range) = options.range.filter(|range| !subnet.contains(range)) {
             return Err(refused(format!("the range {range} is not in {subnet}")));
         }
-        if json(network).len() > RECORD_BYTES_MAX {
+        if Raw::of(network).0.len() > RECORD_BYTES_MAX {
             return Err(refused(format!("labels and options may have {RECORD_BYTES_MAX} bytes")));
         }
         let is_known = before.is_some_and(|before| before.options().has_effect_of(&options));
@@ -315,8 +311,7 @@ impl Directory {
 
     /// Removes a network with the owners of its blocks, if it still has this name.
     async fn forget(&self, number: u32, name: &str) -> Result<()> {
-        let blocks = KvOp { key: blocks_prefix(number), verb: KvVerb::DeleteTree };
-        self.change(&[TxnOp::Kv(blocks)], |networks| {
+        self.change(&[self.blocks(number).clear()], |networks| {
             if networks.iter().any(|network| network.number == number && network.name != name) {
                 return Err(refused("the network has another name by now"));
             }
@@ -330,21 +325,15 @@ impl Directory {
     /// at the same moment.
     async fn change<T>(
         &self,
-        others: &[TxnOp],
+        others: &[Operation],
         change: impl Fn(&mut Vec<NetworkRecord>) -> Result<T>,
     ) -> Result<T> {
-        for _ in 0..ATTEMPTS_MAX {
-            let (mut networks, index) = self.read_networks().await?;
-            let changed = change(&mut networks)?;
+        let sorted = |networks: &mut Vec<NetworkRecord>| {
+            let changed = change(networks)?;
             networks.sort_by(|one, other| one.name.cmp(&other.name));
-            let verb = KvVerb::Cas { value: json(&networks), flags: 0, index };
-            let mut operations = vec![TxnOp::Kv(KvOp { key: networks_key(), verb })];
-            operations.extend_from_slice(others);
-            if let Reply::Txn(Ok(_)) = self.client.write(Command::Txn(operations)).await?.reply {
-                return Ok(changed);
-            }
-        }
-        Err(refused("too many hosts change networks at the same time; try again"))
+            Ok(changed)
+        };
+        self.network_list().update(ONLY, others, sorted).await
     }
 
     /// The addresses that a name has in a network.
@@ -353,18 +342,13 @@ impl Directory {
     ///
     /// If the store can't be reached.
     pub(super) async fn addresses(&self, network: u32, name: &str) -> Result<Vec<IpAddr>> {
-        let found = self.read(Query::KvTree(name_prefix(network, name))).await?;
-        Ok(found.iter().filter_map(|entry| parse::<Vec<_>>(entry)).flatten().collect())
-    }
-
-    pub(super) async fn read(&self, query: Query) -> Result<Vec<Arc<KvEntry>>> {
-        Ok(entries(&self.client.read(query, ReadOptions::default()).await?.answer))
+        let found = self.collection::<Vec<IpAddr>>(&name_prefix(network, name)).list().await?;
+        Ok(found.into_values().flat_map(|stored| stored.value).collect())
     }
 
     /// Carries out all operations, or none if one is refused. Returns whether it has.
-    pub(super) async fn transact(&self, operations: Vec<KvOp>) -> Result<bool> {
-        let command = Command::Txn(operations.into_iter().map(TxnOp::Kv).collect());
-        Ok(matches!(self.client.write(command).await?.reply, Reply::Txn(Ok(_))))
+    pub(super) async fn transact(&self, operations: Vec<Operation>) -> Result<bool> {
+        Ok(self.client.transact(operations).await?.is_applied())
     }
 }
 
@@ -428,28 +412,4 @@ fn no_name(name: &str) -> DirectoryError {
         "{name:?} can't be the name of a network: use up to {NAME_BYTES_MAX} letters, digits, -, _ and \
          dots between them"
     ))
-}
-
-/// The entries in the answer to a query about keys.
-pub(super) fn entries(answer: &Answer) -> Vec<Arc<KvEntry>> {
-    match answer {
-        Answer::Kv(entries) => entries.clone(),
-        _ => Vec::new(),
-    }
-}
-
-/// A record that this version can't read is left out.
-pub(super) fn parse<T: DeserializeOwned>(entry: &KvEntry) -> Option<T> {
-    let parsed = serde_json::from_slice(&entry.value);
-    parsed.inspect_err(|error| tracing::warn!(key = &*entry.key, %error, "unknown record")).ok()
-}
-
-pub(super) fn parse_hosts(entries: &[Arc<KvEntry>]) -> Vec<(String, HostRecord)> {
-    let prefix = hosts_prefix();
-    let name = |entry: &KvEntry| entry.key.strip_prefix(&prefix).unwrap_or_default().to_owned();
-    entries.iter().filter_map(|entry| Some((name(entry), parse(entry)?))).collect()
-}
-
-pub(super) fn json<T: serde::Serialize>(record: &T) -> Bytes {
-    serde_json::to_vec(record).expect("a record can be written as JSON").into()
 }

@@ -31,19 +31,19 @@ pub(super) struct EngineState {
 
 impl Overlay {
     /// Whether this host knows any network, of the cluster or in its Engine.
-    pub(crate) fn has_networks(&self) -> bool {
+    pub fn has_networks(&self) -> bool {
         let state = self.inner.state.lock();
         state.all_networks().next().is_some() || !state.engine_networks.is_empty()
     }
 
     /// Whether a user has created this network of the Engine, and its name has not been compared with
     /// those in the cluster yet. No container joins it until then.
-    pub(crate) fn is_unconfirmed(&self, id: &str) -> bool {
+    pub fn is_unconfirmed(&self, id: &str) -> bool {
         self.inner.state.lock().unconfirmed_networks.contains(id)
     }
 
     /// Lets containers join a network of the Engine, which is this one of the cluster.
-    pub(crate) fn confirm(&self, id: &str, network: &NetworkRecord) {
+    pub fn confirm(&self, id: &str, network: &NetworkRecord) {
         self.note(|state| {
             state.unconfirmed_networks.remove(id);
             state.update_network(network);
@@ -51,7 +51,7 @@ impl Overlay {
     }
 
     /// Announces that the agent removes a network from the Engine, which says nothing about the cluster.
-    pub(crate) fn dismiss(&self, id: &str, why: &str) {
+    pub fn dismiss(&self, id: &str, why: &str) {
         self.inner.engine.dismissed.lock().insert(id.to_owned(), why.to_owned());
         self.inner.changed.notify_waiters();
     }
@@ -61,7 +61,7 @@ impl Overlay {
     }
 
     /// Forgets a network that the Engine has no longer.
-    pub(crate) fn forget_engine_network(&self, id: &str) {
+    pub fn forget_engine_network(&self, id: &str) {
         self.inner.engine.dismissed.lock().remove(id);
         self.note(|state| {
             state.engine_networks.remove(id);
@@ -76,12 +76,12 @@ impl Overlay {
     }
 
     /// Asks for a comparison of the networks with those of the Engine.
-    pub(crate) fn compare_networks(&self) {
+    pub fn compare_networks(&self) {
         self.inner.networks_changed.notify_waiters();
     }
 
     /// The networks that the Engine has just removed, and shall have again.
-    pub(crate) fn returning(&self) -> Vec<u32> {
+    pub fn returning(&self) -> Vec<u32> {
         let state = self.inner.state.lock();
         let mut returning = self.inner.engine.returning.lock();
         returning.retain(|number, since| {
@@ -92,7 +92,7 @@ impl Overlay {
     }
 
     /// Keeps the Engine from giving the subnets of these networks to networks of its own.
-    pub(crate) async fn hold_subnets(&self, networks: &[NetworkRecord]) {
+    pub async fn hold_subnets(&self, networks: &[NetworkRecord]) {
         let routes = surroundings::routes();
         let wanted = networks.iter().map(|network| network.subnet).filter(|subnet| {
             // The host must keep its way to everything that it reaches now.
@@ -106,14 +106,14 @@ impl Overlay {
 
     /// The connections that the Engine has made, by id. The value is the number of the network, or `None`
     /// while no container has the connection.
-    pub(crate) fn engine_endpoints(&self) -> BTreeMap<String, Option<u32>> {
+    pub fn engine_endpoints(&self) -> BTreeMap<String, Option<u32>> {
         let state = self.inner.state.lock();
         let all = state.endpoints.iter().filter(|(id, _)| !cni::is_attachment(id));
         all.map(|(id, it)| (id.clone(), it.sandbox.is_some().then_some(it.network))).collect()
     }
 
     /// Forgets connections that have ended. Their names and addresses are free then.
-    pub(crate) async fn forget_endpoints(&self, ids: &BTreeSet<String>) {
+    pub async fn forget_endpoints(&self, ids: &BTreeSet<String>) {
         for id in ids {
             let removed = self.note(|state| {
                 let endpoint = state.endpoints.get(id).cloned();
@@ -135,7 +135,7 @@ impl Overlay {
     }
 
     /// Returns when such a comparison is asked for.
-    pub(crate) fn endpoints_doubted(&self) -> Notified<'_> {
+    pub fn endpoints_doubted(&self) -> Notified<'_> {
         self.inner.engine.doubt.notified()
     }
 

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use base::lifecycle::{Shutdown, Tasks};
+use base::telemetry::LastProblem;
 use tokio::time::timeout;
 
 use super::check::Problem;
 use super::host::Overlay;
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::telemetry::LastProblem;
 
 /// How often the filter is compared with the kernel. The reload of a firewall can remove it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ impl Overlay {
     fn admit(&self) {
         let networks = self.state().all_networks().map(|network| network.number).collect();
         let hosts = self.inner.hosts.borrow();
-        let hosts = hosts.as_ref().map(|all| all.iter().map(|(_, host)| host.address).collect());
+        let hosts = hosts.as_ref().map(|all| all.values().map(|host| host.address).collect());
         self.inner.kernel.admit(networks, hosts);
     }
 

@@ -1,7 +1,8 @@
 //! Follows the networks and the hosts in the store, and keeps the kernel of this host equal to them.
 //!
-//! A change reaches the kernel at once, as a difference to what this host has put there. A few seconds
-//! later, the kernel is read and compared, so that a burst of changes costs only one comparison.
+//! A change reaches the kernel at once, as a difference to what this host has put there. If other hosts
+//! have only gained or lost blocks, that is all. After any other change, the kernel is read and compared a
+//! few seconds later, so that a burst of changes costs only one comparison.
 //!
 //! While the store can't be reached, everything stays as it was last seen.
 
@@ -9,15 +10,15 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use base::lifecycle::{Shutdown, Tasks};
+use base::telemetry::LastProblem;
+use base::time::{jitter, random};
+use client::Change;
+use tokio::time::{Instant, timeout_at};
 
-use super::directory::{entries, parse, parse_hosts};
 use super::host::Overlay;
-use super::records::{hosts_prefix, networks_key};
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::model::{Answer, Index, Query, ReadOptions};
-use crate::telemetry::LastProblem;
-use crate::time::{jitter, random};
+use super::plan::{self, Reaction};
+use super::records::{HostRecord, ONLY};
 
 /// How often the kernel is read and compared with what it should have, if nothing changes.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
@@ -40,56 +41,60 @@ impl Overlay {
     /// Starts all tasks. They run until the shutdown of `tasks`.
     pub fn start(&self, tasks: &Tasks) {
         self.forget_ended(); // before they are published again
-        let hosts = |overlay: &Self, answer: &Answer| {
-            overlay.inner.hosts.send_replace(Some(parse_hosts(&entries(answer))));
-            overlay.inner.changed.notify_waiters();
-        };
-        let networks = |overlay: &Self, answer: &Answer| {
-            let networks = entries(answer).first().map_or(Some(Vec::new()), |entry| parse(entry));
-            let Some(networks) = networks else { return };
-            overlay.note(|state| state.set_networks(networks));
-            overlay.inner.has_read.store(true, Ordering::Relaxed);
-            overlay.inner.networks_changed.notify_waiters();
-        };
         self.start_filter(tasks);
         let shutdown = || tasks.shutdown();
-        tasks.spawn(self.clone().follow(Query::KvTree(hosts_prefix()), hosts, shutdown()));
-        tasks.spawn(self.clone().follow(Query::Kv(networks_key()), networks, shutdown()));
+        // Both may be dropped: the next start reads the store and the kernel anew.
+        tasks.spawn_until_shutdown(self.clone().follow_hosts());
+        tasks.spawn_until_shutdown(self.clone().follow_networks());
         tasks.spawn(self.clone().keep_kernel(shutdown()));
         tasks.spawn(self.clone().publish(shutdown()));
         tasks.spawn(self.clone().answer_requests(shutdown()));
         tasks.spawn(self.clone().forget_leftovers(shutdown()));
     }
 
-    /// Calls `receive` with the answer to a query, and again after each change.
-    pub(super) async fn follow(
-        self,
-        query: Query,
-        receive: impl Fn(&Self, &Answer) + Send + 'static,
-        mut shutdown: Shutdown,
-    ) {
-        let mut after = None;
+    async fn follow_networks(self) {
+        let mut watcher = self.directory().network_list().watch();
         loop {
-            let options = ReadOptions { after, ..ReadOptions::default() };
-            let read = self.directory().client().read(query.clone(), options);
-            // Both branches may be dropped.
-            let read = tokio::select! {
-                read = read => read,
-                () = shutdown.wait() => return,
-            };
-            match read {
-                Ok(read) => {
-                    if after != Some(read.index) {
-                        receive(&self, &read.answer);
-                    }
-                    after = Some(read.index.max(Index(1)));
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "cannot follow the networks; trying again");
-                    after = None;
-                    sleep(RETRY_PAUSE).await;
-                }
+            watcher.next().await;
+            if watcher.is_unreadable(ONLY) {
+                continue;
             }
+            let networks = watcher.records().get(ONLY).map(|stored| stored.value.clone());
+            self.note(|state| state.set_networks(networks.unwrap_or_default()));
+            self.inner.has_read.store(true, Ordering::Relaxed);
+            self.inner.networks_changed.notify_waiters();
+        }
+    }
+
+    async fn follow_hosts(self) {
+        let mut watcher = self.directory().host_records().watch();
+        loop {
+            let changes = watcher.next().await;
+            if !self.change_routes(changes).await {
+                self.inner.changed.notify_waiters();
+            }
+        }
+    }
+
+    /// Stores changes of hosts. Returns whether the kernel has all that follows from them.
+    async fn change_routes(&self, changes: Vec<Change<HostRecord>>) -> bool {
+        let _lock = self.inner.kernel_lock.lock().await;
+        let reaction = plan::react(&changes, self.host(), &self.used_networks());
+        let is_first = self.inner.hosts.borrow().is_none();
+        self.inner.hosts.send_modify(|hosts| {
+            let hosts = hosts.get_or_insert_default();
+            for Change { name, after, .. } in changes {
+                match after {
+                    Some(host) => hosts.insert(name, host),
+                    None => hosts.remove(&name),
+                };
+            }
+        });
+        match reaction {
+            Reaction::ChangeRoutes(routes) if !is_first => {
+                self.inner.kernel.change_hosts(&routes).await
+            }
+            _ => false,
         }
     }
 

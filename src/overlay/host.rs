@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ipnet::Ipv4Net;
+use base::netns::{Found, Visitor};
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
@@ -16,10 +16,10 @@ use super::cni;
 use super::directory::{Directory, DirectoryError};
 use super::engine::EngineState;
 use super::journal::{Journal, LocalEndpoint, State};
-use super::kernel::{Endpoint, Host, Kernel, Network};
+use super::kernel::{Endpoint, Kernel, Network};
 use super::names::Names;
+use super::plan::in_network;
 use super::records::{HostRecord, NetworkRecord};
-use crate::netns::{Found, Visitor};
 
 /// How this host takes part in networks.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub(super) struct Inner {
     pub(super) engine: EngineState,
     /// All hosts, as this host last saw them. `None` until it has read them: what an earlier process
     /// has set up for them must stay until then.
-    pub(super) hosts: watch::Sender<Option<Vec<(String, HostRecord)>>>,
+    pub(super) hosts: watch::Sender<Option<BTreeMap<String, HostRecord>>>,
     /// Locked from reading `state` until the kernel is equal to it.
     pub(super) kernel_lock: tokio::sync::Mutex<()>,
     /// Notified when the list of networks changes.
@@ -204,13 +204,17 @@ impl Overlay {
         })
     }
 
+    /// The networks in which this host has containers.
+    pub(super) fn used_networks(&self) -> BTreeSet<u32> {
+        self.inner.state.lock().endpoints.values().map(|endpoint| endpoint.network).collect()
+    }
+
     /// What the kernel of this host should have. `mtu` is the longest packet that this host can send.
     pub(super) fn wanted(&self, mtu: u32) -> Vec<Network> {
         let (state, hosts) = (self.inner.state.lock(), self.inner.hosts.borrow());
-        let hosts = hosts.as_deref().unwrap_or_default();
-        let others = hosts.iter().filter(|(name, _)| name != self.host());
+        let others = hosts.iter().flatten().filter(|(name, _)| *name != self.host());
         let others: Vec<_> = others.map(|(_, host)| host).collect();
-        let mtu = hosts.iter().map(|(_, host)| host.mtu).fold(mtu, u32::min);
+        let mtu = hosts.iter().flatten().map(|(_, host)| host.mtu).fold(mtu, u32::min);
         let used: BTreeSet<u32> = state.endpoints.values().map(|it| it.network).collect();
         let networks = used.iter().filter_map(|number| state.network(*number));
         networks
@@ -220,7 +224,7 @@ impl Overlay {
                 ipv6: network.ipv6,
                 mtu: network.options().mtu().map_or(mtu, |chosen| chosen.min(mtu)),
                 endpoints: endpoints(&state, network.number),
-                hosts: others.iter().filter_map(|host| blocks_of(host, network.number)).collect(),
+                hosts: others.iter().filter_map(|host| in_network(host, network.number)).collect(),
             })
             .collect()
     }
@@ -246,10 +250,4 @@ pub(super) fn kernel_endpoint(id: &str, endpoint: &LocalEndpoint) -> Endpoint {
         ipv6: endpoint.ipv6,
         mac: endpoint.mac,
     }
-}
-
-fn blocks_of(host: &HostRecord, network: u32) -> Option<Host> {
-    let blocks = host.blocks.iter().filter(|block| block.network == network);
-    let blocks: Vec<Ipv4Net> = blocks.map(|block| block.subnet).collect();
-    (!blocks.is_empty()).then_some(Host { address: host.address, blocks })
 }

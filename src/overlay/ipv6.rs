@@ -7,9 +7,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use base::time::random;
 use ipnet::{Ipv4Net, Ipv6Net};
-
-use crate::time::random;
 
 /// The length of the longest prefix: an IPv4 address has to fit behind it.
 pub(super) const LENGTH_MAX: u8 = 96;

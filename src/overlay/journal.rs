@@ -7,13 +7,13 @@ use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
+use base::model::SessionId;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::ipv6;
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
-use crate::model::SessionId;
 
 /// The number of the format. The first one has no number, and lacks what concerns single addresses.
 const FORMAT: u32 = 2;

@@ -1,53 +1,33 @@
 //! Publishes what this host has under a lease. If the host dies, all of it disappears from the store
 //! ten to eleven seconds after the last renewal.
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::Bytes;
+use base::lifecycle::Shutdown;
+use base::telemetry::LastProblem;
+use client::{Lease, LeaseError, LeaseOptions, Raw};
 use tokio::time::{interval, sleep};
 use uuid::Uuid;
 
 use super::addresses::IdleBlocks;
-use super::directory::{DirectoryError, entries, json};
+use super::directory::{self, DirectoryError, refused};
 use super::host::{Overlay, text};
 use super::journal::State;
-use super::records::{
-    BlockRecord, HostRecord, NetworkRecord, host_key, hosts_prefix, names_prefix, revision_key,
-};
-use crate::lifecycle::Shutdown;
-use crate::model::{
-    Behavior, Command, KvOp, KvVerb, Query, ReadOptions, Reply, SessionId, SessionSpec, TxnOp,
-    Unavailable,
-};
-use crate::telemetry::LastProblem;
+use super::plan::{self, Records, Step};
+use super::records::{BlockRecord, HOSTS, HostRecord, NAMES, NetworkRecord};
 
 /// Half of the time for which the lease lasts without a renewal. It is shorter than that of any
 /// session of a client, so each renewal counts.
 const TTL: Duration = Duration::from_secs(5);
-const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of operations in a transaction.
 const OPERATIONS_MAX: usize = 128;
 
-/// What is in the store: keys with their values.
-type Records = BTreeMap<String, Bytes>;
-
-/// Describes a new lease of `host`. `name` says what it is for.
-pub(super) fn new_lease(name: &str, host: &str) -> SessionSpec {
-    SessionSpec {
-        id: SessionId(Uuid::new_v4()),
-        name: name.to_owned(),
-        node: host.to_owned(),
-        lock_delay_ms: 0,
-        behavior: Behavior::Delete,
-        ttl_ms: u64::try_from(TTL.as_millis()).ok(),
-        ttl_text: format!("{}s", TTL.as_secs()),
-        node_checks: Vec::new(),
-        service_checks: None,
-        checks: None,
-    }
+/// Describes a lease of `host`.
+pub(super) fn lease_options<'a>(purpose: &'a str, host: &'a str) -> LeaseOptions<'a> {
+    LeaseOptions { purpose, node: host, ttl: TTL }
 }
 
 impl Overlay {
@@ -72,7 +52,7 @@ impl Overlay {
     }
 
     /// Holds one lease until it ends or the store can't be reached.
-    async fn hold_lease(&self) -> Result<std::convert::Infallible, String> {
+    async fn hold_lease(&self) -> Result<Infallible, String> {
         // A host without containers in networks needs no lease, but it takes part as soon as a
         // network exists, so that the others know its address.
         loop {
@@ -84,10 +64,13 @@ impl Overlay {
         }
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
         self.confirm_blocks().await?;
-        let lease = self.lease().await?;
-        let mut published = self.published(lease).await?;
+        let options = lease_options("networks of containers", self.host());
+        let lease = Lease::resume(self.directory().client(), self.state().lease, options).await;
+        let lease = lease.map_err(|error| error.to_string())?;
+        self.note(|state| state.lease = Some(lease.id()));
+        let mut published = self.published(&lease).await.map_err(|error| text(&error))?;
         let mut revision = self.revision().await?;
-        let mut ticks = interval(RENEW_INTERVAL);
+        let mut ticks = interval(lease.renew_interval());
         let (mut removed, mut idle) = (Vec::new(), IdleBlocks::default());
         loop {
             let changed = self.inner.changed.notified();
@@ -98,16 +81,18 @@ impl Overlay {
             }
             let wanted = self.records(&state, mtu);
             if published != wanted {
-                revision = self.write(lease, &published, &wanted).await?;
+                let written = self.write(&lease, &plan::publish(&published, &wanted)).await;
+                revision = Some(written.map_err(|error| text(&error))?);
                 published = wanted;
             }
             tokio::select! {
                 () = changed => {}
                 _ = ticks.tick() => {
-                    let renewed = self.directory().client().renew(lease).await;
-                    if renewed.map_err(|error| error.to_string())?.is_none() {
-                        self.note(|state| state.lease = None);
-                        return Err("the lease has ended".to_owned());
+                    if let Err(error) = lease.renew().await {
+                        if matches!(error, LeaseError::Ended) {
+                            self.note(|state| state.lease = None);
+                        }
+                        return Err(error.to_string());
                     }
                     self.give_back_idle(&mut idle).await?;
                     if self.revision().await? != revision {
@@ -135,45 +120,21 @@ impl Overlay {
         Ok(())
     }
 
-    /// The lease of the last start, or a new one.
-    async fn lease(&self) -> Result<SessionId, String> {
-        let client = self.directory().client();
-        if let Some(lease) = self.state().lease
-            && client.renew(lease).await.map_err(|error| error.to_string())?.is_some()
-        {
-            return Ok(lease);
-        }
-        let spec = new_lease("networks of containers", self.host());
-        let written = client.write(Command::SessionCreate(spec)).await;
-        match written.map_err(|error: Unavailable| error.to_string())?.reply {
-            Reply::Session(id) => {
-                self.note(|state| state.lease = Some(id));
-                Ok(id)
-            }
-            // The agent registers its node soon after the start.
-            other => Err(format!("this host has no lease yet: {other:?}")),
-        }
-    }
-
     /// What the store has of this host under this lease.
-    async fn published(&self, lease: SessionId) -> Result<Records, String> {
-        let mut published = Records::new();
-        for prefix in [hosts_prefix(), names_prefix()] {
-            let read =
-                self.directory().client().read(Query::KvTree(prefix), ReadOptions::default());
-            let read = read.await.map_err(|error| error.to_string())?;
-            let own = entries(&read.answer).into_iter().filter(|it| it.session == Some(lease));
-            published.extend(own.map(|entry| (entry.key.to_string(), entry.value.clone())));
-        }
-        Ok(published)
+    async fn published(&self, lease: &Lease) -> directory::Result<Records> {
+        let directory = self.directory();
+        let host = directory.collection::<Raw>(HOSTS).get(self.host()).await?;
+        let host = host.map(|stored| (format!("{HOSTS}{}", self.host()), stored));
+        let names = directory.collection::<Raw>(NAMES).list().await?.into_iter();
+        let all = names.map(|(name, stored)| (format!("{NAMES}{name}"), stored)).chain(host);
+        let own = all.filter(|(_, stored)| stored.lease() == Some(lease.id()));
+        Ok(own.map(|(name, stored)| (name, stored.value)).collect())
     }
 
     /// A random value that changes with each write of this host.
-    async fn revision(&self) -> Result<Option<Bytes>, String> {
-        let query = Query::Kv(revision_key(self.host()));
-        let read = self.directory().client().read(query, ReadOptions::default()).await;
-        let read = read.map_err(|error| error.to_string())?;
-        Ok(entries(&read.answer).first().map(|entry| entry.value.clone()))
+    async fn revision(&self) -> Result<Option<Raw>, String> {
+        let found = self.directory().revisions().get(self.host()).await;
+        Ok(found.map_err(|error| error.to_string())?.map(|stored| stored.value))
     }
 
     /// Everything that this host publishes.
@@ -192,46 +153,26 @@ impl Overlay {
                 .map(|name| name.to_ascii_lowercase())
                 .collect(),
         };
-        let mut records = Records::from([(host_key(&options.name), json(&host))]);
+        let mut records = Records::from([(format!("{HOSTS}{}", options.name), Raw::of(&host))]);
         records.extend(self.name_records(state));
         records
     }
 
-    /// Makes the store equal to `wanted`, and returns the new revision. Whatever an earlier lease has
-    /// left there is replaced.
-    async fn write(
-        &self,
-        session: SessionId,
-        published: &Records,
-        wanted: &Records,
-    ) -> Result<Option<Bytes>, String> {
-        let mut operations = Vec::new();
-        let mut add = |key: &str, verb| {
-            operations.push(TxnOp::Kv(KvOp { key: key.to_owned(), verb }));
-        };
-        for key in published.keys().filter(|key| !wanted.contains_key(*key)) {
-            add(key, KvVerb::Delete);
-        }
-        for (key, value) in wanted {
-            if published.get(key) == Some(value) {
-                continue;
-            }
-            if !published.contains_key(key) {
-                add(key, KvVerb::Delete); // an earlier lease may still hold it
-            }
-            add(key, KvVerb::Lock { value: value.clone(), flags: 0, session });
-        }
-        let revision = Bytes::from(Uuid::new_v4().to_string());
-        let (key, value) = (revision_key(self.host()), revision.clone());
-        operations.push(TxnOp::Kv(KvOp { key, verb: KvVerb::Set { value, flags: 0 } }));
+    /// Carries out the steps, and returns the new revision.
+    async fn write(&self, lease: &Lease, steps: &[Step<'_>]) -> directory::Result<Raw> {
+        let (directory, revision) = (self.directory(), Raw(Uuid::new_v4().to_string().into()));
+        let all = directory.collection::<Raw>("");
+        let operations = steps.iter().map(|step| match step {
+            Step::Remove(name) => all.remove(name),
+            Step::Hold(name, value) => all.hold(name, value, lease.id()),
+        });
+        let last = directory.revisions().set(self.host(), &revision);
+        let operations: Vec<_> = operations.chain([last]).collect();
         for part in operations.chunks(OPERATIONS_MAX) {
-            let command = Command::Txn(part.to_vec());
-            let written = self.directory().client().write(command).await;
-            let reply = written.map_err(|error| text(&error.into()))?.reply;
-            if !matches!(reply, Reply::Txn(Ok(_))) {
-                return Err(format!("the store refuses this host's records: {reply:?}"));
+            if !directory.transact(part.to_vec()).await? {
+                return Err(refused("the store refuses this host's records"));
             }
         }
-        Ok(Some(revision))
+        Ok(revision)
     }
 }

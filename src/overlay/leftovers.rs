@@ -11,14 +11,14 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
+use base::netns::Found;
 use tokio::time::{Instant, interval};
 
 use super::addresses::Family;
 use super::host::Overlay;
 use super::journal::State;
 use super::{cni, ipv6};
-use crate::lifecycle::Shutdown;
-use crate::netns::Found;
 
 /// How long a container may take to use what it was given. The Engine repeats a request for 30 s, while
 /// this program does not run.

@@ -59,27 +59,30 @@ const FALSE: &[&str] = &["0", "f", "F", "false", "FALSE", "False"];
 /// The options of a network. The field names are part of the stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct NetworkOptions {
+pub struct NetworkOptions {
     /// Whether the containers reach nothing but each other.
-    pub(crate) internal: bool,
+    pub internal: bool,
     /// The addresses for containers that choose none.
-    pub(crate) range: Option<Ipv4Net>,
+    pub range: Option<Ipv4Net>,
     /// The address that no container gets, if it is not the first one.
-    pub(crate) gateway: Option<Ipv4Addr>,
-    pub(crate) ipv6_gateway: Option<Ipv6Addr>,
+    pub gateway: Option<Ipv4Addr>,
+    /// The same for IPv6.
+    pub ipv6_gateway: Option<Ipv6Addr>,
     /// Further addresses that no container gets, by name (`--aux-address`).
-    pub(crate) reserved: BTreeMap<String, Ipv4Addr>,
+    pub reserved: BTreeMap<String, Ipv4Addr>,
     /// Those of `--opt`.
-    pub(crate) driver: BTreeMap<String, String>,
+    pub driver: BTreeMap<String, String>,
     /// Those of `--ipam-opt`.
-    pub(crate) ipam: BTreeMap<String, String>,
-    pub(crate) labels: BTreeMap<String, String>,
-    pub(crate) attachable: bool,
+    pub ipam: BTreeMap<String, String>,
+    /// Docker's labels.
+    pub labels: BTreeMap<String, String>,
+    /// Docker's `--attachable`.
+    pub attachable: bool,
     /// Whether `docker network create` has made it, so that `docker network rm` removes it.
-    pub(crate) of_docker: bool,
+    pub of_docker: bool,
     /// What a later version has added.
     #[serde(flatten)]
-    pub(crate) later: Map<String, Value>,
+    pub later: Map<String, Value>,
 }
 
 impl NetworkOptions {
@@ -150,16 +153,18 @@ fn check_other(name: &str, value: &str, has_ipv6: bool) -> Option<&'static str> 
 
 impl NetworkRecord {
     /// Whether the record has options. Those of the first format have none.
-    pub(crate) fn has_options(&self) -> bool {
+    pub fn has_options(&self) -> bool {
         self.later.contains_key(FIELD)
     }
 
-    pub(crate) fn options(&self) -> NetworkOptions {
+    /// The options of this network.
+    pub fn options(&self) -> NetworkOptions {
         let options = self.later.get(FIELD).map(NetworkOptions::deserialize);
         options.and_then(Result::ok).unwrap_or_default()
     }
 
-    pub(crate) fn set_options(&mut self, options: &NetworkOptions) {
+    /// Replaces the options.
+    pub fn set_options(&mut self, options: &NetworkOptions) {
         let options = serde_json::to_value(options).expect("options can be written as JSON");
         self.later.insert(FIELD.to_owned(), options);
     }

@@ -1,14 +1,15 @@
-//! What the store keeps about the networks, as JSON. Unknown fields are ignored, so that hosts of
-//! two versions can run side by side.
+//! What the store keeps about the networks: the kinds of records, and their collections. The names of the
+//! collections and of the fields are the stored format.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use client::{Collection, Raw};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::model::RESERVED_PREFIX;
+use super::directory::Directory;
 
 /// A network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,52 +56,46 @@ pub struct BlockRecord {
     pub subnet: Ipv4Net,
 }
 
-/// The key with the list of all networks. There is only one, so that names, numbers and subnets
-/// stay unique with one condition.
-pub(super) fn networks_key() -> String {
-    format!("{RESERVED_PREFIX}networks")
+/// The name of the only record in a collection.
+pub(super) const ONLY: &str = "";
+pub(super) const HOSTS: &str = "host/";
+/// The beginning of the collections that `names` describes.
+pub(super) const NAMES: &str = "name/";
+
+impl Directory {
+    pub(super) fn collection<T: client::Record>(&self, prefix: &str) -> Collection<T> {
+        Collection::new(self.client(), prefix)
+    }
+
+    /// The list of all networks. It is one record, so that names, numbers and subnets stay unique with
+    /// one condition.
+    pub(super) fn network_list(&self) -> Collection<Vec<NetworkRecord>> {
+        self.collection("networks")
+    }
+
+    /// The hosts, by name.
+    pub(super) fn host_records(&self) -> Collection<HostRecord> {
+        self.collection(HOSTS)
+    }
+
+    /// The name of the owner of each block of a network. It is empty for an address that was given back.
+    pub(super) fn blocks(&self, network: u32) -> Collection<Raw> {
+        self.collection(&format!("block/{network}/"))
+    }
+
+    /// The empty records `NETWORK/ADDRESS`, with which other hosts ask `host` for addresses.
+    pub(super) fn requests(&self, host: &str) -> Collection<Raw> {
+        self.collection(&format!("request/{host}/"))
+    }
+
+    /// A value that each host changes together with its other records, to notice that the store was
+    /// restored from a backup. No other host follows it.
+    pub(super) fn revisions(&self) -> Collection<Raw> {
+        self.collection("revision/")
+    }
 }
 
-/// The prefix of the keys of all hosts.
-pub(super) fn hosts_prefix() -> String {
-    format!("{RESERVED_PREFIX}host/")
-}
-
-pub(super) fn host_key(host: &str) -> String {
-    format!("{}{host}", hosts_prefix())
-}
-
-/// The prefix of the keys that say which host owns which block of a network.
-pub(super) fn blocks_prefix(network: u32) -> String {
-    format!("{RESERVED_PREFIX}block/{network}/")
-}
-
-pub(super) fn block_key(network: u32, block: Ipv4Net) -> String {
-    format!("{}{block}", blocks_prefix(network))
-}
-
-/// The prefix of the keys with which other hosts ask this one for addresses.
-pub(super) fn requests_prefix(host: &str) -> String {
-    format!("{RESERVED_PREFIX}request/{host}/")
-}
-
-/// The prefix of the keys that say what else each host has.
-pub(super) fn surroundings_prefix() -> String {
-    format!("{RESERVED_PREFIX}surroundings/")
-}
-
-/// The key that a host changes together with its other records, to notice that the store was
-/// restored from a backup. No other host follows it.
-pub(super) fn revision_key(host: &str) -> String {
-    format!("{RESERVED_PREFIX}revision/{host}")
-}
-
-/// The prefix of all names of containers.
-pub(super) fn names_prefix() -> String {
-    format!("{RESERVED_PREFIX}name/")
-}
-
-/// The prefix of the addresses that a name has in a network.
+/// The collection with the addresses that a name has in a network.
 pub(super) fn name_prefix(network: u32, name: &str) -> String {
-    format!("{}{network}/{}/", names_prefix(), name.to_ascii_lowercase())
+    format!("{NAMES}{network}/{}/", name.to_ascii_lowercase())
 }

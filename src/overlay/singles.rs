@@ -4,22 +4,21 @@
 //! is free. Another host that needs such an address writes a request. The owner gives the address up if
 //! no container has it, and then deletes the request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use bytes::Bytes;
+use base::lifecycle::Shutdown;
+use client::{Collection, Operation, Raw, Stored};
 use futures::future::join_all;
 use ipnet::Ipv4Net;
 use tokio::time::{sleep, timeout};
 
-use super::blocks::{Owners, without_owner};
-use super::directory::{ATTEMPTS_MAX, Directory, Result, entries, refused};
+use super::blocks::Owners;
+use super::directory::{ATTEMPTS_MAX, Directory, Result, refused};
 use super::host::{Overlay, text};
 use super::layout::{Layout, is_single};
-use super::records::{NetworkRecord, block_key, requests_prefix};
-use crate::lifecycle::Shutdown;
-use crate::model::{Index, KvEntry, KvOp, KvVerb, Query, ReadOptions};
+use super::records::NetworkRecord;
 
 /// How long a host may take to answer a request. Its agent may just be restarting.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -53,7 +52,7 @@ impl<'a> Claim<'a> {
     }
 
     /// The transaction that takes an address if its holder is still the same.
-    fn take(self, address: Ipv4Addr) -> Vec<KvOp> {
+    fn take(self, address: Ipv4Addr) -> Vec<Operation> {
         vec![self.owners.is_unchanged(self.deciding(address)), self.owners.take(address.into())]
     }
 }
@@ -150,63 +149,56 @@ impl Directory {
 
     /// Asks a host to give up an address. Returns whether it has answered.
     async fn ask(&self, host: &str, network: u32, address: &str) -> Result<bool> {
-        let key = format!("{}{network}/{address}", requests_prefix(host));
-        let verb = KvVerb::Set { value: Bytes::new(), flags: crate::time::random() };
-        self.transact(vec![KvOp { key: key.clone(), verb }]).await?;
+        let (requests, name) = (self.requests(host), format!("{network}/{address}"));
+        self.transact(vec![requests.set(&name, &Raw::default()).with_new_version()]).await?;
         let answered = async {
-            let mut after = None;
-            loop {
-                let options = ReadOptions { after, ..ReadOptions::default() };
-                let read = self.client().read(Query::Kv(key.clone()), options).await?;
-                if entries(&read.answer).is_empty() {
-                    return Ok(true);
-                }
-                after = Some(read.index);
+            let mut watcher = requests.watch();
+            watcher.next().await;
+            while watcher.records().contains_key(&name) {
+                watcher.next().await;
             }
         };
-        timeout(ANSWER_MAX, answered).await.unwrap_or(Ok(false))
+        Ok(timeout(ANSWER_MAX, answered).await.is_ok())
     }
 }
 
 impl Overlay {
     /// Answers the requests of other hosts for addresses, until the shutdown.
     pub(super) async fn answer_requests(self, mut shutdown: Shutdown) {
-        let mut after = None;
-        loop {
-            let round = async {
-                let answered = self.answer_waiting(after).await;
-                if let Err(why) = &answered {
+        let requests = self.directory().requests(self.host());
+        let mut watcher = requests.watch();
+        let answer = async {
+            loop {
+                watcher.next().await;
+                if let Err(why) = self.answer_waiting(&requests, watcher.records()).await {
                     tracing::debug!(why, "cannot answer requests for addresses; trying again");
                     sleep(RETRY_PAUSE).await;
+                    watcher = requests.watch();
                 }
-                answered.ok()
-            };
-            // Dropping a round is safe: a request stays until it is answered.
-            tokio::select! {
-                index = round => after = index,
-                () = shutdown.wait() => return,
             }
+        };
+        // Dropping the work is safe: a request stays until it is answered.
+        tokio::select! {
+            () = answer => {}
+            () = shutdown.wait() => {}
         }
     }
 
-    /// Waits for requests and answers them. Returns the index at which it has read them.
-    async fn answer_waiting(&self, after: Option<Index>) -> std::result::Result<Index, String> {
-        let prefix = requests_prefix(self.host());
-        let options = ReadOptions { after, ..ReadOptions::default() };
-        let read = self.directory().client().read(Query::KvTree(prefix.clone()), options).await;
-        let read = read.map_err(|error| error.to_string())?;
-        for request in entries(&read.answer) {
-            let KvEntry { key, modify, .. } = &*request;
-            let wanted = key.strip_prefix(&prefix).and_then(|rest| rest.split_once('/'));
-            if let Some((network, address)) = wanted
+    async fn answer_waiting(
+        &self,
+        requests: &Collection<Raw>,
+        waiting: &BTreeMap<String, Stored<Raw>>,
+    ) -> std::result::Result<(), String> {
+        for (name, request) in waiting {
+            if let Some((network, address)) = name.split_once('/')
                 && let Ok(network) = network.parse()
             {
                 self.give_up(network, address.parse().ok()).await?;
             }
-            let done = KvOp { key: key.to_string(), verb: KvVerb::DeleteCas { index: *modify } };
+            let done = requests.remove_unchanged(name, request);
             self.directory().transact(vec![done]).await.map_err(|error| text(&error))?;
         }
-        Ok(read.index.max(Index(1)))
+        Ok(())
     }
 
     /// Gives up this address, or any, unless a container has it.
@@ -227,13 +219,13 @@ impl Overlay {
         };
         let directory = self.directory();
         let cut_out = async {
-            let Some(index) = directory.owned_since(network, block, self.host()).await? else {
+            let Some(own) = directory.ownership(network, block, self.host()).await? else {
                 return Ok(false);
             };
-            let is_own =
-                KvOp { key: block_key(network, block), verb: KvVerb::CheckIndex { index } };
-            let key = block_key(network, address.into());
-            directory.transact(vec![is_own, KvOp { key, verb: without_owner(Index(0)) }]).await
+            let blocks = directory.blocks(network);
+            let is_own = blocks.expect(&block.to_string(), Some(&own));
+            let single = blocks.save(&Ipv4Net::from(address).to_string(), None, &Raw::default());
+            directory.transact(vec![is_own, single]).await
         };
         cut_out.await.map(drop).map_err(|error| text(&error))
     }

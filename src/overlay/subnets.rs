@@ -33,7 +33,7 @@ const fn net([a, b, c, d]: [u8; 4], length: u8) -> Ipv4Net {
 }
 
 /// Whether two subnets have an address in common.
-pub(crate) fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
+pub fn overlap(one: Ipv4Net, other: Ipv4Net) -> bool {
     one.contains(&other) || other.contains(&one)
 }
 

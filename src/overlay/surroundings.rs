@@ -8,28 +8,28 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::net::Ipv4Addr;
 
+use client::{Collection, StoreError};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::check::Problem;
-use super::directory::{Directory, Result, json, parse};
+use super::directory::{Directory, Result};
 use super::filter;
 use super::host::Overlay;
 use super::layout::DIVIDED_LENGTH_MAX;
 use super::options::NetworkOptions;
-use super::records::{NetworkRecord, surroundings_prefix};
+use super::records::NetworkRecord;
 use super::subnets::{self, Taken};
-use crate::model::{KvOp, KvVerb, Query};
 
 /// The network, and its interface, through which Docker connects containers to the outside.
-pub(crate) const DOCKERS_GATEWAY: &str = "docker_gwbridge";
+pub const DOCKERS_GATEWAY: &str = "docker_gwbridge";
 /// The routes of this host. Source: proc_net(5).
 const ROUTES: &str = "/proc/net/route";
 /// Maximum number of routes, of names and of problems that a host publishes.
 const ITEMS_MAX: usize = 256;
 
 /// What a host publishes. The field names are part of the stored format.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Surroundings {
     /// The subnets that it has routes to, each with the interface.
@@ -75,11 +75,13 @@ pub(super) fn needs_this_version(subnet: Ipv4Net, options: &NetworkOptions) -> b
 }
 
 impl Directory {
+    fn surroundings_records(&self) -> Collection<Surroundings> {
+        self.collection("surroundings/")
+    }
+
     async fn surroundings(&self) -> Result<Vec<(String, Surroundings)>> {
-        let prefix = surroundings_prefix();
-        let entries = self.read(Query::KvTree(prefix.clone())).await?.into_iter();
-        let host = |key: &str| key.strip_prefix(&prefix).map(str::to_owned);
-        Ok(entries.filter_map(|entry| Some((host(&entry.key)?, parse(&entry)?))).collect())
+        let all = self.surroundings_records().list().await?.into_iter();
+        Ok(all.map(|(host, stored)| (host, stored.value)).collect())
     }
 
     /// What all hosts have. `host` is this one, whose routes are read anew.
@@ -106,7 +108,7 @@ impl Directory {
     /// # Errors
     ///
     /// If the store can't be reached.
-    pub(crate) async fn problems(&self) -> Result<Vec<Problem>> {
+    pub async fn problems(&self) -> Result<Vec<Problem>> {
         let networks = self.networks().await?;
         if networks.is_empty() {
             return Ok(Vec::new());
@@ -153,7 +155,7 @@ fn clash(
 impl Overlay {
     /// Publishes the names of the Engine's other networks and its `problems`, together with the routes
     /// of this host. Returns whether the store has them: it takes a moment until a host has its lease.
-    pub(crate) async fn publish_surroundings(
+    pub async fn publish_surroundings(
         &self,
         networks: BTreeSet<String>,
         mut problems: Vec<Problem>,
@@ -165,15 +167,17 @@ impl Overlay {
         }
         problems.truncate(ITEMS_MAX);
         let networks = networks.into_iter().take(ITEMS_MAX).collect();
-        let value = json(&Surroundings { routes: routes(), networks, problems });
-        let key = format!("{}{}", surroundings_prefix(), self.host());
-        let Ok(found) = self.directory().read(Query::Kv(key.clone())).await else { return false };
-        if found.first().is_some_and(|it| it.value == value && it.session == Some(session)) {
-            return true;
+        let value = Surroundings { routes: routes(), networks, problems };
+        let (records, host) = (self.directory().surroundings_records(), self.host());
+        match records.get(host).await {
+            Ok(Some(found)) if found.value == value && found.lease() == Some(session) => {
+                return true;
+            }
+            Err(StoreError::Unavailable(_)) => return false,
+            _ => {}
         }
-        // An earlier lease may still hold the key.
-        let verbs = [KvVerb::Delete, KvVerb::Lock { value, flags: 0, session }];
-        let operations = verbs.map(|verb| KvOp { key: key.clone(), verb });
+        // An earlier lease may still hold the record.
+        let operations = [records.remove(host), records.hold(host, &value, session)];
         self.directory().transact(operations.into()).await.unwrap_or_default()
     }
 }

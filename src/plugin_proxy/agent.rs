@@ -33,8 +33,9 @@ pub(super) struct Agent(Client);
 impl Agent {
     pub(super) fn at(socket: &str) -> io::Result<Self> {
         // An agent that stops closes its idle connections, perhaps just when a call is sent.
-        let client = Client::builder().unix_socket(Path::new(socket)).pool_max_idle_per_host(0);
-        client.no_proxy().build().map(Self).map_err(io::Error::other)
+        let client =
+            base::http_client::builder().unix_socket(Path::new(socket)).pool_max_idle_per_host(0);
+        client.build().map(Self).map_err(io::Error::other)
     }
 
     /// Finds out whether the agent answers, with a call that changes nothing. A real call must not wait

@@ -207,7 +207,7 @@ async fn metrics_are_named_as_the_operator_wants() {
 
 /// A stream of pieces that are read as they come.
 async fn stream(agent: &Agent, path: &str) -> reqwest::Response {
-    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let client = base::http_client::builder().build().expect("a client");
     let url = format!("http://{}{path}", agent.http().address());
     let response = client.get(url).send().await.expect("the head of an answer");
     assert_eq!(response.status().as_u16(), 200);

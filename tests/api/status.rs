@@ -48,7 +48,7 @@ async fn a_snapshot_brings_everything_back() {
     assert_eq!(saved.body.first_chunk(), Some(&[0x1f, 0x8b]), "not gzip");
     http.done("/v1/kv/after", "x").await;
     http.done("/v1/kv/before", "changed").await;
-    let restore = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let restore = base::http_client::builder().build().expect("a client");
     let url = format!("http://{}/v1/snapshot", http.address());
     let restored = restore.put(url).body(saved.body).send().await.expect("an answer");
     assert_eq!(restored.status().as_u16(), 200);

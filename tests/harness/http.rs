@@ -42,9 +42,8 @@ impl Http {
 
     /// A client that gives up after `limit`.
     pub(crate) fn with_limit(at: SocketAddr, limit: Duration) -> Self {
-        let client = reqwest::Client::builder()
+        let client = base::http_client::builder()
             .redirect(redirect::Policy::none())
-            .no_proxy()
             .timeout(limit)
             .build()
             .expect("a client without TLS can be built");

@@ -172,12 +172,12 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
+    use support::tasks::Tasks;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::super::listener::Incoming;
     use super::super::messages::{Hello, PROTOCOL, Purpose};
     use super::*;
-    use crate::tasks::Tasks;
 
     struct NoAnswer;
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use support::tasks::Tasks;
+use support::transport::Encryption;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -15,11 +17,9 @@ use super::connection::Connection;
 use super::control::{self, ControlOptions, Request};
 use super::frame::Kind;
 use super::messages::{Hello, PROTOCOL, Purpose};
-use super::transport::Encryption;
 use crate::error::CallError;
 use crate::limits::{AGENT_IDLE, AGENT_PENDING, AGENT_QUEUE, AGENT_SERVERS_MAX};
 use crate::options::NodeId;
-use crate::tasks::Tasks;
 
 /// The options of a [`Caller`]. Nodes check `cluster` on every connection.
 #[derive(Clone, Debug)]

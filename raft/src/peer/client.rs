@@ -19,6 +19,8 @@ use openraft::raft::{
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
+use support::tasks::Tasks;
+use support::transport::Encryption;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -30,14 +32,12 @@ use super::messages::{
 };
 use super::pre_vote::PreVote;
 use super::replication::Session;
-use super::transport::Encryption;
 use super::{frame, snapshot};
 use crate::codec;
 use crate::error::CallError;
 use crate::limits::{CONTROL_PENDING, CONTROL_QUEUE, SNAPSHOT_CATCH_UP};
 use crate::options::{NodeId, Peer};
 use crate::snapshot::SnapshotFolder;
-use crate::tasks::Tasks;
 use crate::types::{self, LeaderId, Types, Vote};
 use crate::wal::{LogPosition, VoteRecord};
 

@@ -7,13 +7,13 @@
 use std::io;
 
 use bytes::BytesMut;
+use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::frame::{self, Frame, Kind, Reader, malformed};
 use super::listener::{self, Incoming};
 use super::messages::{Hello, PROTOCOL};
-use super::transport::{Encryption, Halves, ReadHalf, WriteHalf};
 use crate::codec;
 use crate::limits::CONNECT_WAIT;
 

@@ -3,10 +3,10 @@
 use std::io;
 
 use socket2::{SockRef, TcpKeepalive};
+use support::transport::{Encryption, Halves};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::messages::Hello;
-use super::transport::{Encryption, Halves};
 use crate::limits::{KEEPALIVE, KEEPALIVE_PROBES};
 
 /// Where a node accepts the connections of its peers.

@@ -38,7 +38,6 @@ mod pre_vote;
 mod replication;
 mod server;
 mod snapshot;
-mod transport;
 
 pub(crate) use agents::Agents;
 pub use caller::{Caller, CallerOptions};
@@ -46,4 +45,4 @@ pub(crate) use client::{Identity, Peers};
 pub use listener::Listener;
 pub(crate) use pre_vote::PreVote;
 pub(crate) use server::Server;
-pub use transport::{Encryption, Halves, ReadHalf, WriteHalf};
+pub use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};

@@ -238,11 +238,11 @@ mod tests {
     use bytes::Bytes;
     use futures::channel::mpsc;
     use openraft::entry::RaftEntry as _;
+    use support::transport::{Halves, ReadHalf, WriteHalf};
 
     use super::*;
     use crate::codec;
     use crate::peer::frame;
-    use crate::peer::transport::{Halves, ReadHalf, WriteHalf};
     use crate::types::{self, Payload, RaftLogEntry};
     use crate::wal::VoteRecord;
 

@@ -9,6 +9,8 @@ use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use openraft::raft::TransferLeaderError;
 use parking_lot::Mutex;
+use support::tasks::{Tasks, blocking};
+use support::transport::Encryption;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Duration, Instant, timeout};
 
@@ -20,7 +22,6 @@ use super::messages::{
     self, AppendResponseBody, Hello, Purpose, SnapshotHead, TransferResponseBody,
 };
 use super::pre_vote::PreVote;
-use super::transport::Encryption;
 use crate::codec;
 use crate::handle::Inbound;
 use crate::limits::{
@@ -29,7 +30,6 @@ use crate::limits::{
 use crate::options::NodeId;
 use crate::read_index::ReadIndex;
 use crate::snapshot::SnapshotStore;
-use crate::tasks::{Tasks, blocking};
 use crate::types::{self, Core, LeaderId, Types};
 
 /// Pause after a failed `accept`, for example because the process has no free file descriptors.

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use support::tasks::blocking;
 use tokio::time::timeout;
 
 use super::connection::{Connection, text, timed_out};
@@ -13,7 +14,6 @@ use super::messages::{self, SnapshotHead};
 use crate::codec;
 use crate::limits::{SNAPSHOT_CHUNK, SNAPSHOT_INSTALL, SNAPSHOT_STALL};
 use crate::snapshot::SnapshotFolder;
-use crate::tasks::blocking;
 use crate::wal::VoteRecord;
 
 /// Sends a snapshot and waits until the peer has installed it; returns the peer's vote.

@@ -33,6 +33,7 @@ pub struct World {
 pub fn begin(seed: u64) -> &'static World {
     let world = World { disk: Disk::new(seed), net: Net::new(seed), witness: Witness::default() };
     assert!(WORLD.set(world).is_ok(), "a process has one simulated environment");
+    support::tasks::simulate();
     world_of(WORLD.get())
 }
 

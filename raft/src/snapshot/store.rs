@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use support::tasks::blocking;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 
 use super::folder::{self, SnapshotFolder};
@@ -14,7 +15,6 @@ use super::receive::Receiving;
 use crate::codec;
 use crate::error::Fault;
 use crate::machine::CheckpointJob;
-use crate::tasks::blocking;
 use crate::types::Position;
 use crate::wal::create_dir;
 

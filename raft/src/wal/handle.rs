@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use support::tasks::{Tasks, blocking};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::file::LogFile;
@@ -20,7 +21,6 @@ use super::writer::{self, Carried, Job, Writer};
 use crate::error::Fault;
 use crate::limits::{BATCH_ENTRIES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, WAL_QUEUE};
 use crate::options::Sync;
-use crate::tasks::{Tasks, blocking};
 
 /// A callback. The writer thread calls it when the records are on disk, or when writing them has
 /// failed.
@@ -91,10 +91,11 @@ impl Wal {
             fault,
         };
         let (queue, jobs) = mpsc::channel(WAL_QUEUE);
-        tasks.spawn_thread("raft-log", async move {
+        let write = async move {
             writer.run(jobs).await;
             drop(lock);
-        })?;
+        };
+        tasks.spawn_thread("raft-log", write).map_err(|error| Fault(error.to_string()))?;
         Ok(Wal { shared, queue })
     }
 

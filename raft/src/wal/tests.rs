@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use support::tasks::Tasks;
 use tempfile::TempDir;
 use tokio::sync::{oneshot, watch};
 
 use super::*;
 use crate::error::Fault;
 use crate::options::Sync;
-use crate::tasks::Tasks;
 
 /// A log in a temporary folder that can be closed and opened again.
 struct TestLog {

@@ -171,7 +171,7 @@ impl Join {
                 self.place.must_be_free()?;
             }
             Some(true)
-                if self.place.no_start || self.agent_only || self.place.has_leader().await? =>
+                if self.place.no_start || self.agent_only || self.place.knows_others().await? =>
             {
                 return console.fail("This host is a server of this cluster already");
             }
@@ -199,6 +199,7 @@ impl Join {
             api => api?,
         };
         if was_server {
+            wait_until_server(&api).await?;
             console
                 .print(format_args!("This host is a server of the cluster again, at {bind}."))?;
             return Ok(DONE);
@@ -335,10 +336,10 @@ impl Place {
         std::fs::remove_dir_all(&keys).with_context(|| format!("Error removing {}", keys.display()))
     }
 
-    /// Whether the agent runs and knows a leader.
-    async fn has_leader(&self) -> Result<bool> {
-        let leader = self.target.open()?.get_json::<String>("status/leader", &[]).await;
-        Ok(leader.is_ok_and(|leader| !leader.is_empty()))
+    /// Whether the agent runs and knows another member.
+    async fn knows_others(&self) -> Result<bool> {
+        let members = self.target.open()?.get_json::<Vec<Value>>("agent/members", &[]).await;
+        Ok(members.is_ok_and(|members| members.len() > 1))
     }
 
     /// Waits until the agent answers and its cluster has a leader. Fails at once with [`KeyRefused`].
@@ -346,7 +347,8 @@ impl Place {
         let api = self.target.open()?;
         let until = Instant::now() + ANSWER_MAX;
         loop {
-            if self.has_leader().await? {
+            let leader = api.get_json::<String>("status/leader", &[]).await;
+            if leader.is_ok_and(|leader| !leader.is_empty()) {
                 return Ok(api);
             }
             let agent = api.get_json::<Value>("agent/self", &[]).await;

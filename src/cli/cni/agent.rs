@@ -5,7 +5,7 @@ use std::iter::successors;
 use std::path::Path;
 use std::time::Duration;
 
-use reqwest::{Client, StatusCode};
+use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -34,7 +34,7 @@ struct Refusal {
 
 /// Sends a call to the agent that listens at `socket`, and returns its answer.
 pub(super) async fn ask(socket: &Path, call: &str, request: &Value) -> Result<Value, Failure> {
-    let client = Client::builder().unix_socket(socket).no_proxy().timeout(ANSWER_MAX).build();
+    let client = base::http_client::builder().unix_socket(socket).timeout(ANSWER_MAX).build();
     let client = client.map_err(|error| Failure::new(FAILED, error.to_string()))?;
     let start = Instant::now();
     let response = loop {

@@ -6,7 +6,7 @@ use super::networks::{PluginProxy, RemoveNetworks};
 use crate::cli::columns::{row, table};
 use crate::cli::console::{Console, DONE};
 use crate::config::{ContainerNaming, host_name};
-use crate::docker::{Listed, Options, list_services};
+use crate::docker::{Listed, Options, list_ports};
 use crate::model::host_port;
 
 /// Shows how the containers of this host become services.
@@ -52,7 +52,7 @@ impl Ls {
         };
         let host_name = host_name().unwrap_or_default();
         let options = Options { naming, host_name, address: "127.0.0.1".to_owned() };
-        match list_services(&options).await {
+        match list_ports(&options).await {
             Ok(listed) => console.print(table(&rows(&listed))).map(|()| DONE),
             Err(why) => console.fail(format_args!("Error asking the Docker Engine: {why}")),
         }

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use thiserror::Error;
 
+use super::owner::Owner;
+use super::permission::may_connect;
 use crate::agent::is_check;
 use crate::http::call::Call;
 use crate::http::error::Failure;
 use crate::http::server::Peer;
-
-use super::owner::Owner;
-use super::permission::may_connect;
 
 /// The headers by which a proxy says that it sends the request of somebody else.
 const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];

@@ -12,9 +12,7 @@ mod write;
 
 pub(super) use discovery::{read_discovery, read_discovery_or_cached, read_now, selected_nodes};
 pub(super) use read::{connect, datacenters, node, node_services, nodes, service, services};
-pub(super) use record::{
-    RecordFormat, decode_check, decode_service, validate_metadata, validate_node_id,
-};
+pub(super) use record::{validate_metadata, validate_node_id};
 pub(super) use write::{deregister, register};
 #[cfg(feature = "fuzz")]
 pub(super) use write::{deregistration, registration};

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::discovery::{read_discovery, read_discovery_or_cached, read_now, selected_nodes};
 use crate::http::call::{Call, Discovery, Outcome, wrong_answer};
 use crate::http::error::Failure;
 use crate::http::filter::{self, Filter};
@@ -12,8 +13,6 @@ use crate::http::near;
 use crate::http::params::{ReadPlan, Selection};
 use crate::http::wire::{CatalogServiceJson, NodeJson, NodeServiceListJson, NodeServiceMapJson};
 use crate::model::{Answer, Instance, NodeServices, Query, Read, Service};
-
-use super::discovery::{read_discovery, read_discovery_or_cached, read_now, selected_nodes};
 
 /// `GET /v1/catalog/datacenters`.
 pub(in crate::http) async fn datacenters(call: Call) -> Outcome {

@@ -1,20 +1,18 @@
 //! Registers and deregisters records in the catalog directly, without the agent of their node.
 
+use base::go_format::GoError;
+use discovery::definitions::{self, DefinitionError, RecordFormat, decode_check, decode_service};
 use serde_json::Value;
 
+use super::discovery::read_now;
+use super::record::{validate_metadata, validate_node_id};
 use crate::http::call::{Call, Outcome, Output, wrong_answer};
 use crate::http::error::Failure;
 use crate::http::head::NO_NAMESPACES;
 use crate::http::json::Fields;
-use crate::http::service_definition::{self, DefinitionError};
 use crate::limits::NAME_BYTES_MAX;
 use crate::model::{
     AGENT_CHECK, Answer, Check, Command, Deregistration, Node, Query, Registration,
-};
-
-use super::discovery::read_now;
-use super::record::{
-    RecordFormat, decode_check, decode_service, validate_metadata, validate_node_id,
 };
 
 /// `PUT /v1/catalog/register`.
@@ -119,9 +117,13 @@ pub(in crate::http) fn deregistration(value: &Value) -> Result<(Deregistration, 
 
 /// The answer to a body that can't be decoded. If the body has a namespace, Consul's explanation is
 /// added.
-fn decode_failure(text: String) -> Failure {
-    let namespace = text == r#"json: unknown field "Namespace""#;
-    Failure::decode(&if namespace { format!("{text} - {NO_NAMESPACES}") } else { text })
+fn decode_failure(error: GoError) -> Failure {
+    match error {
+        GoError::UnknownField(ref name) if name == "Namespace" => {
+            Failure::decode(format!("{error} - {NO_NAMESPACES}"))
+        }
+        other => Failure::decode(other),
+    }
 }
 
 fn definition_failure(error: DefinitionError) -> Failure {
@@ -151,7 +153,7 @@ fn validate(registration: &Registration) -> Result<(), String> {
         if service.name.is_empty() {
             return Err("failed inserting service: Must provide service name".to_owned());
         }
-        if service_definition::is_any_address(&service.address) {
+        if definitions::is_any_address(&service.address) {
             return Err("Invalid service address".to_owned());
         }
         validate_metadata(service, &node.name)
@@ -181,9 +183,10 @@ fn validate(registration: &Registration) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::model::{CheckKind, CheckStatus};
-    use serde_json::json;
 
     fn parse(value: &Value) -> Result<Registration, (u16, String)> {
         registration(value, "dc1")

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::http::call::Call;
-use crate::http::error::Failure;
-use crate::http::go_format::{self, quoted};
-use crate::http::load::offload;
-use crate::limits::{FILTER_PATTERN_BYTES_MAX, FILTER_PATTERNS_MAX};
-use crate::model::go_regex;
+use base::go_format::{self, quoted};
 
 use super::error::FilterError;
 use super::grammar::{self, Condition, Expression, Operator};
+use crate::http::call::Call;
+use crate::http::error::Failure;
+use crate::http::load::offload;
+use crate::limits::{FILTER_PATTERN_BYTES_MAX, FILTER_PATTERNS_MAX};
+use crate::model::compile_go_regex;
 
 /// Tests whether a record matches.
 pub(super) type Predicate<T> = Box<dyn Fn(&T) -> bool + Send + Sync>;
@@ -288,7 +288,7 @@ pub(super) fn text_test(condition: &Condition) -> Result<Predicate<str>, FilterE
         Operator::Equal => Box::new(move |text| (text == value) != negated),
         Operator::In => Box::new(move |text| text.contains(&value) != negated),
         Operator::Matches => {
-            let pattern = go_regex(&value, FILTER_PATTERN_BYTES_MAX).map_err(|why| {
+            let pattern = compile_go_regex(&value, FILTER_PATTERN_BYTES_MAX).map_err(|why| {
                 let what = format!("Failed to compile regular expression {}", quoted(&value));
                 FilterError::new(condition.value_at, format!("{what}: error parsing regexp: {why}"))
             })?;
@@ -305,8 +305,8 @@ pub(super) fn integer_test(
     if condition.operator != Operator::Equal {
         return Err(wrong_operator(condition));
     }
-    let value =
-        go_format::parse_integer(&condition.value).map_err(|why| invalid_value(condition, &why))?;
+    let value = go_format::parse_integer(&condition.value)
+        .map_err(|why| invalid_value(condition, &why.to_string()))?;
     let negated = condition.negated;
     Ok(move |integer| (integer == value) != negated)
 }

@@ -4,12 +4,11 @@
 //! API, section "Filtering" of each endpoint. `Interval`, `Timeout` and `ExposedPort` exist since
 //! Consul 1.10.
 
-use crate::http::wire::duration;
-use crate::model::{Check, Instance, Node, Service, ServiceAddress, Weights};
-
 use super::bind::Field::{self, Bool, Computed, Integer, StringMap, Strings, Text};
 use super::bind::{record, record_list, record_map};
 use super::mesh::{connect, proxy};
+use crate::http::wire::duration;
+use crate::model::{Check, Instance, Node, Service, ServiceAddress, Weights};
 
 /// The fields of a node.
 pub(in crate::http) fn node(name: &str) -> Option<Field<Node>> {

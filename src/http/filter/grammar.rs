@@ -15,10 +15,9 @@
 //! `Node == or` compares with the string "or". A value that looks like a selector is only a text:
 //! no field is looked up.
 
-use crate::limits::{FILTER_BYTES_MAX, FILTER_DEPTH_MAX};
-
 use super::error::FilterError;
 use super::quote::unquote;
+use crate::limits::{FILTER_BYTES_MAX, FILTER_DEPTH_MAX};
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,14 +3,13 @@
 
 use serde_json::Value;
 
-use crate::http::json::same_name;
-
 use super::bind::{
     Field, Predicate, bool_test, empty_test, integer_test, next_position, no_such_field,
     require_end, text_test,
 };
 use super::error::FilterError;
 use super::grammar::Condition;
+use crate::http::json::same_name;
 
 /// The fields of an object by name.
 type Fields = &'static [(&'static str, Kind)];

@@ -51,8 +51,9 @@ fn closing(status: StatusCode, text: String) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use axum::http::Request;
+
+    use super::*;
 
     #[test]
     fn heads_are_checked_as_go_does() {

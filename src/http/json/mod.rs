@@ -5,10 +5,9 @@
 //! without regard to case, and error texts. [`bytes()`] writes JSON, [`parse()`] parses a request
 //! body, and [`Fields`] decodes an object of the parsed body.
 
-mod fields;
 mod parse;
 mod write;
 
-pub(super) use fields::{Fields, mismatch, same_name, wrong_value};
+pub(super) use base::go_json::{Fields, mismatch, same_name, wrong_value};
 pub(super) use parse::parse;
 pub(super) use write::bytes;

@@ -100,8 +100,9 @@ fn single_quoted(c: char) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn syntax_errors_have_gos_texts() {

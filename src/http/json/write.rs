@@ -128,8 +128,9 @@ impl<F: Formatter> Formatter for Escaping<F> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::{Value, json};
+
+    use super::*;
 
     fn compact(value: &Value) -> String {
         String::from_utf8(bytes(value, false)).unwrap()

@@ -75,8 +75,9 @@ impl Call {
     /// Reads the whole body and parses it as JSON.
     pub(in crate::http) async fn json_body(&mut self) -> Result<Value, Failure> {
         let body = self.body(limits::BODY_BYTES_MAX, "limits").await;
-        let body = body.map_err(|failure| failure.or_decode_failure(Failure::decode))?;
-        let parse = |body: &[u8]| json::parse(body).map_err(|text| Failure::decode(&text));
+        let body =
+            body.map_err(|failure| failure.or_decode_failure(|text| Failure::decode(text)))?;
+        let parse = |body: &[u8]| json::parse(body).map_err(Failure::decode);
         if body.len() < limits::HTTP_LARGE_BYTES {
             return parse(&body);
         }

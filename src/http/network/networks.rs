@@ -6,13 +6,12 @@ use std::str::FromStr;
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::overlay::{
-    DirectoryError, HostRecord, NetworkOptions, NetworkRecord, NewNetwork, free_ipv6_prefix,
-};
-
 use crate::http::call::{Call, Outcome};
 use crate::http::error::Failure;
 use crate::http::json::{self, Fields};
+use crate::overlay::{
+    DirectoryError, HostRecord, NetworkOptions, NetworkRecord, NewNetwork, free_ipv6_prefix,
+};
 
 /// Maximum length of the body of a request, in bytes.
 const BODY_BYTES_MAX: usize = 16 * 1024;
@@ -40,14 +39,14 @@ pub(in crate::http) async fn get(call: Call) -> Outcome {
 pub(in crate::http) async fn put(mut call: Call) -> Outcome {
     call.required("Missing network name")?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
-    let decode = |text: String| Failure::decode(&text);
-    let value = if body.is_empty() { json!({}) } else { json::parse(&body).map_err(decode)? };
-    let mut fields = Fields::of(&value, "Network").map_err(decode)?;
-    let subnet = fields.string("Subnet").map_err(decode)?;
-    let ipv6 = fields.string("IPv6Subnet").map_err(decode)?;
-    let has_ipv6 = fields.boolean("EnableIPv6").map_err(decode)?;
-    let internal = fields.boolean("Internal").map_err(decode)?;
-    fields.finish().map_err(decode)?;
+    let value =
+        if body.is_empty() { json!({}) } else { json::parse(&body).map_err(Failure::decode)? };
+    let mut fields = Fields::of(&value, "Network").map_err(Failure::decode)?;
+    let subnet = fields.string("Subnet").map_err(Failure::decode)?;
+    let ipv6 = fields.string("IPv6Subnet").map_err(Failure::decode)?;
+    let has_ipv6 = fields.boolean("EnableIPv6").map_err(Failure::decode)?;
+    let internal = fields.boolean("Internal").map_err(Failure::decode)?;
+    fields.finish().map_err(Failure::decode)?;
     let ipv6 = parse_subnet(&ipv6, "fd00:1::/64")?;
     let new = NewNetwork {
         name: call.rest.clone(),

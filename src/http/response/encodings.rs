@@ -131,7 +131,7 @@ pub(in crate::http) fn estimate(answer: &Answer) -> usize {
     let instance =
         |one: &Instance| RECORD_BYTES + one.checks.iter().map(|one| check(one)).sum::<usize>();
     match answer {
-        Answer::Kv(all) => of_all(all, |entry| key(entry)),
+        Answer::Kv(all) | Answer::KvChanges { written: all, .. } => of_all(all, |entry| key(entry)),
         Answer::Names(all) => of_all(all, |name| name.len() + 3),
         Answer::ServiceTags(all) => all
             .iter()

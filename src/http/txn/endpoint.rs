@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderValue, StatusCode};
 
+use super::operations::{Operations, operations, parse_failure};
 use crate::http::call::{
     Call, Discovery, KNOWN_LEADER, LAST_CONTACT, Outcome, Output, truth, wrong_answer,
 };
@@ -10,8 +11,6 @@ use crate::http::json;
 use crate::http::params::ReadPlan;
 use crate::http::wire::{TxnErrorJson, TxnJson, TxnReadJson, TxnResultJson};
 use crate::model::{Answer, Command, Query, Reply, TxnError, TxnResult, Written};
-
-use super::operations::{Operations, operations, parse_failure};
 
 /// `PUT /v1/txn`.
 pub(in crate::http) async fn put(mut call: Call) -> Outcome {

@@ -6,23 +6,20 @@
 //! errors of all other operations. In both cases nothing is changed.
 
 use axum::http::StatusCode;
+use base::go_format::quoted;
 use bytes::Bytes;
+use discovery::definitions::{self, DefinitionError, RecordFormat, decode_check, decode_service};
 use serde_json::Value;
 
-use crate::http::catalog::{
-    RecordFormat, decode_check, decode_service, validate_metadata, validate_node_id,
-};
+use crate::http::catalog::{validate_metadata, validate_node_id};
 use crate::http::error::{Failure, lock_not_held};
-use crate::http::go_format::quoted;
+use crate::http::go_base64;
 use crate::http::json::{self, Fields};
 use crate::http::kv;
-use crate::http::service_definition::{self, DefinitionError};
 use crate::http::session::parse_id;
 use crate::http::wire::TxnErrorJson;
 use crate::limits::{NAME_BYTES_MAX, TXN_OPS_MAX};
 use crate::model::{Check, Index, KvOp, KvVerb, Node, RecordVerb, Service, TxnOp};
-
-use crate::http::go_base64;
 
 /// The operations of a body.
 pub(in crate::http) struct Operations {
@@ -44,7 +41,7 @@ pub(in crate::http) fn operations(
     let list = match value {
         Value::Array(list) => list.as_slice(),
         Value::Null => &[],
-        other => return Err(parse_failure(&json::wrong_value(other, "api.TxnOps"))),
+        other => return Err(parse_failure(&json::wrong_value(other, "api.TxnOps").to_string())),
     };
     if list.len() > TXN_OPS_MAX {
         let text =
@@ -260,7 +257,7 @@ fn validate_service(verb_name: &str, mut service: Service, index: Index) -> Resu
         if service.id.is_empty() {
             service.id.clone_from(&service.name);
         }
-        if service_definition::is_any_address(&service.address) {
+        if definitions::is_any_address(&service.address) {
             return Err("Invalid service address".to_owned());
         }
     }
@@ -349,8 +346,9 @@ impl KvOperation {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn read(value: &Value) -> Result<Operations, (u16, String)> {
         operations(value, 8, "dc1")

@@ -325,10 +325,11 @@ impl<'a> InstanceJson<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::http::json as wire;
     use crate::model::{Check, Index};
-    use std::sync::Arc;
 
     fn text<T: Serialize>(value: &T) -> String {
         String::from_utf8(wire::bytes(value, false)).unwrap()

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use base::go_format::format_duration;
 use serde::Serialize;
 
 use super::catalog::non_empty;
-use crate::http::go_format::format_duration;
 use crate::model::{Check, CheckDefinition, CheckKind};
 
 /// A check as the catalog, health and agent endpoints show it.

@@ -66,11 +66,12 @@ impl Serialize for Base64<'_> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use uuid::Uuid;
+
     use super::*;
     use crate::http::json;
     use crate::model::Index;
-    use bytes::Bytes;
-    use uuid::Uuid;
 
     fn entry(value: &'static str, session: Option<SessionId>) -> KvEntry {
         KvEntry {

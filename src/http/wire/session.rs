@@ -63,10 +63,11 @@ impl<'a> SessionJson<'a> {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
     use crate::http::json;
     use crate::model::{Index, SessionSpec};
-    use uuid::Uuid;
 
     #[test]
     fn a_session_has_consuls_fields_in_consuls_order() {

@@ -95,10 +95,11 @@ pub(in crate::http) struct TxnReadJson<'a> {
 mod tests {
     use std::sync::Arc;
 
+    use bytes::Bytes;
+
     use super::*;
     use crate::http::json;
     use crate::model::{Check, Index, KvEntry, Node, Service};
-    use bytes::Bytes;
 
     fn text<T: Serialize>(value: &T) -> String {
         String::from_utf8(json::bytes(value, false)).unwrap()

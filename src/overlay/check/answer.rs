@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, pending};
 use tokio::net::UdpSocket;
@@ -9,12 +10,11 @@ use tokio::time::sleep;
 
 use super::exchange::{self, EXCHANGE_MAX};
 use super::names;
-use super::records::{Finding, Request, findings_prefix, request_key};
-use crate::lifecycle::Shutdown;
-use crate::model::{Command, Index, KvOp, KvVerb, Query, ReadOptions, Reply};
-use crate::overlay::directory::{Directory, entries, json, parse};
-use crate::overlay::host::Overlay;
-use crate::overlay::kernel::{CHECK_NUMBER, Host, Network};
+use super::records::{Finding, Request};
+use crate::directory::Directory;
+use crate::host::Overlay;
+use crate::kernel::{CHECK_NUMBER, Host, Network};
+use crate::records::ONLY;
 
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -34,26 +34,13 @@ pub struct CheckedHost {
 
 /// Takes part in all checks until the shutdown.
 pub async fn answer_checks(host: CheckedHost, mut shutdown: Shutdown) {
-    let (mut after, mut current) = (None, None);
+    let (mut watcher, mut current) = (host.directory.check_request().watch(), None);
     let mut work: BoxFuture<'_, ()> = pending().boxed();
     loop {
-        let read = async {
-            let options = ReadOptions { after, ..ReadOptions::default() };
-            let read = host.directory.client().read(Query::Kv(request_key()), options).await;
-            if read.is_err() {
-                sleep(RETRY_PAUSE).await;
-            }
-            read
-        };
-        // A read may be dropped. Dropping the work ends the network of the check.
+        // Dropping the work ends the network of the check.
         tokio::select! {
-            read = read => {
-                let Ok(read) = read else {
-                    after = None;
-                    continue;
-                };
-                after = Some(read.index.max(Index(1)));
-                let request: Option<Request> = entries(&read.answer).first().and_then(|it| parse(it));
+            _ = watcher.next() => {
+                let request = watcher.records().get(ONLY).map(|stored| stored.value.clone());
                 if request != current {
                     work = match &request {
                         Some(request) => host.take_part(request.clone()).boxed(),
@@ -135,12 +122,10 @@ impl CheckedHost {
 
     /// Writes what this host has found. The store refuses it if the check is over.
     async fn publish(&self, request: &Request, finding: &Finding) {
-        let key = format!("{}{}", findings_prefix(), self.name);
-        let verb = KvVerb::Lock { value: json(finding), flags: 0, session: request.lease };
-        let command = Command::Kv(KvOp { key, verb });
-        match self.directory.client().write(command).await {
-            Ok(written) if written.reply == Reply::Flag(true) => {}
-            Ok(written) => tracing::debug!(reply = ?written.reply, "a check ended too early"),
+        let hold = self.directory.findings().hold(&self.name, finding, request.lease);
+        match self.directory.transact(vec![hold]).await {
+            Ok(true) => {}
+            Ok(false) => tracing::debug!("a check ended too early"),
             Err(error) => tracing::info!(%error, "cannot answer a check of the networks"),
         }
     }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use base::model::{Member, MemberStatus};
+use client::{Lease, LeaseError};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::exchange::EXCHANGE_MAX;
-use super::records::{Finding, Peer, Request, findings_prefix, request_key};
+use super::records::{Finding, Peer, Request};
 use super::report::CheckReport;
-use crate::model::{
-    Command, KvOp, KvVerb, Member, MemberStatus, Query, ReadOptions, Reply, SessionId,
-};
-use crate::overlay::directory::{Directory, DirectoryError, entries, json, parse};
-use crate::overlay::lease::new_lease;
+use crate::directory::{Directory, DirectoryError, refused};
+use crate::lease::lease_options;
+use crate::records::ONLY;
 
 type Result<T> = std::result::Result<T, DirectoryError>;
 
@@ -54,19 +54,13 @@ impl Directory {
         let mtu = hosts.iter().map(|(_, host)| host.mtu).min().unwrap_or_default();
         let hosts = hosts.into_iter().map(|(name, host)| Peer { name, address: host.address });
         let hosts = hosts.collect();
-        let create = Command::SessionCreate(new_lease("check of the networks", host));
-        let lease = match self.client().write(create).await?.reply {
-            Reply::Session(lease) => lease,
-            other => {
-                let why = format!("the store refuses a lease for the check: {other:?}");
-                return Err(DirectoryError::Refused(why));
-            }
-        };
-        let request = Request { lease, mtu, hosts };
+        let lease = Lease::create(self.client(), lease_options("check of the networks", host));
+        let lease = lease.await.map_err(without_lease)?;
+        let request = Request { lease: lease.id(), mtu, hosts };
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive).count();
-        let findings = self.run(&request, alive).await;
+        let findings = self.run(&request, &lease, alive).await;
         // All records of the check disappear with its lease, which also ends by itself.
-        drop(self.client().write(Command::SessionDestroy(lease)).await);
+        drop(lease.end().await);
         let mut report = CheckReport::new(&request, &findings?, members);
         let mut published = self.problems().await?;
         published.retain(|problem| !report.problems.contains(problem));
@@ -74,13 +68,20 @@ impl Directory {
         Ok(report)
     }
 
-    async fn run(&self, request: &Request, members: usize) -> Result<BTreeMap<String, Finding>> {
-        self.begin(request).await?;
+    async fn run(
+        &self,
+        request: &Request,
+        lease: &Lease,
+        members: usize,
+    ) -> Result<BTreeMap<String, Finding>> {
+        self.begin(request, lease).await?;
         let start = Instant::now();
         let mut complete = None;
         loop {
             sleep(ASK_INTERVAL).await;
-            let findings = self.findings(request.lease).await?;
+            let all = self.findings().list().await?.into_iter();
+            let own = all.filter(|(_, stored)| stored.lease() == Some(request.lease));
+            let findings: BTreeMap<_, _> = own.map(|(host, stored)| (host, stored.value)).collect();
             if request.hosts.iter().all(|host| findings.contains_key(&host.name)) {
                 complete.get_or_insert_with(Instant::now);
             }
@@ -93,32 +94,22 @@ impl Directory {
     }
 
     /// Writes the request as soon as no other check runs.
-    async fn begin(&self, request: &Request) -> Result<()> {
-        let start = Instant::now();
-        loop {
-            let verb = KvVerb::Lock { value: json(request), flags: 0, session: request.lease };
-            let command = Command::Kv(KvOp { key: request_key(), verb });
-            let reply = self.client().write(command).await?.reply;
-            if reply == Reply::Flag(true) {
-                return Ok(());
-            }
-            if start.elapsed() > BUSY_MAX {
-                let why = "another check of the networks runs; try again in a few seconds";
-                return Err(DirectoryError::Refused(why.to_owned()));
-            }
-            sleep(ASK_INTERVAL).await;
-            self.client().renew(request.lease).await?;
-        }
+    async fn begin(&self, request: &Request, lease: &Lease) -> Result<()> {
+        let requests = self.check_request();
+        // The lease ends with the check, also if the wait is dropped.
+        let led = tokio::select! {
+            led = timeout(BUSY_MAX, requests.lead(ONLY, request, lease)) => led,
+            error = lease.keep() => Ok(Err(error)),
+        };
+        let busy = "another check of the networks runs; try again in a few seconds";
+        led.map_err(|_elapsed| refused(busy))?.map_err(without_lease)?;
+        lease.renew().await.map_err(without_lease)
     }
+}
 
-    async fn findings(&self, lease: SessionId) -> Result<BTreeMap<String, Finding>> {
-        let prefix = findings_prefix();
-        let read =
-            self.client().read(Query::KvTree(prefix.clone()), ReadOptions::default()).await?;
-        let entries = entries(&read.answer).into_iter().filter(|it| it.session == Some(lease));
-        let findings = entries.filter_map(|entry| {
-            Some((entry.key.strip_prefix(&prefix)?.to_owned(), parse(&entry)?))
-        });
-        Ok(findings.collect())
+fn without_lease(error: LeaseError) -> DirectoryError {
+    match error {
+        LeaseError::Unavailable(error) => error.into(),
+        other => refused(format!("the check can't begin: {other}")),
     }
 }

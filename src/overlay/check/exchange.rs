@@ -6,12 +6,12 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use base::netns::Namespace;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::records::Request;
-use crate::netns::Namespace;
-use crate::overlay::kernel::VXLAN_BYTES;
+use crate::kernel::VXLAN_BYTES;
 
 /// The port of all hosts. No other program is in the network of a check.
 const PORT: u16 = 4789;

@@ -10,19 +10,19 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use base::netns::{Found, Namespace, Visitor};
+use base::time;
 use futures::future::join_all;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep_until, timeout_at};
 
-use crate::netns::{Found, Namespace, Visitor};
-use crate::overlay::cni;
-use crate::overlay::host::Overlay;
-use crate::overlay::names::is_short_id;
-use crate::time;
+use crate::cni;
+use crate::host::Overlay;
+use crate::names::is_short_id;
 
 /// The name that every container can resolve to the address of its host. No domain ends with
 /// `invalid`, so other resolvers don't look for it. Source: RFC 6761, section 6.4.
-pub(in crate::overlay) const TEST_NAME: &str = "check.portolan.invalid";
+pub(crate) const TEST_NAME: &str = "check.portolan.invalid";
 /// The resolver of every container in a network that a user has created.
 const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 0, 11), 53);
 /// The largest number of containers that are asked. They all have the same resolver.

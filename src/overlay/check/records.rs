@@ -3,9 +3,11 @@
 
 use std::net::Ipv4Addr;
 
+use base::model::SessionId;
+use client::Collection;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{RESERVED_PREFIX, SessionId};
+use crate::directory::Directory;
 
 /// The request that starts a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,13 +45,14 @@ pub(super) struct Finding {
     pub(super) unfiltered: Option<String>,
 }
 
-/// The key of the present check.
-pub(super) fn request_key() -> String {
-    format!("{RESERVED_PREFIX}check")
-}
+impl Directory {
+    /// The request of the present check, which all hosts follow.
+    pub(super) fn check_request(&self) -> Collection<Request> {
+        self.collection("check")
+    }
 
-/// The prefix of the keys of all findings. It does not begin with the key of the request, which all
-/// hosts follow.
-pub(super) fn findings_prefix() -> String {
-    format!("{RESERVED_PREFIX}found/")
+    /// The findings, by host.
+    pub(super) fn findings(&self) -> Collection<Finding> {
+        self.collection("found/")
+    }
 }

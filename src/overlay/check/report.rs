@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use base::model::{Member, MemberStatus};
 use serde::{Deserialize, Serialize};
 
 use super::records::{Finding, Request};
-use crate::model::{Member, MemberStatus};
-use crate::overlay::filter;
-use crate::overlay::kernel::VXLAN_BYTES;
+use crate::filter;
+use crate::kernel::VXLAN_BYTES;
 
 /// How many hosts are named in one sentence.
 const NAMED_MAX: usize = 5;
@@ -291,11 +291,11 @@ fn list(names: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use base::model::SessionId;
     use uuid::Uuid;
 
     use super::super::records::Peer;
     use super::*;
-    use crate::model::SessionId;
 
     const MTU: u32 = 1450;
 

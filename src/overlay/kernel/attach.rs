@@ -12,6 +12,8 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::Path;
 use std::time::Duration;
 
+use base::netns::{Found, Namespace, Visitor};
+use base::time::random;
 use ipnet::Ipv4Net;
 use nix::errno::Errno;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
@@ -28,9 +30,7 @@ use super::links::{self, LOOPBACK, Link};
 use super::namespaces::{OWN_NAMESPACE, temporary};
 use super::netlink::{Change, Netlink};
 use super::settings::Settings;
-use crate::netns::{Found, Namespace, Visitor};
-use crate::overlay::mac;
-use crate::time::random;
+use crate::mac;
 
 /// What the names of the host's ends begin with. They differ from those in networks of the cluster.
 const HOST_PREFIX: &str = "pa-";

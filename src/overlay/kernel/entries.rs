@@ -21,7 +21,7 @@ use super::links::host_mac;
 use super::netlink::{Change, Netlink};
 use super::networks::Changes;
 use super::wanted::{Endpoint, Host};
-use crate::overlay::ipv6;
+use crate::ipv6;
 
 /// Marks the routes of this program.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(77);
@@ -48,6 +48,8 @@ pub(super) struct Entries {
     forwarding: BTreeMap<Vec<u8>, Ipv4Addr>,
     /// The interfaces to containers with IPv6, which have the address of the gateway.
     gateways: BTreeSet<(u32, Ipv6Addr)>,
+    /// Whether two hosts, or a host and a container, want the same entry. Only one of them is stored.
+    is_contested: bool,
 }
 
 impl Entries {
@@ -68,11 +70,14 @@ impl Entries {
     /// Adds another host. `prefix` is that of the network's IPv6 addresses.
     pub(super) fn add_host(&mut self, host: &Host, subnet: Ipv4Net, prefix: Option<Ipv6Net>) {
         let mac = host_mac(host.address).to_vec();
-        self.forwarding.insert(mac.clone(), host.address);
+        self.is_contested |= self.forwarding.insert(mac.clone(), host.address).is_some();
         let mut add = |address: IpAddr, blocks: Vec<IpNet>| {
             self.neighbours.insert((self.tunnel, address), mac.clone());
             let hop = Hop { link: self.tunnel, host: Some(address) };
-            self.routes.extend(blocks.into_iter().map(|block| (block.trunc(), hop)));
+            for block in blocks {
+                self.is_contested |=
+                    self.routes.insert(block.trunc(), hop).is_some_and(|it| it != hop);
+            }
         };
         let ipv4 = host.blocks.iter().filter(|block| subnet.contains(*block));
         add(host.address.into(), ipv4.map(|block| (*block).into()).collect());
@@ -88,11 +93,21 @@ impl Entries {
         for address in [Some(endpoint.address.into()), ipv6.map(IpAddr::from)].into_iter().flatten()
         {
             self.neighbours.insert((port, address), endpoint.mac.to_vec());
-            self.routes.insert(address.into(), Hop { link: port, host: None });
+            let replaced = self.routes.insert(address.into(), Hop { link: port, host: None });
+            self.is_contested |= replaced.is_some();
         }
         if let Some(prefix) = prefix.filter(|_| ipv6.is_some()) {
             self.gateways.insert((port, ipv6::gateway(prefix)));
         }
+    }
+
+    /// Replaces the entries `old` of one host by `new`. Returns false if that may concern the entries of
+    /// another host or of a container. These entries are of no use then.
+    pub(super) fn replace_host(&mut self, old: &Self, new: &Self) -> bool {
+        !self.is_contested
+            && replace(&mut self.routes, &old.routes, &new.routes)
+            && replace(&mut self.neighbours, &old.neighbours, &new.neighbours)
+            && replace(&mut self.forwarding, &old.forwarding, &new.forwarding)
     }
 
     /// Reads the entries in the kernel.
@@ -245,6 +260,16 @@ impl Entries {
             .map(|(link, address)| RouteNetlinkMessage::DelAddress(gateway(*link, *address)));
         routes.chain(neighbours).chain(gateways).collect()
     }
+}
+
+/// Returns whether `all` had exactly `old`, and had room for `new` after that.
+fn replace<K: Clone + Ord, V: Clone + PartialEq>(
+    all: &mut BTreeMap<K, V>,
+    old: &BTreeMap<K, V>,
+    new: &BTreeMap<K, V>,
+) -> bool {
+    old.iter().all(|(key, value)| all.remove(key).as_ref() == Some(value))
+        && new.iter().all(|(key, value)| all.insert(key.clone(), value.clone()).is_none())
 }
 
 /// Where a route leads to, if it is one of this program.

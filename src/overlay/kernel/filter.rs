@@ -19,6 +19,10 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::{fmt, io};
 
+use base::nftables::Step::{
+    Accept, Differs, Drop, Equals, Goto, IsForInterface, IsIn, IsNotIn, IsOnWayBack, Load, Meta,
+};
+use base::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Table, TableWriter};
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 use parking_lot::Mutex;
 
@@ -26,14 +30,10 @@ use super::entries::Entries;
 use super::links::{self, TUNNEL, VXLAN_PORT};
 use super::netlink::Netlink;
 use super::networks::{Kernel, Shared};
-use crate::nftables::Step::{
-    Accept, Differs, Drop, Equals, Goto, IsForInterface, IsIn, IsNotIn, IsOnWayBack, Load, Meta,
-};
-use crate::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Table, TableWriter};
 
 /// The number of the network in which hosts test their ways. Networks of containers have higher ones,
 /// and those of Docker Swarm are far lower.
-pub(in crate::overlay) const CHECK_NUMBER: u32 = 0x0f_ffff;
+pub(crate) const CHECK_NUMBER: u32 = 0x0f_ffff;
 
 pub(super) const TABLE: &CStr = c"portolan-tunnel";
 const NETWORKS: &CStr = c"networks";
@@ -77,18 +77,14 @@ impl Kernel {
     /// Sets the numbers of the networks that the filter protects, besides those in the kernel, and the
     /// hosts that may send packets into them. `None` means that the hosts are not known yet: then those
     /// count that the networks in the kernel have.
-    pub(in crate::overlay) fn admit(
-        &self,
-        networks: BTreeSet<u32>,
-        hosts: Option<BTreeSet<Ipv4Addr>>,
-    ) {
+    pub(crate) fn admit(&self, networks: BTreeSet<u32>, hosts: Option<BTreeSet<Ipv4Addr>>) {
         let mut wanted = self.0.filter.wanted.lock();
         let hosts = hosts.or_else(|| wanted.take()?.hosts);
         *wanted = Some(Wanted { networks, hosts });
     }
 
     /// Makes the filter in the kernel equal to the last call of [`Self::admit`].
-    pub(in crate::overlay) async fn keep_filter(&self) -> io::Result<()> {
+    pub(crate) async fn keep_filter(&self) -> io::Result<()> {
         self.0.keep_filter().await
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 
+use base::netns::Namespace;
 use ipnet::Ipv4Net;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::link::{
@@ -14,7 +15,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::netlink::{Change, Netlink};
 use super::wanted::{Endpoint, Network};
-use crate::netns::Namespace;
 
 /// The interface to other hosts.
 pub(super) const TUNNEL: &str = "vxlan";

@@ -44,4 +44,5 @@ pub use attach::{AttachError, Attachment, Uplink, attach, filters_bridges};
 pub(super) use filter::CHECK_NUMBER;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
 pub use remove::remove_networks;
+pub(super) use wanted::HostChange;
 pub use wanted::{Endpoint, Host, Network};

@@ -4,10 +4,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::netns::{Found, Namespace, Visitor};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
-
-use crate::netns::{Found, Namespace, Visitor};
 
 /// The network namespace of the thread that opens this file.
 pub(super) const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use base::netns::Namespace;
 use futures::StreamExt as _;
 use futures::future::{Either, select};
 use nix::errno::Errno;
@@ -15,8 +16,6 @@ use rtnetlink::proto::{Connection, ConnectionHandle, new_connection};
 use rtnetlink::sys::SocketAddr;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use tokio::time::timeout;
-
-use crate::netns::Namespace;
 
 /// How many changes are sent at once. The answers to all of them have to fit in the receive buffer
 /// of the socket, which has 208 KiB by default. The kernel counts about 1 KiB for each.

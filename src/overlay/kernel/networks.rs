@@ -7,6 +7,7 @@ use std::ops::AddAssign;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::netns::{Namespace, Visitor};
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use tokio::sync::Mutex;
@@ -16,8 +17,7 @@ use super::links::{self, TUNNEL, port_name};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
 use super::repair::{Repair, Repaired};
-use super::wanted::{Endpoint, Network};
-use crate::netns::{Namespace, Visitor};
+use super::wanted::{Endpoint, HostChange, Network};
 
 /// How much VXLAN adds to each packet: its own header, and those of Ethernet, IPv4 and UDP.
 pub const VXLAN_BYTES: u32 = 50;
@@ -115,6 +115,23 @@ impl Kernel {
             changes += outcome.map_err(|error| in_network(number, &error))?;
         }
         Ok(changes)
+    }
+
+    /// Applies changes of other hosts, at a cost that does not depend on the number of hosts. Returns
+    /// false if that is not enough, as for a block that two hosts announce: [`Self::update`] must follow.
+    pub(crate) async fn change_hosts(&self, changes: &[HostChange]) -> bool {
+        let mut repaired = self.0.repaired.lock().await;
+        for change in changes {
+            let changed = async {
+                let last = repaired.remove(&change.network)?;
+                let namespace = self.0.namespaces.open(change.network).ok()??;
+                let mut netlink = Netlink::open(&namespace).await.ok()?;
+                last.change_host(&mut netlink, change, self.0.address).await
+            };
+            let Some(now) = changed.await else { return false };
+            repaired.insert(change.network, now);
+        }
+        true
     }
 
     /// Creates what one container needs, also the network if this is its first container. Returns the

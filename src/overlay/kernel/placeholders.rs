@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use base::netns::Namespace;
 use ipnet::{IpNet, Ipv4Net};
 use rtnetlink::packet_route::route::{RouteMessage, RouteScope, RouteType};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -13,7 +14,6 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use super::entries::{own_destination, route_to};
 use super::netlink::{Change, Netlink};
 use super::networks::Kernel;
-use crate::netns::Namespace;
 
 impl Kernel {
     /// Makes the host have such a route for each of these subnets, and for no other.

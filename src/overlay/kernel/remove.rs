@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::netns::{Namespace, Visitor};
+use base::nftables::remove_table;
+
 use super::filter;
 use super::links::{self, Link, TUNNEL};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
 use super::placeholders::hold_places;
-use crate::netns::{Namespace, Visitor};
-use crate::nftables::remove_table;
 
 /// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
 /// stay, and the filter of their tunnels with them. No agent may run meanwhile.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 
+use base::netns::Namespace;
 use ipnet::Ipv6Net;
 
 use super::entries::{Entries, has_ipv6};
@@ -11,8 +12,7 @@ use super::links::{self, Link, TUNNEL, Tunnel, port_name};
 use super::netlink::Netlink;
 use super::networks::Changes;
 use super::settings::Settings;
-use super::wanted::{Endpoint, Network};
-use crate::netns::Namespace;
+use super::wanted::{Endpoint, Host, HostChange, Network};
 
 /// The work on one network.
 pub(super) struct Repair<'a> {
@@ -36,6 +36,8 @@ pub(super) struct Repaired {
     network: Network,
     links: Vec<Link>,
     entries: Entries,
+    /// Whether `entries` has changes of hosts that `network` lacks.
+    is_amended: bool,
 }
 
 impl Repair<'_> {
@@ -53,7 +55,7 @@ impl Repair<'_> {
         let present = Entries::dump(&mut self.netlink, entries.tunnel()).await?;
         let is_complete = self.connecting.is_none();
         self.changes += entries.apply(&mut self.netlink, &present, is_complete).await?;
-        Ok((self.changes, Repaired { network, links, entries }))
+        Ok((self.changes, Repaired { network, links, entries, is_amended: false }))
     }
 
     /// Returns the interfaces as they are afterwards.
@@ -100,7 +102,7 @@ impl Repair<'_> {
 impl Repaired {
     /// Whether the kernel has `wanted` already.
     pub(super) fn is(&self, wanted: &Network) -> bool {
-        self.network == *wanted
+        !self.is_amended && self.network == *wanted
     }
 
     /// Whether [`Self::change_hosts`] can turn this network into `wanted`.
@@ -119,7 +121,30 @@ impl Repaired {
     ) -> io::Result<(Changes, Self)> {
         let entries = wanted_entries(wanted, address, &self.links)?;
         let changes = entries.apply(netlink, &self.entries, true).await?;
-        Ok((changes, Self { network: wanted.clone(), links: self.links, entries }))
+        Ok((
+            changes,
+            Self { network: wanted.clone(), links: self.links, entries, is_amended: false },
+        ))
+    }
+
+    /// Changes the entries for one host, without looking at the others. `None` if that is not enough.
+    pub(super) async fn change_host(
+        mut self,
+        netlink: &mut Netlink,
+        change: &HostChange,
+        address: Ipv4Addr,
+    ) -> Option<Self> {
+        let entries_for = |host: &Option<Host>| {
+            let mut entries = Entries::new(self.entries.tunnel());
+            add_hosts(&mut entries, &self.network, host.as_slice(), address);
+            entries
+        };
+        let (old, new) = (entries_for(&change.before), entries_for(&change.after));
+        if !self.entries.replace_host(&old, &new) {
+            return None;
+        }
+        new.apply(netlink, &old, true).await.ok()?;
+        Some(Self { is_amended: true, ..self })
     }
 }
 
@@ -134,13 +159,7 @@ fn wanted_entries(network: &Network, address: Ipv4Addr, links: &[Link]) -> io::R
         links.iter().map(|link| (link.name.as_str(), link.index)).collect();
     let mut entries = Entries::new(*indexes.get(TUNNEL).ok_or(io::ErrorKind::NotFound)?);
     let prefix = ipv6(network);
-    for host in network.hosts.iter().filter(|host| host.address != address) {
-        if network.can_have(host) {
-            entries.add_host(host, network.subnet, prefix);
-        } else {
-            tracing::warn!(network = network.number, ?host, "ignored an invalid host");
-        }
-    }
+    add_hosts(&mut entries, network, &network.hosts, address);
     // Containers of this host come last: if other hosts still announce their addresses, that is older.
     for endpoint in &network.endpoints {
         if let Some(port) = indexes.get(port_name(&endpoint.id).as_str()) {
@@ -148,4 +167,15 @@ fn wanted_entries(network: &Network, address: Ipv4Addr, links: &[Link]) -> io::R
         }
     }
     Ok(entries)
+}
+
+fn add_hosts(entries: &mut Entries, network: &Network, hosts: &[Host], own: Ipv4Addr) {
+    let prefix = ipv6(network);
+    for host in hosts.iter().filter(|host| host.address != own) {
+        if network.can_have(host) {
+            entries.add_host(host, network.subnet, prefix);
+        } else {
+            tracing::warn!(network = network.number, ?host, "ignored an invalid host");
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::netns::Namespace;
+use base::netns::Namespace;
 
 /// Shows the settings of the network namespace that the reading thread is in.
 const FOLDER: &str = "/proc/sys/net";

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::slice::from_ref;
 use std::time::Duration;
 
+use base::netns::{Namespace, Visitor};
 use ipnet::Ipv4Net;
 use nix::mount::{MntFlags, umount2};
 use nix::sched::{CloneFlags, unshare};
@@ -16,7 +17,6 @@ use tempfile::TempDir;
 
 use super::namespaces::OWN_NAMESPACE;
 use super::{Changes, Endpoint, Host, Kernel, Network};
-use crate::netns::{Namespace, Visitor};
 
 const NUMBER: u32 = 77;
 const MTU: u32 = 1450;
@@ -314,6 +314,37 @@ async fn updates_leave_the_kernel_as_a_comparison_does() {
         assert_ne!(changes, Changes::default(), "{wanted:?}");
         let changes = first.kernel.reconcile(from_ref(&wanted)).await.expect("changes");
         assert_eq!(changes, Changes::default(), "{wanted:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_of_one_host_is_enough_unless_it_concerns_another() {
+    let Some([first, _second]) = two_hosts().await else { return };
+    let mut wanted = Network { ipv6: "fd00::/64".parse().ok(), ..network(1, 1) };
+    let _container = first.start_container(&wanted, &endpoint(1, 1)).await;
+    let host = |number, blocks: &[&str]| Host {
+        address: address(number),
+        blocks: blocks.iter().map(|block| block.parse().expect("a block")).collect(),
+    };
+    let (other, mut before) = (host(2, &["10.0.2.0/24"]), None);
+    wanted.hosts = vec![other.clone()];
+    first.kernel.reconcile(from_ref(&wanted)).await.expect("changes");
+    for (blocks, is_enough) in [
+        (&["10.0.3.0/24"][..], true),
+        (&["10.0.3.0/24", "10.0.4.0/24"], true),
+        (&["10.0.2.0/24"], false), // the block of the other host
+        (&["10.0.4.0/24"], false), // which gets its route back
+        (&["10.0.1.1/32"], false), // the address of a container of this host
+        (&["10.0.4.0/24"], false),
+        (&[], true),
+    ] {
+        let after = Some(host(3, blocks)).filter(|_| !blocks.is_empty());
+        let change = super::HostChange { network: wanted.number, before, after: after.clone() };
+        assert_eq!(first.kernel.change_hosts(&[change]).await, is_enough, "{blocks:?}");
+        wanted.hosts = [Some(other.clone()), after.clone()].into_iter().flatten().collect();
+        let rest = first.kernel.reconcile(from_ref(&wanted)).await.expect("changes");
+        assert!(!is_enough || rest == Changes::default(), "{blocks:?}: {rest:?}");
+        before = after;
     }
 }
 

@@ -52,6 +52,16 @@ pub struct Endpoint {
     pub mac: [u8; 6],
 }
 
+/// A change of the blocks that another host has in one network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HostChange {
+    pub(crate) network: u32,
+    /// `None` if the host had no containers in the network.
+    pub(crate) before: Option<Host>,
+    /// `None` if it has none any more.
+    pub(crate) after: Option<Host>,
+}
+
 /// Another host, and which containers it has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use base::time;
 use tokio::time::{Instant, timeout_at};
 
 use super::records::is_short_id;
-use crate::overlay::cni;
-use crate::overlay::host::Overlay;
-use crate::overlay::records::NetworkRecord;
-use crate::time;
+use crate::cni;
+use crate::host::Overlay;
+use crate::records::NetworkRecord;
 
 /// How long the questions of a container wait for its description. The Engine describes a container
 /// only after its first process has started. Clients with musl ask again after 2.5 seconds.

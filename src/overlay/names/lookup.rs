@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 
+use base::time;
+use client::Record as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -13,15 +15,13 @@ use super::order::{Step, steps};
 use super::reader::{ANSWER_MAX, Limit, OUTAGE_WAIT_MAX, Reader};
 use super::records::{AddressRecord, address_prefix, host_in, is_reachable};
 use super::silence::Silence;
-use crate::overlay::check::TEST_NAME;
-use crate::overlay::directory::parse;
-use crate::overlay::host::Overlay;
-use crate::overlay::journal::LocalEndpoint;
-use crate::overlay::records::name_prefix;
-use crate::time;
+use crate::check::TEST_NAME;
+use crate::host::Overlay;
+use crate::journal::LocalEndpoint;
+use crate::records::name_prefix;
 
 /// What this host keeps in memory about names.
-pub(in crate::overlay) struct Names {
+pub(crate) struct Names {
     /// Is locked before the state of the host.
     pub(super) descriptions: Mutex<Descriptions>,
     /// Notified after each change of `descriptions`.
@@ -73,12 +73,12 @@ impl Overlay {
         if self.may_be_published(name).await {
             let (prefix, names) = (name_prefix(network, name), &self.inner.names);
             let limit = Limit { until, has_answer: !found.is_empty() };
-            for entry in names.reader.read(self.directory(), &prefix, limit).await {
-                let host = host_in(&entry.key, &prefix);
-                let addresses = parse::<Vec<IpAddr>>(&entry).unwrap_or_default();
+            for (name, stored) in names.reader.read(self.directory(), &prefix, limit).await {
+                let host = host_in(&name);
+                let addresses = Vec::<IpAddr>::decode(&stored.value.0).unwrap_or_default();
                 if names.silence.lock().is_silent(host, time::now()) {
                     of_silent_hosts.extend(addresses);
-                } else if !entry.key.starts_with(&format!("{prefix}{}/", self.host())) {
+                } else if host != self.host() {
                     found.extend(addresses);
                 }
             }
@@ -139,9 +139,9 @@ impl Overlay {
         let prefix = address_prefix(network, address);
         let limit = Limit { until: time::now() + ANSWER_MAX, has_answer: false };
         let entries = self.inner.names.reader.read(self.directory(), &prefix, limit).await;
-        let others = entries.iter().filter(|it| it.key.strip_prefix(&prefix) != Some(self.host()));
+        let others = entries.iter().filter(|(host, _)| *host != self.host());
         // A fixed address may have moved away from a host whose lease has not ended yet.
-        let newest = others.max_by_key(|entry| entry.modify)?;
-        parse::<AddressRecord>(newest).map(|record| record.name)
+        let (_, newest) = others.max_by_key(|(_, stored)| stored.version())?;
+        AddressRecord::decode(&newest.value.0).ok().map(|record| record.name)
     }
 }

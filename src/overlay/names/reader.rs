@@ -1,15 +1,14 @@
 //! Reads what other hosts have published about a name, also while the store can't be reached.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
+use base::time;
+use client::{Raw, Stored};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::model::{KvEntry, Query};
-use crate::overlay::directory::Directory;
-use crate::time;
+use crate::directory::Directory;
 
 /// How long the store may take to answer a question for a name. The last known answer then reaches the
 /// client before it asks again.
@@ -22,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of answers that are kept.
 const ANSWERS_MAX: usize = 10_000;
 
-type Entries = Vec<Arc<KvEntry>>;
+type Entries = BTreeMap<String, Stored<Raw>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Reader {
@@ -42,12 +41,12 @@ pub(super) struct Limit {
 }
 
 impl Reader {
-    /// The keys with this prefix, as they are now or were last seen.
+    /// The records of the collection with this prefix, as they are now or were last seen.
     pub(super) async fn read(&self, directory: &Directory, prefix: &str, limit: Limit) -> Entries {
         let mut until = limit.until;
         loop {
             let began = time::now();
-            let read = timeout_at(until, directory.read(Query::KvTree(prefix.to_owned()))).await;
+            let read = timeout_at(until, directory.collection(prefix).list()).await;
             if let Ok(Ok(entries)) = read {
                 self.store_answers();
                 self.remember(prefix, &entries);

@@ -10,13 +10,12 @@
 
 use std::net::IpAddr;
 
-use bytes::Bytes;
+use client::Raw;
 use serde::{Deserialize, Serialize};
 
-use crate::overlay::directory::json;
-use crate::overlay::host::Overlay;
-use crate::overlay::journal::{LocalEndpoint, State};
-use crate::overlay::records::{name_prefix, names_prefix};
+use crate::host::Overlay;
+use crate::journal::{LocalEndpoint, State};
+use crate::records::{NAMES, name_prefix};
 
 /// The container that has an address.
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,17 +24,16 @@ pub(super) struct AddressRecord {
 }
 
 pub(super) fn address_prefix(network: u32, address: IpAddr) -> String {
-    format!("{}address/{network}/{address}/", names_prefix())
+    format!("{NAMES}address/{network}/{address}/")
 }
 
 pub(super) fn silent_prefix() -> String {
-    format!("{}silent/", names_prefix())
+    format!("{NAMES}silent/")
 }
 
-/// The host in a key that goes on with it after `prefix`.
-pub(super) fn host_in<'a>(key: &'a str, prefix: &str) -> &'a str {
-    let rest = key.strip_prefix(prefix).unwrap_or_default();
-    rest.rsplit_once('/').map_or(rest, |(host, _)| host)
+/// The host in a name of the form `HOST/REST`.
+pub(super) fn host_in(name: &str) -> &str {
+    name.rsplit_once('/').map_or(name, |(host, _)| host)
 }
 
 /// Whether others may find this connection by name.
@@ -46,30 +44,30 @@ pub(super) fn is_reachable(state: &State, endpoint: &LocalEndpoint) -> bool {
 }
 
 /// Whether a name is the id of a container, or the beginning of it.
-pub(in crate::overlay) fn is_short_id(name: &str) -> bool {
+pub(crate) fn is_short_id(name: &str) -> bool {
     name.len() >= 12 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 impl Overlay {
     /// The keys that this host publishes about names, with their values.
-    pub(in crate::overlay) fn name_records(&self, state: &State) -> Vec<(String, Bytes)> {
+    pub(crate) fn name_records(&self, state: &State) -> Vec<(String, Raw)> {
         let (host, mut records) = (self.host(), Vec::new());
         for (id, endpoint) in state.endpoints.iter().filter(|(_, it)| is_reachable(state, it)) {
             let (network, addresses) = (endpoint.network, endpoint.addresses());
             // Slashes separate the parts of a key.
             for name in endpoint.names.iter().filter(|name| !name.contains('/')) {
                 let key = format!("{}{host}/{id}", name_prefix(network, name));
-                records.push((key, json(&addresses)));
+                records.push((key, Raw::of(&addresses)));
             }
             let name = self.inner.names.descriptions.lock().main_name(id, &endpoint.names);
             let Some(name) = name else { continue };
-            let record = json(&AddressRecord { name });
+            let record = Raw::of(&AddressRecord { name });
             for address in addresses {
                 records.push((address_prefix(network, address) + host, record.clone()));
             }
         }
         for silent in self.inner.names.silence.lock().to_report() {
-            records.push((format!("{}{silent}/{host}", silent_prefix()), Bytes::new()));
+            records.push((format!("{}{silent}/{host}", silent_prefix()), Raw::default()));
         }
         records
     }

@@ -14,17 +14,16 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::time;
+use client::Raw;
 use futures::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::records::{host_in, silent_prefix};
-use crate::lifecycle::Tasks;
-use crate::model::{Answer, Query};
-use crate::overlay::directory::entries;
-use crate::overlay::host::Overlay;
-use crate::overlay::records::HostRecord;
-use crate::time;
+use crate::host::Overlay;
+use crate::records::HostRecord;
 
 /// The time between two probes of a host, and the limit for each.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -76,13 +75,13 @@ impl Silence {
 
     /// The hosts that `own` observes. The ring is in no order of names or addresses, because neighbours
     /// in a rack lose their power together.
-    fn observed<'a>(&self, own: &str, hosts: &'a [(String, HostRecord)]) -> Vec<&'a str> {
+    fn observed<'a>(&self, own: &str, hosts: &'a BTreeMap<String, HostRecord>) -> Vec<&'a str> {
         let place = |host: &HostRecord| host.address.to_bits().wrapping_mul(0x9e37_79b9);
-        let Some((_, own_record)) = hosts.iter().find(|(name, _)| name == own) else {
+        let Some(own_record) = hosts.get(own) else {
             return Vec::new();
         };
         let mut ring: Vec<_> =
-            hosts.iter().filter(|(name, host)| name != own && !host.blocks.is_empty()).collect();
+            hosts.iter().filter(|(name, host)| *name != own && !host.blocks.is_empty()).collect();
         ring.sort_by_key(|(_, host)| place(host).wrapping_sub(place(own_record)));
         let mut answering = 0;
         let observed = ring.into_iter().map(|(name, _)| name.as_str()).take_while(|name| {
@@ -102,14 +101,7 @@ impl Overlay {
         gossip_at: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static,
         tasks: &Tasks,
     ) {
-        let receive = |overlay: &Self, answer: &Answer| {
-            let (prefix, names) = (silent_prefix(), &overlay.inner.names);
-            let hosts = entries(answer).into_iter().map(|it| host_in(&it.key, &prefix).to_owned());
-            let hosts = hosts.filter(|host| host != overlay.host());
-            names.silence.lock().reported = Some((hosts.collect(), time::now()));
-            names.reader.store_answers();
-        };
-        tasks.spawn(self.clone().follow(Query::KvTree(silent_prefix()), receive, tasks.shutdown()));
+        tasks.spawn_until_shutdown(self.clone().follow_reports());
         let (overlay, mut shutdown) = (self.clone(), tasks.shutdown());
         tasks.spawn(async move {
             let mut ticks = interval(PROBE_INTERVAL);
@@ -128,12 +120,24 @@ impl Overlay {
         });
     }
 
+    async fn follow_reports(self) {
+        let mut watcher = self.directory().collection::<Raw>(&silent_prefix()).watch();
+        loop {
+            watcher.next().await;
+            let hosts = watcher.records().keys().map(|name| host_in(name));
+            let hosts = hosts.filter(|host| *host != self.host()).map(str::to_owned);
+            self.inner.names.silence.lock().reported = Some((hosts.collect(), time::now()));
+            self.inner.names.reader.store_answers();
+        }
+    }
+
     async fn probe(&self, gossip_at: &impl Fn(&str) -> Option<SocketAddr>) {
         let silence = &self.inner.names.silence;
         let observed: Vec<String> = {
             let hosts = self.inner.hosts.borrow();
-            let hosts = hosts.as_deref().unwrap_or_default();
-            silence.lock().observed(self.host(), hosts).into_iter().map(str::to_owned).collect()
+            let observed =
+                hosts.iter().flat_map(|hosts| silence.lock().observed(self.host(), hosts));
+            observed.map(str::to_owned).collect()
         };
         let probes = observed.into_iter().filter_map(|host| {
             let at = gossip_at(&host)?;
@@ -169,7 +173,7 @@ async fn answers(at: SocketAddr) -> bool {
 mod tests {
     use super::*;
 
-    fn hosts(count: u8) -> Vec<(String, HostRecord)> {
+    fn hosts(count: u8) -> BTreeMap<String, HostRecord> {
         let host = |number| {
             let record = serde_json::json!({"address": format!("10.0.0.{number}"), "mtu": 1450,
                 "blocks": [{"network": 1, "subnet": format!("10.128.{number}.0/26")}]});
@@ -183,7 +187,7 @@ mod tests {
         for count in [2, 4, 200] {
             let hosts = hosts(count);
             let mut observers = BTreeMap::<_, usize>::new();
-            for observed in hosts.iter().flat_map(|it| Silence::default().observed(&it.0, &hosts)) {
+            for observed in hosts.iter().flat_map(|it| Silence::default().observed(it.0, &hosts)) {
                 *observers.entry(observed).or_default() += 1;
             }
             assert_eq!(observers.len(), hosts.len());

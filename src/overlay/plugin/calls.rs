@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::overlay::host::Overlay;
+use crate::host::Overlay;
 
 /// The name of the driver, which is also the name of its socket.
 pub const DRIVER: &str = "portolan";
@@ -13,7 +13,7 @@ pub const NETWORK_OPTION: &str = "network";
 /// The answer to a call, or the text of the error that the Engine shows to its user.
 pub(super) type Outcome = Result<Value, String>;
 
-pub(in crate::overlay) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     if body.is_empty() {
         // The Engine repeats a request without its content.
         return Err("the agent has ended during the request; try again".to_owned());

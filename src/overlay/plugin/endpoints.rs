@@ -13,10 +13,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::{Outcome, optional, parse};
-use crate::overlay::host::{Overlay, kernel_endpoint};
-use crate::overlay::journal::{LocalEndpoint, without_links};
-use crate::overlay::layout::Layout;
-use crate::overlay::{cni, ipv6, mac};
+use crate::host::{Overlay, kernel_endpoint};
+use crate::journal::{LocalEndpoint, without_links};
+use crate::layout::Layout;
+use crate::{cni, ipv6, mac};
 
 /// The option that names the interface in the container. The Engine ignores it for other drivers than
 /// its own, and gives them no way to carry it out.
@@ -65,7 +65,7 @@ impl Overlay {
         let ipv6: Option<Ipv6Addr> = optional(without_length(&interface.ipv6))?;
         let given = match interface.mac_address.as_str() {
             "" => None,
-            text => Some(mac::parse(text)?),
+            text => Some(mac::read_mac(text).map_err(|error| error.to_string())?),
         };
         let mac = given.unwrap_or_else(|| mac::of(address));
         self.wait_for_name(&request.network).await?;

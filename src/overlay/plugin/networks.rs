@@ -9,11 +9,11 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::calls::{DRIVER, NETWORK_OPTION, Outcome, optional, parse};
-use crate::overlay::directory::{self, refused};
-use crate::overlay::host::{Overlay, text};
-use crate::overlay::options::NetworkOptions;
-use crate::overlay::records::NetworkRecord;
-use crate::overlay::{ipv6, subnets};
+use crate::directory::{self, refused};
+use crate::host::{Overlay, text};
+use crate::options::NetworkOptions;
+use crate::records::NetworkRecord;
+use crate::{ipv6, subnets};
 
 /// How long the store may take to remove a network. The Engine waits meanwhile.
 const REMOVE_MAX: Duration = Duration::from_secs(3);

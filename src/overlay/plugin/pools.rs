@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 
 use super::calls::{NETWORK_OPTION, Outcome, optional, parse};
 use super::networks::has_other_options;
-use crate::overlay::addresses::Family;
-use crate::overlay::directory::NewNetwork;
-use crate::overlay::host::{Overlay, text};
-use crate::overlay::layout::Layout;
-use crate::overlay::options::NetworkOptions;
-use crate::overlay::records::NetworkRecord;
-use crate::overlay::subnets::POOL;
-use crate::overlay::{cni, ipv6};
+use crate::addresses::Family;
+use crate::directory::NewNetwork;
+use crate::host::{Overlay, text};
+use crate::layout::Layout;
+use crate::options::NetworkOptions;
+use crate::records::NetworkRecord;
+use crate::subnets::POOL;
+use crate::{cni, ipv6};
 
 const GATEWAY: &str = "com.docker.network.gateway";
 /// How long a new network waits for those that the agent is creating in the Engine again.

@@ -7,14 +7,14 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use base::lifecycle::Shutdown;
 use bytes::Bytes;
 use serde_json::json;
 use tokio::net::UnixListener;
 
 use super::handshake::handshake;
 use super::socket_file::open_socket;
-use crate::lifecycle::Shutdown;
-use crate::overlay::host::Overlay;
+use crate::host::Overlay;
 
 /// Answers the Engine until the shutdown. `socket` is one that systemd has passed; without it, the agent
 /// opens its own.

@@ -1,0 +1,22 @@
+//! What all parts of Portolan share. This crate knows neither the store nor any protocol.
+//!
+//! Start reading at [`model`], which has the commands, queries and answers.
+
+pub mod config_error;
+pub mod environment;
+pub mod go_format;
+pub mod go_json;
+pub mod http_client;
+pub mod lifecycle;
+pub mod limits;
+pub mod model;
+pub mod netns;
+pub mod nftables;
+pub mod proxy;
+pub mod seal;
+pub mod telemetry;
+pub mod time;
+
+pub use support::codec;
+#[cfg(feature = "fuzz")]
+pub use support::fuzz;

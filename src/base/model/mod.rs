@@ -1,0 +1,63 @@
+//! The data types that all modules share: stored records, commands, queries and their results.
+//!
+//! A write travels down as a [`Command`] and returns as a [`Reply`], which may hold a [`Refusal`].
+//! A read travels down as a [`Query`] and returns as an [`Answer`]. Without a cluster, the caller
+//! gets [`Unavailable`]. `command.rs` and `query.rs` list everything that the store can do.
+//!
+//! The types are plain data, without I/O, clocks and tokio. The protocols' modules convert them.
+
+mod answer;
+mod autopilot;
+mod backup;
+mod catalog;
+mod command;
+mod coordinate;
+mod event;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
+mod go_regex;
+mod ids;
+mod kv;
+mod member;
+mod order;
+mod prepared;
+mod query;
+mod reply;
+mod session;
+mod template;
+mod topic;
+mod txn;
+mod version;
+
+pub use backup::Backup;
+pub use catalog::{
+    CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
+    PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
+};
+pub use command::{
+    COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,
+};
+pub use coordinate::{Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate};
+#[expect(deprecated, reason = "it is a part of a release")]
+pub use go_regex::go_regex;
+pub use kv::{KvEntry, RESERVED_PREFIX};
+pub use member::{
+    AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
+    SERVER_SERVICE, Server, host_port, split_host_port,
+};
+pub use order::{Arrangement, Near, arrange, shuffle, sort_near};
+pub use prepared::{
+    Execution, Failover, PreparedId, PreparedQuery, PreparedService, PreparedTemplate,
+    TemplateKind, Unresolved,
+};
+pub use query::{Consistency, Query, ReadOptions};
+pub use reply::{Refusal, Reply, Unavailable, Written};
+pub use session::{Behavior, Session, SessionSpec};
+pub use txn::{RecordKey, RecordVerb, TxnError, TxnOp, TxnResult};
+pub use version::{Feature, SERVER_VERSION, VERSION_TAG};
+
+pub use self::{answer::Answer, answer::Read, autopilot::Autopilot, autopilot::ServerHealth};
+pub use self::{
+    event::Event, go_regex::compile_go_regex, ids::ClusterTime, ids::Index, ids::SessionId,
+};
+pub use self::{template::InvalidTemplate, template::Template, topic::Topic};

@@ -1,0 +1,81 @@
+//! Which version of the servers each feature needs.
+//!
+//! Servers of two releases run side by side during an upgrade. Each announces the number of its version in
+//! gossip, and a feature is used only when every server has the version that the feature names. To add
+//! a command, a query or a field, raise [`SERVER_VERSION`] once for the release, and add a [`Feature`].
+
+use super::command::Command;
+use super::member::{Member, MemberStatus};
+
+/// The version of this program as a server.
+pub const SERVER_VERSION: u32 = 2;
+/// The tag with the version of a server. Servers before version 2 don't have it.
+pub const VERSION_TAG: &str = "server_vsn";
+/// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
+const COMMANDS_OF_VERSION_1: usize = 19;
+
+/// Something that servers of the first release can't read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// [`Command::ClusterId`].
+    ClusterId,
+    /// Keys with [`RESERVED_PREFIX`](super::RESERVED_PREFIX) are kept apart from those of clients.
+    ReservedKeys,
+    /// [`Query::KvChanges`](super::Query::KvChanges).
+    KvChanges,
+}
+
+impl Feature {
+    /// The first version that has the feature.
+    pub fn version(self) -> u32 {
+        match self {
+            Self::ClusterId | Self::ReservedKeys => 1,
+            Self::KvChanges => 2,
+        }
+    }
+
+    /// Whether all servers among these members have the feature. A failed server may come back, so it
+    /// counts; one that has left does not.
+    pub fn is_read_by<'a>(self, members: impl IntoIterator<Item = &'a Member>) -> bool {
+        let servers = members.into_iter().filter(|member| member.is_server());
+        let mut present = servers.filter(|server| server.status != MemberStatus::Left);
+        present.all(|server| server.server_version() >= self.version())
+    }
+}
+
+impl Member {
+    /// The version that this server announces.
+    pub fn server_version(&self) -> u32 {
+        let announced = self.tags.get(VERSION_TAG).and_then(|number| number.parse().ok());
+        announced.unwrap_or_else(|| u32::from(self.reads_commands(COMMANDS_OF_VERSION_1)))
+    }
+}
+
+impl Command {
+    /// What a server needs to read this command, with all its fields. `None` if every release can.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub fn needs(&self) -> Option<Feature> {
+        match self {
+            Self::ClusterId(_) => Some(Feature::ClusterId),
+            Self::Tick
+            | Self::Kv(_)
+            | Self::Txn(_)
+            | Self::SessionCreate(_)
+            | Self::SessionDestroy(_)
+            | Self::SessionExpire { .. }
+            | Self::Register(_)
+            | Self::Deregister(_)
+            | Self::CheckUpdate(_)
+            | Self::TombstoneReap(_)
+            | Self::Restore(_)
+            | Self::RestorePart { .. }
+            | Self::RestoreParts { .. }
+            | Self::PreparedCreate(_)
+            | Self::PreparedUpdate(_)
+            | Self::PreparedDelete(_)
+            | Self::CoordinateUpdate(_)
+            | Self::Autopilot { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Encodes the rules of nftables.
+//!
+//! A rule is a list of steps for a packet. A step that compares ends the rule if the packet doesn't
+//! match. There is one register, which holds the value that was loaded last.
+
+use std::ffi::CStr;
+
+use netlink_bindings::nftables::{
+    CmpOps, FibFlags, LookupFlags, MetaKeys, PayloadBase, PushExprListAttrs, Registers, VerdictCode,
+};
+use netlink_bindings::traits::Pusher;
+use netlink_bindings::utils::push_header;
+
+const REGISTER: u32 = Registers::Reg1 as u32;
+
+// Numbers of the kernel: `linux/netfilter/nf_tables.h`.
+const CHECKSUM_INET: u32 = 1;
+const CHECKSUM_PSEUDO_HEADER: u32 = 1;
+/// `NFTA_LOOKUP_SREG`. The library has another number, from a specification that the kernel doesn't
+/// follow.
+const LOOKUP_REGISTER: u16 = 2;
+/// `NFT_FIB_RESULT_OIF` and `NFT_FIB_RESULT_ADDRTYPE`, for which the library has other numbers too.
+const ROUTE_INTERFACE: u32 = 1;
+const ROUTE_TYPE: u32 = 3;
+/// `RTN_LOCAL` of `linux/rtnetlink.h`.
+const TYPE_LOCAL: u32 = 2;
+
+/// One step of a rule.
+#[derive(Clone, Copy, Debug)]
+pub enum Step<'a> {
+    /// Loads a property of the packet that is not part of its bytes.
+    Meta(MetaKeys),
+    /// Loads a field of the packet.
+    Load(Field),
+    /// Ends the rule if the register has another value.
+    Equals(&'a [u8]),
+    /// Ends the rule if the register has this value.
+    Differs(&'a [u8]),
+    /// Ends the rule if the register's value is not in this set.
+    IsIn(&'a CStr),
+    /// Ends the rule if the register's value is in this set.
+    IsNotIn(&'a CStr),
+    /// Ends the rule unless the packet's destination is an address of the interface on which it arrives.
+    IsForInterface,
+    /// Ends the rule unless the route to the packet's source uses the interface on which it arrives.
+    IsOnWayBack,
+    /// Excludes the packet from connection tracking, and with it from NAT.
+    Untrack,
+    /// Replaces a field of the packet, and corrects the checksums.
+    Store(Field, &'a [u8]),
+    /// Accepts the packet. The other rules of the chain don't see it.
+    Accept,
+    /// Drops the packet.
+    Drop,
+    /// Goes on in another chain, and does not return.
+    Goto(&'a CStr),
+}
+
+/// A field in the headers of a packet.
+#[derive(Clone, Copy, Debug)]
+pub struct Field {
+    /// The header that has it.
+    pub base: PayloadBase,
+    /// Where it begins there, in bytes.
+    pub offset: u32,
+    /// Its length, in bytes.
+    pub length: u32,
+    /// Where the header has its own checksum; `None` if it has none.
+    pub checksum: Option<u32>,
+    /// Whether the checksum of UDP and TCP covers this field as an address.
+    pub covers_address: bool,
+}
+
+impl Field {
+    /// A field that is only read.
+    pub const fn new(base: PayloadBase, offset: u32, length: u32) -> Self {
+        Self { base, offset, length, checksum: None, covers_address: false }
+    }
+}
+
+/// Whose address and port are meant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// Those of the sender.
+    Source,
+    /// Those of the receiver.
+    Destination,
+}
+
+/// A version of IP, and where its header has the addresses.
+#[derive(Clone, Copy, Debug)]
+pub struct Family {
+    /// The number that the kernel gives it.
+    pub number: u8,
+    source: u32,
+    length: u32,
+    checksum: Option<u32>,
+}
+
+/// Source: RFC 791, section 3.1.
+pub const IPV4: Family = Family { number: 2, source: 12, length: 4, checksum: Some(10) };
+/// Source: RFC 8200, section 3.
+pub const IPV6: Family = Family { number: 10, source: 8, length: 16, checksum: None };
+
+impl Family {
+    /// The address of one side.
+    pub fn address(self, side: Side) -> Field {
+        Field {
+            base: PayloadBase::NetworkHeader,
+            offset: self.source + if side == Side::Source { 0 } else { self.length },
+            length: self.length,
+            checksum: self.checksum,
+            covers_address: true,
+        }
+    }
+}
+
+/// Appends the steps of a rule to its list of expressions.
+pub fn encode<P: Pusher>(
+    mut rule: PushExprListAttrs<P>,
+    steps: &[Step<'_>],
+) -> PushExprListAttrs<P> {
+    for step in steps {
+        rule = match *step {
+            Step::Meta(key) => {
+                let meta =
+                    rule.nested_elem().nested_data_meta().push_dreg(REGISTER).push_key(key as u32);
+                meta.end_nested().end_nested()
+            }
+            Step::Load(field) => {
+                let payload = rule
+                    .nested_elem()
+                    .nested_data_payload()
+                    .push_dreg(REGISTER)
+                    .push_base(field.base as u32)
+                    .push_offset(field.offset)
+                    .push_len(field.length);
+                payload.end_nested().end_nested()
+            }
+            Step::Equals(value) => compare(rule, CmpOps::Eq, value),
+            Step::Differs(value) => compare(rule, CmpOps::Neq, value),
+            Step::IsIn(set) => look_up(rule, set, 0),
+            Step::IsNotIn(set) => look_up(rule, set, LookupFlags::Invert as u32),
+            Step::IsForInterface => {
+                let rule = load_route(rule, FibFlags::Daddr, ROUTE_TYPE);
+                compare(rule, CmpOps::Eq, &TYPE_LOCAL.to_ne_bytes())
+            }
+            Step::IsOnWayBack => {
+                compare(load_route(rule, FibFlags::Saddr, ROUTE_INTERFACE), CmpOps::Neq, &[0; 4])
+            }
+            Step::Untrack => rule.nested_elem().push_name(c"notrack").end_nested(),
+            Step::Store(field, value) => {
+                let immediate = rule.nested_elem().nested_data_immediate().push_dreg(REGISTER);
+                let immediate = immediate.nested_data().push_value(value).end_nested();
+                let store = immediate.end_nested().end_nested().nested_elem();
+                let store = store
+                    .nested_data_payload()
+                    .push_sreg(REGISTER)
+                    .push_base(field.base as u32)
+                    .push_offset(field.offset)
+                    .push_len(field.length)
+                    .push_csum_type(if field.checksum.is_some() { CHECKSUM_INET } else { 0 })
+                    .push_csum_offset(field.checksum.unwrap_or_default())
+                    .push_csum_flags(if field.covers_address { CHECKSUM_PSEUDO_HEADER } else { 0 });
+                store.end_nested().end_nested()
+            }
+            Step::Accept => decide(rule, VerdictCode::Accept, None),
+            Step::Drop => decide(rule, VerdictCode::Drop, None),
+            Step::Goto(chain) => decide(rule, VerdictCode::Goto, Some(chain)),
+        };
+    }
+    rule
+}
+
+fn compare<P: Pusher>(
+    rule: PushExprListAttrs<P>,
+    how: CmpOps,
+    value: &[u8],
+) -> PushExprListAttrs<P> {
+    let compare = rule.nested_elem().nested_data_cmp().push_sreg(REGISTER).push_op(how as u32);
+    compare.nested_data().push_value(value).end_nested().end_nested().end_nested()
+}
+
+fn look_up<P: Pusher>(rule: PushExprListAttrs<P>, set: &CStr, flags: u32) -> PushExprListAttrs<P> {
+    let mut lookup = rule.nested_elem().nested_data_lookup().push_set(set);
+    push_header(lookup.as_vec_mut(), LOOKUP_REGISTER, 4);
+    lookup.as_vec_mut().extend(REGISTER.to_be_bytes());
+    lookup.push_flags(flags).end_nested().end_nested()
+}
+
+/// Loads a property of the route to one address of the packet. Only the interface counts on which the
+/// packet arrives.
+fn load_route<P: Pusher>(
+    rule: PushExprListAttrs<P>,
+    address: FibFlags,
+    property: u32,
+) -> PushExprListAttrs<P> {
+    let route = rule.nested_elem().nested_data_fib().push_dreg(REGISTER).push_result(property);
+    route.push_flags(address as u32 | FibFlags::Iif as u32).end_nested().end_nested()
+}
+
+fn decide<P: Pusher>(
+    rule: PushExprListAttrs<P>,
+    code: VerdictCode,
+    chain: Option<&CStr>,
+) -> PushExprListAttrs<P> {
+    let verdict = rule.nested_elem().nested_data_immediate();
+    let verdict = verdict.push_dreg(Registers::RegVerdict as u32).nested_data().nested_verdict();
+    let mut verdict = verdict.push_code(code as u32);
+    if let Some(chain) = chain {
+        verdict = verdict.push_chain(chain);
+    }
+    verdict.end_nested().end_nested().end_nested().end_nested()
+}

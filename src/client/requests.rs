@@ -1,0 +1,165 @@
+//! The requests about the cluster's data, and their answers.
+//!
+//! Servers and agents use the same requests. A server passes a [`Request`] to its own replica. An agent
+//! without a replica sends it to a server, which passes it to the same function.
+//!
+//! The order of the variants is the wire format: servers and agents of different releases run side
+//! by side during an upgrade. A new variant goes to the end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::model::{
+    Consistency, Index, Query, Read, ReadOptions, Server, ServerHealth, Session, SessionId,
+    Unavailable, Written,
+};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// A request that every server answers, even if the server does not lead.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// Applies an encoded command. Answer: [`Response::Written`].
+    Write(Bytes),
+    /// Reads, and may block. Answer: [`Response::Read`].
+    Read(Query, ReadOptions),
+    /// Asks for the index at which an answer last changed. Answer: [`Response::Changed`].
+    Changed(Query, Consistency),
+    /// Restarts the TTL of a session. Answer: [`Response::Renewed`].
+    Renew(SessionId),
+    /// Asks what the server knows about the cluster. Answer: [`Response::Status`].
+    Status,
+    /// Removes the server with this UUID from the cluster. Answer: [`Response::Flag`].
+    RemoveServer(String),
+    /// Transfers leadership to the server with this UUID. With `None`, the leader chooses the
+    /// server. Answer: [`Response::Flag`].
+    Transfer(Option<String>),
+    /// Asks for the health of all servers. Answer: [`Response::Health`].
+    Health,
+    /// Asks for a hash of the server's state. Answer: [`Response::Digest`].
+    Digest,
+}
+
+impl Request {
+    /// Whether this is a blocking read.
+    pub fn blocks(&self) -> bool {
+        matches!(self, Self::Read(_, options) if options.after > Some(Index(0)))
+    }
+
+    /// Whether the request does no harm if it is carried out twice. Such a request may be sent
+    /// again after a failure, even if a server has possibly carried it out.
+    pub fn is_repeatable(&self) -> bool {
+        match self {
+            Self::Write(_) | Self::RemoveServer(_) | Self::Transfer(_) => false,
+            // A second renewal only starts the TTL a little later.
+            Self::Renew(_)
+            | Self::Read(..)
+            | Self::Changed(..)
+            | Self::Status
+            | Self::Health
+            | Self::Digest => true,
+        }
+    }
+}
+
+/// The answer to a [`Request`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Response {
+    /// The command was applied.
+    Written(Written),
+    /// The result of a read.
+    Read(Read),
+    /// The index of the last change.
+    Changed(Index),
+    /// The renewed session; `None` if there is no such session.
+    Renewed(Option<Arc<Session>>),
+    /// What the server knows about the cluster.
+    Status(Box<ClusterStatus>),
+    /// For `RemoveServer`, whether the server was a member; for `Transfer`, always true.
+    Flag(bool),
+    /// The health of all servers, ordered by name.
+    Health(Vec<ServerHealth>),
+    /// The hash of the state.
+    Digest(Digest),
+    /// The server is shutting down and did nothing. The caller should try another server.
+    Stopping,
+    /// The request failed.
+    Unavailable(Unavailable),
+}
+
+impl Response {
+    /// The error for a response that does not match its request. Only a server of another version
+    /// sends such a response.
+    pub fn unexpected(&self) -> Unavailable {
+        Unavailable::Unknown(format!("a server answered {self:?}"))
+    }
+}
+
+/// What a server knows about the cluster without asking another server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    /// The id of this server.
+    pub id: String,
+    /// Whether this server leads and has a quorum.
+    pub is_leader: bool,
+    /// The leader's `host:port` in the peer protocol; `None` if this server knows no leader that has
+    /// a quorum.
+    pub leader: Option<String>,
+    /// All servers, by name.
+    pub servers: Vec<Server>,
+    /// Raft's term.
+    pub term: u64,
+    /// The last Raft index in the log.
+    pub last_log: u64,
+    /// The last Raft index that this server knows to be committed.
+    pub committed: u64,
+    /// The last applied Raft index.
+    pub applied: u64,
+    /// The Raft index of the last snapshot.
+    pub snapshot: u64,
+    /// How long ago this server last received something from the leader; zero on the leader itself,
+    /// [`Duration::MAX`] if never.
+    pub last_contact: Duration,
+    /// The number of blocking reads that wait on this server.
+    pub waiters: usize,
+}
+
+/// A hash of the whole state of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    /// The index of the store.
+    pub index: Index,
+    /// The hash. It is equal on all replicas that have applied the same log entries.
+    pub hash: u64,
+    /// The last Raft index that was applied to this state.
+    pub applied: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use base::codec;
+
+    use super::*;
+
+    /// Agents and servers of other releases read these numbers.
+    #[test]
+    fn the_numbers_on_the_wire_do_not_change() {
+        let requests = [
+            Request::Write(Bytes::new()),
+            Request::Read(Query::Nodes, ReadOptions::default()),
+            Request::Changed(Query::Nodes, Consistency::Stale),
+            Request::Renew(SessionId(uuid::Uuid::nil())),
+            Request::Status,
+            Request::RemoveServer(String::new()),
+            Request::Transfer(None),
+            Request::Health,
+            Request::Digest,
+        ];
+        for (number, request) in (0..).zip(&requests) {
+            assert_eq!(codec::encode(request)[1], number, "{request:?}");
+        }
+        let flag = codec::encode(&Response::Flag(true));
+        let unavailable = codec::encode(&Response::Unavailable(Unavailable::NoLeader));
+        assert_eq!((flag[1], codec::encode(&Response::Stopping)[1], unavailable[1]), (5, 8, 9));
+    }
+}

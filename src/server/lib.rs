@@ -1,0 +1,13 @@
+//! What only a server has: the store, replicated by Raft. No other crate uses RocksDB or Raft.
+//!
+//! [`store`] is the state machine, [`watch`] notifies blocking reads, and [`replica`] puts both together
+//! with Raft. Start reading at [`replica`].
+
+#[macro_use(failpoint)]
+extern crate support;
+
+pub mod replica;
+pub mod store;
+pub mod watch;
+
+pub use raft::failpoint::POINTS as RAFT_FAILPOINTS;

@@ -1,0 +1,97 @@
+//! The gate for versions: a command gets into the log only if every server can read it.
+//!
+//! The servers are those in Raft's membership, also the learners, and those that gossip reports and that
+//! may be added soon. `model::Feature` has the version that each feature needs.
+
+use base::codec;
+use base::model::{Command, Feature, Member, Unavailable};
+use raft::NodeId;
+
+use super::handle::Inner;
+
+impl Inner {
+    /// Whether every server can read what this feature needs.
+    pub(super) fn supports(&self, feature: Feature) -> bool {
+        let members = self.members();
+        let members: Vec<&Member> = members.iter().map(|member| &**member).collect();
+        let status = self.raft.now();
+        // The cluster got its id when all servers could read that command.
+        let floor = if self.view.cluster().is_some() { Feature::ClusterId.version() } else { 0 };
+        let peers = status.peers.keys().copied().filter(|node| *node != self.node);
+        is_open(feature, peers, &members, floor)
+    }
+
+    /// Refuses an encoded command that this server or another one can't read.
+    pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
+        let why = match codec::decode::<Command>(command).map(|command| command.needs()) {
+            Ok(None) => return Ok(()),
+            Ok(Some(feature)) if self.supports(feature) => return Ok(()),
+            Ok(Some(_)) => "not all servers can read this command yet; upgrade them",
+            Err(_) => "the servers run an older version; upgrade them",
+        };
+        Err(Unavailable::NotApplied(why.to_owned()))
+    }
+}
+
+/// `peers` are the other servers in Raft. One that gossip does not report is treated as having the
+/// version `floor`.
+fn is_open(
+    feature: Feature,
+    mut peers: impl Iterator<Item = NodeId>,
+    members: &[&Member],
+    floor: u32,
+) -> bool {
+    let version = |node: NodeId| {
+        members.iter().find(|member| member.raft == node).map_or(floor, |it| it.server_version())
+    };
+    feature.is_read_by(members.iter().copied()) && peers.all(|it| version(it) >= feature.version())
+}
+
+#[cfg(test)]
+mod tests {
+    use base::model::{COMMANDS_TAG, MemberStatus, VERSION_TAG};
+
+    use super::*;
+
+    fn server(raft: u64, tags: &[(&str, &str)], status: MemberStatus) -> Member {
+        Member {
+            id: String::new(),
+            name: format!("s{raft}"),
+            address: "127.0.0.1".to_owned(),
+            port: 8301,
+            server_port: 8300,
+            datacenter: "dc1".to_owned(),
+            expect: 0,
+            bootstrapped: true,
+            tags: tags
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect(),
+            status,
+            generation: 1,
+            raft,
+        }
+    }
+
+    #[test]
+    fn each_feature_waits_for_its_own_version() {
+        use MemberStatus::{Alive, Failed, Left};
+        let (first, second) = (&[][..], &[(COMMANDS_TAG, "19")][..]);
+        let later = &[(COMMANDS_TAG, "20"), (VERSION_TAG, "3")][..];
+        for (case, other, peers, floor, expected) in [
+            ("a later release", server(2, later, Alive), &[2][..], 1, [true, true]),
+            ("the second release", server(2, second, Alive), &[2], 1, [true, false]),
+            ("the first release", server(2, first, Alive), &[2], 1, [false, false]),
+            ("a failed server", server(2, second, Failed), &[2], 1, [true, false]),
+            ("a server that is about to join", server(2, second, Alive), &[], 1, [true, false]),
+            ("a server that has left", server(2, first, Left), &[], 1, [true, true]),
+            ("a server that has left only gossip", server(2, first, Left), &[2], 1, [false, false]),
+            ("an unknown server", server(2, later, Alive), &[2, 3], 1, [true, false]),
+            ("the same without a cluster id", server(2, later, Alive), &[2, 3], 0, [false, false]),
+        ] {
+            let found = [Feature::ReservedKeys, Feature::KvChanges]
+                .map(|feature| is_open(feature, peers.iter().copied(), &[&other], floor));
+            assert_eq!(found, expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Receives the requests of other processes, and sends the answers.
+//!
+//! Two kinds of requests arrive over the peer protocol: servers ask the leader
+//! ([`LeaderRequest`]), and agents without a replica ask any server ([`Request`]). This module
+//! decodes them, limits how many of the agents' requests run at once, and encodes the answers.
+
+use std::sync::{Arc, OnceLock};
+
+use base::model::{Query, Unavailable};
+use base::{codec, limits};
+use bytes::Bytes;
+use client::{Request, Response};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use raft::{Inbound, NodeId};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+
+use super::handle::{Inner, Replica};
+use super::leader_requests::{LeaderRequest, LeaderResponse};
+use super::requests::STOPPING;
+
+/// Answers the requests of other servers and of agents. Until the replica has started, other
+/// servers get the answer that this server does not lead. Agents get the answer that they should
+/// try another server.
+pub(super) struct RequestHandler {
+    inner: OnceLock<Arc<Inner>>,
+    /// The runtime for the requests of agents. Raft's own tasks have another runtime, so that no
+    /// request delays a heartbeat.
+    runtime: Handle,
+}
+
+impl RequestHandler {
+    /// Creates a handler that runs the requests of agents on the current runtime.
+    pub(super) fn new() -> Self {
+        Self { inner: OnceLock::new(), runtime: Handle::current() }
+    }
+
+    /// From this call on, `inner` answers the requests.
+    pub(super) fn open(&self, inner: &Arc<Inner>) {
+        assert!(self.inner.set(Arc::clone(inner)).is_ok(), "a replica starts once");
+    }
+}
+
+impl Inbound for RequestHandler {
+    fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let inner = self.inner.get().map(Arc::clone);
+        async move {
+            let response = match (inner, codec::decode::<LeaderRequest>(&request)) {
+                (Some(inner), Ok(request)) => inner.answer_as_leader(request).await,
+                (None, _) => LeaderResponse::NotLeader,
+                (_, Err(error)) => {
+                    tracing::warn!(from, %error, "cannot decode a request of another server");
+                    LeaderResponse::Unavailable(Unavailable::NotApplied(error.to_string()))
+                }
+            };
+            codec::to_bytes(&response)
+        }
+        .boxed()
+    }
+
+    fn agent(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let inner = self.inner.get().map(Arc::clone);
+        let runtime = self.runtime.clone();
+        async move {
+            let work = runtime.spawn(answer_agent(inner, from, request));
+            let _abort = AbortOnDrop(work.abort_handle());
+            work.await.unwrap_or_else(|error| {
+                tracing::error!(from, %error, "a request of an agent failed");
+                let why = Unavailable::Unknown("the server failed at it".to_owned());
+                codec::to_bytes(&Response::Unavailable(why))
+            })
+        }
+        .boxed()
+    }
+}
+
+/// Aborts a task when it is dropped.
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Limits how many requests of agents this server handles at once.
+pub(super) struct AgentBounds {
+    requests: Semaphore,
+    backups: Semaphore,
+}
+
+impl Default for AgentBounds {
+    fn default() -> Self {
+        Self {
+            requests: Semaphore::new(limits::AGENT_REQUESTS_MAX),
+            backups: Semaphore::new(limits::ARCHIVES_MAX),
+        }
+    }
+}
+
+/// Decodes an agent's request, carries it out, and encodes the answer.
+async fn answer_agent(inner: Option<Arc<Inner>>, from: NodeId, request: Bytes) -> Bytes {
+    let response = match (inner, codec::decode::<Request>(&request)) {
+        (Some(inner), Ok(request)) => match inner.answer_within_bounds(request).await {
+            Ok(response) => response,
+            Err(Unavailable::NotApplied(why)) if why == STOPPING => Response::Stopping,
+            Err(unavailable) => Response::Unavailable(unavailable),
+        },
+        // The replica has not started. As during a shutdown, the agent should try another server.
+        (None, _) => Response::Stopping,
+        (_, Err(error)) => {
+            tracing::warn!(from, %error, "cannot decode a request of an agent");
+            Response::Unavailable(Unavailable::NotApplied(error.to_string()))
+        }
+    };
+    codec::to_bytes(&response)
+}
+
+impl Inner {
+    /// Carries out an agent's request if the limits in [`AgentBounds`] allow it.
+    async fn answer_within_bounds(
+        self: &Arc<Self>,
+        request: Request,
+    ) -> Result<Response, Unavailable> {
+        let too_many = |what: &str| Unavailable::TooMany(what.to_owned());
+        // Blocking reads need no permit, because the hub limits them.
+        let permit = || {
+            let permit = self.agents.requests.try_acquire();
+            permit.map_err(|_full| too_many("requests of agents"))
+        };
+        let _request = (!request.blocks()).then(permit).transpose()?;
+        // A backup holds the whole state in memory, so only a few may run at once.
+        let _backup = if matches!(request, Request::Read(Query::Backup, _)) {
+            let permit = self.agents.backups.acquire();
+            let permit = tokio::time::timeout(limits::ARCHIVE_WAIT_MAX, permit).await;
+            let full = || too_many("snapshots");
+            Some(permit.map_err(|_elapsed| full())?.map_err(|_closed| full())?)
+        } else {
+            None
+        };
+        Replica { inner: Arc::clone(self) }.answer(request).await
+    }
+}

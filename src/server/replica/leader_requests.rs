@@ -1,0 +1,189 @@
+//! The requests that servers send to the leader, and how the leader carries them out.
+//!
+//! Each server accepts writes and renewals and forwards them to the leader, so that no client is
+//! ever redirected. `Inner::ask_leader` sends a [`LeaderRequest`], or carries it out on this server
+//! if this server leads.
+//!
+//! The requests of agents are a separate type (`requests`), although some requests have the same
+//! meaning. The order of the variants is the wire format, and this order is different in the two
+//! protocols.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::codec;
+use base::model::{Command, Renewal, ServerHealth, Session, SessionId, Unavailable, Written};
+use bytes::Bytes;
+use raft::NodeId;
+use serde::{Deserialize, Serialize};
+
+use super::handle::Inner;
+use super::{autopilot, renewals};
+
+/// A request of a server to the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum LeaderRequest {
+    /// Applies an encoded command.
+    Write(Bytes),
+    /// Restarts the TTL of a session.
+    Renew(SessionId),
+    /// Removes the server with this UUID from the cluster.
+    RemoveServer(String),
+    /// Transfers leadership to the server with this UUID. With `None`, the leader chooses the
+    /// server.
+    Transfer(Option<String>),
+    /// Asks for the health of all servers.
+    Health,
+    /// The server with this number asks to be removed. The answer says whether it is still a
+    /// member.
+    Leave(NodeId),
+    /// Asks whether the receiver would form a new cluster with exactly these servers. The request
+    /// is sent to each of these servers, because there is no leader yet.
+    Bootstrap(BTreeSet<NodeId>),
+}
+
+/// The leader's answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum LeaderResponse {
+    /// The command was applied.
+    Written(Written),
+    /// The renewed session; `None` if there is no such session.
+    Renewed(Option<Arc<Session>>),
+    /// For `RemoveServer`, whether the server was a member; for `Transfer`, always true; for
+    /// `Leave`, whether the server is still a member; for `Bootstrap`, whether the receiver agrees.
+    Flag(bool),
+    /// This server does not lead, and did nothing.
+    NotLeader,
+    /// The request failed.
+    Unavailable(Unavailable),
+    /// The health of all servers, ordered by name.
+    Health(Vec<ServerHealth>),
+}
+
+impl LeaderResponse {
+    /// The error for a response that does not match its request. Only a server of another version
+    /// sends such a response.
+    pub(super) fn unexpected(&self) -> Unavailable {
+        Unavailable::Unknown(format!("the leader answered {self:?}"))
+    }
+}
+
+impl Inner {
+    /// Carries out a request if this server leads, and otherwise returns
+    /// [`LeaderResponse::NotLeader`]. Any server answers [`LeaderRequest::Bootstrap`].
+    ///
+    /// Some rare requests have large futures. They are boxed, because otherwise the future of every
+    /// write would be as large.
+    pub(super) async fn answer_as_leader(&self, request: LeaderRequest) -> LeaderResponse {
+        match request {
+            LeaderRequest::Bootstrap(servers) => {
+                LeaderResponse::Flag(self.agrees_to_bootstrap(&servers))
+            }
+            _ if !self.raft.leader().1 => LeaderResponse::NotLeader,
+            LeaderRequest::Write(command) => self.propose(command).await,
+            LeaderRequest::Renew(id) => self.renew_here(id).await,
+            LeaderRequest::RemoveServer(id) => Box::pin(self.remove_here(&id)).await,
+            LeaderRequest::Transfer(to) => Box::pin(self.transfer_here(to)).await,
+            LeaderRequest::Health => LeaderResponse::Health(autopilot::server_health(self)),
+            LeaderRequest::Leave(node) => {
+                self.leavers.ask(node);
+                LeaderResponse::Flag(self.raft.now().peers.contains_key(&node))
+            }
+        }
+    }
+
+    /// Renews a session after a read barrier has confirmed that this server still leads.
+    ///
+    /// A session lives for two TTLs after its last replicated renewal. In the first TTL, the leader
+    /// only keeps a new renewal in memory. If the leader dies, that renewal is lost, but the
+    /// session still has at least one TTL left. In the second TTL, the leader replicates a renewal
+    /// before it replies. The order in the log then decides whether the session was renewed or
+    /// expired first.
+    async fn renew_here(&self, id: SessionId) -> LeaderResponse {
+        failpoint!("renewal.take.before");
+        let term = self.raft.now().term;
+        let passed = self.raft.read_barrier(self.options.leader_hold).await;
+        let status = self.raft.now();
+        // The barrier also passes if another server has become the leader in the meantime. That
+        // leader would not have the renewal.
+        if passed.is_err() || !status.is_leader || status.term != term {
+            return LeaderResponse::NotLeader;
+        }
+        let Some(session) = self.view.session(id) else { return LeaderResponse::Renewed(None) };
+        let now = self.clock.now(self.view.clock());
+        if !renewals::is_late(&session, now) {
+            self.renewals.add(&session, now);
+            failpoint!("renewal.taken.before_reply");
+            return LeaderResponse::Renewed(Some(session));
+        }
+        let renewals = vec![Renewal { id, at: now }];
+        let tick = codec::to_bytes(&Command::Tick);
+        match self.propose_with(renewals, tick).await {
+            LeaderResponse::Written(_) => LeaderResponse::Renewed(self.view.session(id)),
+            other => other,
+        }
+    }
+
+    /// Removes a server from Raft's membership. Only the leader calls this.
+    async fn remove_here(&self, id: &str) -> LeaderResponse {
+        let Some(node) = self.server(id) else { return LeaderResponse::Flag(false) };
+        let not_applied = |why| LeaderResponse::Unavailable(Unavailable::NotApplied(why));
+        if let Err(why) = autopilot::may_be_removed(self, node) {
+            return not_applied(format!("server {id} is not removed: {why}"));
+        }
+        if node == self.node {
+            // The next leader must remove this server. After the answer `NotLeader`, the caller
+            // sends its request to that leader.
+            return match self.raft.transfer_leadership(autopilot::successor(self)).await {
+                Ok(()) => LeaderResponse::NotLeader,
+                Err(error) => not_applied(error.to_string()),
+            };
+        }
+        match autopilot::bounded(self.raft.remove(node)).await {
+            Ok(()) => {
+                tracing::info!(id, raft = node, "server removed, as an operator asked");
+                LeaderResponse::Flag(true)
+            }
+            Err(error) => LeaderResponse::Unavailable(Unavailable::Unknown(error.to_string())),
+        }
+    }
+
+    /// Transfers leadership from this server to the server `to`.
+    async fn transfer_here(&self, to: Option<String>) -> LeaderResponse {
+        let node = to.as_deref().and_then(|id| self.server(id));
+        if let (Some(id), None) = (to, node) {
+            let why = format!("no server has the id {id:?}");
+            return LeaderResponse::Unavailable(Unavailable::NotApplied(why));
+        }
+        match self.raft.transfer_leadership(node.or_else(|| autopilot::successor(self))).await {
+            Ok(()) => LeaderResponse::Flag(true),
+            Err(error) => LeaderResponse::Unavailable(Unavailable::NotApplied(error.to_string())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Servers of other releases read these numbers.
+    #[test]
+    fn the_numbers_on_the_wire_do_not_change() {
+        let requests = [
+            LeaderRequest::Write(Bytes::new()),
+            LeaderRequest::Renew(SessionId(uuid::Uuid::nil())),
+            LeaderRequest::RemoveServer(String::new()),
+            LeaderRequest::Transfer(None),
+            LeaderRequest::Health,
+            LeaderRequest::Leave(1),
+            LeaderRequest::Bootstrap(BTreeSet::new()),
+        ];
+        for (number, request) in (0..).zip(&requests) {
+            assert_eq!(codec::encode(request)[1], number, "{request:?}");
+        }
+        let number = |response: LeaderResponse| codec::encode(&response)[1];
+        assert_eq!(number(LeaderResponse::Flag(true)), 2);
+        assert_eq!(number(LeaderResponse::NotLeader), 3);
+        assert_eq!(number(LeaderResponse::Health(Vec::new())), 5);
+    }
+}

@@ -1,0 +1,48 @@
+//! The replica of a server: the store, replicated by Raft.
+//!
+//! Every server has all of the cluster's data and answers every request. Reads are answered from
+//! the server's own store (`read`); a linearizable read first waits for a read barrier. Writes are
+//! forwarded to the leader (`write`), so that no client is ever redirected. The leader also has
+//! other duties: it advances the cluster time, expires sessions and lock delays (`leader`), and
+//! keeps Raft's membership and the catalog in line with the cluster members (`autopilot`).
+//!
+//! Start reading at [`Replica`], then `requests`, `write` and `read`.
+//!
+//! Invariants:
+//!
+//! - A write is acknowledged after a majority has synced it to disk. Before the reply is sent, the
+//!   new state is visible and the blocking reads are notified.
+//! - Only the leader adds the cluster time to commands. The store itself reads no clock.
+//! - A command gets into the log only if every server can read it (`gate`).
+//! - This module does not depend on any client protocol or on the configuration.
+
+mod age;
+mod autopilot;
+mod clock;
+mod gate;
+mod handle;
+mod inbound;
+mod leader;
+mod leader_requests;
+mod machine;
+mod outages;
+mod quorum;
+mod read;
+mod recover;
+mod renewals;
+mod requests;
+mod server_client;
+mod shared;
+mod start;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod toolkit_tests;
+mod write;
+
+pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClientOptions};
+pub use handle::Replica;
+pub use raft::Sync;
+pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
+pub use server_client::ServerClient;
+pub use start::{Options, StartError, open_state_machine, start};

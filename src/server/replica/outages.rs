@@ -1,0 +1,122 @@
+//! Logs lasting outages once a minute: on the leader each server that does not answer, and on the
+//! other servers the lack of a leader.
+//!
+//! Raft tries to reach a dead server several times a second, and openraft logs each attempt. Those
+//! lines are only shown at the level `debug`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::lifecycle::Shutdown;
+use base::time;
+use raft::NodeId;
+use tokio::time::Instant;
+
+use super::handle::Inner;
+
+/// The pause between two looks at the cluster.
+const ROUND: Duration = Duration::from_secs(1);
+/// An outage is logged when it has lasted this long, so that an election or a restart is not.
+const FIRST_AFTER: Duration = Duration::from_secs(3);
+/// The time between two lines about the same outage.
+const AGAIN_AFTER: Duration = Duration::from_mins(1);
+
+/// What this server does not reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Missing {
+    Leader,
+    Server(NodeId),
+}
+
+#[derive(Debug)]
+struct Outage {
+    began: Instant,
+    /// When the next line is logged.
+    due: Instant,
+}
+
+/// The present outages.
+#[derive(Debug, Default)]
+struct Outages(BTreeMap<Missing, Outage>);
+
+impl Outages {
+    /// Records what is missing at present. Returns the outages to log, each with its duration.
+    fn due(&mut self, missing: &BTreeSet<Missing>, now: Instant) -> Vec<(Missing, Duration)> {
+        self.0.retain(|what, _| missing.contains(what));
+        let mut due = Vec::new();
+        for what in missing {
+            let outage =
+                self.0.entry(*what).or_insert(Outage { began: now, due: now + FIRST_AFTER });
+            if now >= outage.due {
+                outage.due = now + AGAIN_AFTER;
+                due.push((*what, now - outage.began));
+            }
+        }
+        due
+    }
+}
+
+/// Logs the outages until the shutdown.
+pub(super) async fn log_outages(inner: Arc<Inner>, mut shutdown: Shutdown) {
+    let mut outages = Outages::default();
+    loop {
+        // Both waits may be cancelled.
+        tokio::select! {
+            () = tokio::time::sleep(ROUND) => {}
+            () = shutdown.wait() => return,
+        }
+        for (what, lasted) in outages.due(&missing(&inner), time::now()) {
+            log(&inner, what, lasted.as_secs());
+        }
+    }
+}
+
+fn missing(inner: &Inner) -> BTreeSet<Missing> {
+    let status = inner.raft.now();
+    if !status.is_leader {
+        let lacks_leader = inner.raft.is_bootstrapped() && !inner.has_leader();
+        return lacks_leader.then_some(Missing::Leader).into_iter().collect();
+    }
+    let contacts = inner.raft.contacts();
+    let is_silent = |node: &NodeId| {
+        *node != status.node && contacts.get(node).is_none_or(|age| *age > inner.options.election.0)
+    };
+    status.peers.keys().copied().filter(is_silent).map(Missing::Server).collect()
+}
+
+fn log(inner: &Inner, what: Missing, seconds: u64) {
+    match what {
+        Missing::Leader => {
+            tracing::warn!(seconds, "this server reaches no leader that has a quorum");
+        }
+        Missing::Server(node) => {
+            let peer = inner.raft.now().peers.get(&node).cloned().unwrap_or_default();
+            let (server, address, quorum) = (peer.name, peer.address, inner.has_leader());
+            tracing::warn!(server, address, seconds, quorum, "a server does not answer");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_logged_once_a_minute() {
+        let (mut outages, start) = (Outages::default(), time::now());
+        let mut logged = Vec::new();
+        for second in 0..200 {
+            let missing = [
+                (second < 130).then_some(Missing::Server(2)),
+                (second >= 100).then_some(Missing::Server(3)),
+                (second % 10 < 3).then_some(Missing::Leader),
+            ];
+            let missing = missing.into_iter().flatten().collect();
+            let due = outages.due(&missing, start + Duration::from_secs(second));
+            logged.extend(due.into_iter().map(|(what, lasted)| (what, lasted.as_secs())));
+        }
+        let (two, three) = (Missing::Server(2), Missing::Server(3));
+        assert_eq!(logged, [(two, 3), (two, 63), (three, 3), (two, 123), (three, 63)]);
+    }
+}

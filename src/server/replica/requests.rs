@@ -1,0 +1,72 @@
+//! Carries out the requests of clients, which come from this process or from an agent without a replica.
+//!
+//! The requests that servers send to their leader are a separate protocol (`leader_requests`).
+
+use std::time::Duration;
+
+use base::model::{Consistency, Feature, Index, Query, Unavailable};
+use client::{Backend, Request, Response};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::handle::Replica;
+
+/// The text in [`Unavailable::NotApplied`] if this server is shutting down. Another server can
+/// carry out the request.
+pub(super) const STOPPING: &str = "this server is stopping";
+
+impl Replica {
+    /// Carries out a request of this process or of an agent. Never returns [`Response::Stopping`]
+    /// or [`Response::Unavailable`], which only carry errors over the network.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`], which says whether the request may have been carried out.
+    pub async fn answer(&self, request: Request) -> Result<Response, Unavailable> {
+        // Thousands of blocking reads may wait at once. Without the boxes, each of these reads
+        // would need as much memory as the largest future here.
+        Ok(match request {
+            Request::Write(command) => {
+                Response::Written(Box::pin(self.inner.write_encoded(command)).await?)
+            }
+            Request::Read(query, options) => Response::Read(self.read(query, options).await?),
+            Request::Changed(query, consistency) => {
+                Response::Changed(self.changed(&query, consistency).await?)
+            }
+            Request::Renew(id) => Response::Renewed(Box::pin(self.renew(id)).await?),
+            Request::Status => Response::Status(Box::new(self.status())),
+            Request::RemoveServer(id) => Response::Flag(Box::pin(self.remove_server(&id)).await?),
+            Request::Transfer(to) => {
+                Box::pin(self.transfer_leader(to.as_deref())).await?;
+                Response::Flag(true)
+            }
+            Request::Health => Response::Health(Box::pin(self.health()).await?),
+            Request::Digest => Response::Digest(self.digest().await),
+        })
+    }
+}
+
+impl Backend for Replica {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+        self.answer(request).boxed()
+    }
+
+    fn changed_now(&self, query: &Query, consistency: Consistency) -> Option<Index> {
+        if consistency == Consistency::Linearizable {
+            return None;
+        }
+        self.changed(query, consistency).now_or_never()?.ok()
+    }
+
+    fn last_contact(&self) -> Duration {
+        self.inner.last_contact()
+    }
+
+    fn leader_changed(&self) -> BoxFuture<'_, ()> {
+        Replica::leader_changed(self).boxed()
+    }
+
+    fn supports(&self, feature: Feature) -> bool {
+        self.inner.supports(feature)
+    }
+}

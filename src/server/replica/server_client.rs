@@ -1,0 +1,81 @@
+//! Sends the requests of an agent without a replica to servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::codec;
+use client::{Request, Response, SendError, ServerClientOptions, Transport};
+use raft::{CallError, Caller, CallerOptions};
+use tokio::time::Instant;
+
+/// A client of the servers' replicas. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ServerClient {
+    caller: Caller,
+}
+
+impl ServerClient {
+    /// Creates a client without connecting to a server. The caller must run within tokio's runtime.
+    pub fn new(options: &ServerClientOptions) -> Self {
+        let (cluster, patience) = (options.datacenter.clone(), options.patience);
+        let wire: Arc<dyn raft::Encryption> = Arc::new(options.streams.clone());
+        let options = CallerOptions { node: options.number, cluster, patience, wire: Some(wire) };
+        Self { caller: Caller::new(options) }
+    }
+
+    /// Sends a request to the server with this number in Raft, at `address`, and returns its
+    /// answer. The server stops working on the request when the future is dropped.
+    ///
+    /// # Errors
+    ///
+    /// [`SendError`], which says whether the server may have carried out the request.
+    pub async fn send(
+        &self,
+        server: u64,
+        address: &str,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Response, SendError> {
+        match self.caller.call(server, address, codec::to_bytes(request), limit).await {
+            Ok(answer) => {
+                codec::decode_answer(&answer).map_err(|error| SendError::Unknown(error.to_string()))
+            }
+            Err(CallError::NotSent(why)) => Err(SendError::NotSent(why)),
+            Err(CallError::Unknown(why)) => Err(SendError::Unknown(why)),
+        }
+    }
+
+    /// When this client last received anything from a server; `None` if it never did.
+    pub fn last_received(&self, server: u64) -> Option<Instant> {
+        self.caller.last_contact(server)
+    }
+
+    /// Closes all connections.
+    pub async fn stop(&self) {
+        self.caller.stop().await;
+    }
+}
+
+impl Transport for ServerClient {
+    fn new(options: &ServerClientOptions) -> Self {
+        Self::new(options)
+    }
+
+    fn send(
+        &self,
+        server: u64,
+        address: &str,
+        request: &Request,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, SendError>> + Send {
+        Self::send(self, server, address, request, limit)
+    }
+
+    fn last_received(&self, server: u64) -> Option<Instant> {
+        Self::last_received(self, server)
+    }
+
+    fn stop(&self) -> impl Future<Output = ()> + Send {
+        Self::stop(self)
+    }
+}

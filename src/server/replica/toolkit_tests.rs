@@ -1,0 +1,238 @@
+//! Tests of the toolkit in the crate `client`, against a real server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::model::{
+    Answer, Backup, Command, Index, Member, Node, Query, RESERVED_PREFIX, ReadOptions,
+    Registration, VERSION_TAG,
+};
+use client::{
+    Change, Client, Collection, Lease, LeaseError, LeaseOptions, Operation, Outcome, Raw,
+    StoreError, Watcher,
+};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::tests::{Alone, LIMIT};
+
+/// For how long a test watches that nothing happens.
+const MOMENT: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Counter {
+    count: u32,
+}
+
+struct Fixture {
+    server: Alone,
+    client: Client,
+    counters: Collection<Counter>,
+}
+
+impl Fixture {
+    /// A server that announces this version.
+    async fn start(version: u32) -> Self {
+        let server = Alone::start().await;
+        let mut member = Member::clone(&server.members.borrow()[0]);
+        member.tags.insert(VERSION_TAG.to_owned(), version.to_string());
+        server.members.send_replace([Arc::new(member)].into());
+        let client = Client::local(server.replica.clone());
+        let node = Node { name: "n1".into(), address: "127.0.0.1".into(), ..Node::default() };
+        let registration = Registration { node, ..Registration::default() };
+        client.write(Command::Register(Box::new(registration))).await.unwrap();
+        Self { counters: Collection::new(&client, "counter/"), server, client }
+    }
+
+    async fn apply(&self, operation: Operation) -> Index {
+        match self.client.transact([operation]).await.unwrap() {
+            Outcome::Applied(index) => index,
+            Outcome::Refused => panic!("the store refuses it"),
+        }
+    }
+
+    async fn is_refused(&self, operation: Operation) -> bool {
+        self.client.transact([operation]).await.unwrap() == Outcome::Refused
+    }
+
+    async fn set(&self, name: &str, count: u32) -> Index {
+        self.apply(self.counters.set(name, &Counter { count })).await
+    }
+
+    async fn set_text(&self, name: &str, text: &'static str) {
+        self.apply(Collection::new(&self.client, "counter/").set(name, &Raw(text.into()))).await;
+    }
+
+    async fn lease(&self) -> Lease {
+        let options = LeaseOptions { purpose: "a test", node: "n1", ttl: LIMIT };
+        Lease::create(&self.client, options).await.unwrap()
+    }
+
+    async fn read(&self, query: Query) -> Answer {
+        Answer::clone(&self.client.read(query, ReadOptions::default()).await.unwrap().answer)
+    }
+
+    async fn backup(&self) -> Backup {
+        let Answer::Backup(backup) = self.read(Query::Backup).await else { panic!("no backup") };
+        *backup
+    }
+}
+
+/// The next changes, each as `NAME BEFORE AFTER`.
+async fn next(watcher: &mut Watcher<Counter>) -> Vec<String> {
+    let count = |it: Option<Counter>| it.map_or("-".to_owned(), |it| it.count.to_string());
+    let show =
+        |Change { name, before, after }| format!("{name} {} {}", count(before), count(after));
+    timeout(LIMIT, watcher.next()).await.expect("a change").into_iter().map(show).collect()
+}
+
+#[tokio::test]
+async fn updates_at_the_same_time_all_count_and_keep_unknown_fields() {
+    let it = Fixture::start(2).await;
+    it.set_text("a", r#"{"count":0,"later":[1]}"#).await;
+    let add = |counter: &mut Counter| {
+        counter.count += 1;
+        Ok::<_, StoreError>(())
+    };
+    for result in join_all((0..10).map(|_| it.counters.update("a", &[], add))).await {
+        result.unwrap();
+    }
+    let raw = Collection::<Raw>::new(&it.client, "counter/").get("a").await.unwrap().unwrap();
+    assert_eq!(raw.value.0, r#"{"count":10,"later":[1]}"#);
+
+    it.set_text("a", r#"{"count":"many"}"#).await;
+    let refused = it.counters.update("a", &[], add).await;
+    assert!(matches!(refused, Err(StoreError::Unknown(_))), "{refused:?}");
+    assert_eq!(
+        it.read(Query::KvTree(String::new())).await,
+        Answer::Kv(Vec::new()),
+        "they are reserved"
+    );
+    it.server.end().await;
+}
+
+#[tokio::test]
+async fn a_transaction_with_a_stale_record_changes_nothing() {
+    let it = Fixture::start(2).await;
+    it.set("a", 1).await;
+    let (read, counters) = (it.counters.get("a").await.unwrap().unwrap(), &it.counters);
+    it.apply(counters.set("a", &read.value).with_new_version()).await;
+    for stale in [
+        counters.save("a", Some(&read), &read.value),
+        counters.save("a", None, &read.value),
+        counters.expect("a", Some(&read)),
+        counters.expect("a", None),
+        counters.remove_unchanged("a", &read),
+    ] {
+        let outcome = it.client.transact([counters.set("b", &read.value), stale.clone()]).await;
+        assert_eq!(outcome, Ok(Outcome::Refused), "{stale:?}");
+    }
+    assert_eq!(counters.list().await.unwrap().into_keys().collect::<Vec<_>>(), ["a"]);
+    it.server.end().await;
+}
+
+/// Servers of version 1 send all records each time.
+#[tokio::test]
+async fn a_watcher_reports_only_differences_also_after_a_gap_or_a_restore() {
+    for version in [1, 2] {
+        let it = Fixture::start(version).await;
+        let mut watcher = it.counters.watch();
+        assert_eq!(next(&mut watcher).await, [""; 0]);
+        for name in ["a", "b", "c"] {
+            it.set(name, 1).await;
+        }
+        assert_eq!(next(&mut watcher).await, ["a - 1", "b - 1", "c - 1"]);
+        let backup = it.backup().await;
+        it.apply(Collection::new(&it.client, "other/").set("a", &Raw::default())).await;
+        timeout(MOMENT, watcher.next()).await.expect_err("another collection has changed");
+
+        it.set("a", 2).await;
+        it.apply(it.counters.remove("b")).await;
+        assert_eq!(next(&mut watcher).await, ["a 1 2", "b 1 -"]);
+
+        let removed = it.apply(it.counters.remove("c")).await;
+        it.client.write(Command::TombstoneReap(removed)).await.unwrap();
+        assert_eq!(next(&mut watcher).await, ["c 1 -"], "version {version}");
+
+        it.set("d", 1).await;
+        assert_eq!(next(&mut watcher).await, ["d - 1"]);
+        it.client.restore(vec![backup]).await.unwrap();
+        assert_eq!(next(&mut watcher).await, ["a 2 1", "b - 1", "c - 1", "d 1 -"]);
+
+        it.set_text("a", "later").await;
+        it.set("b", 3).await;
+        assert_eq!(next(&mut watcher).await, ["b 1 3"]);
+        assert!(watcher.is_unreadable("a") && watcher.records().contains_key("a"));
+        it.apply(it.counters.clear()).await;
+        assert_eq!(next(&mut watcher).await, ["a 1 -", "b 3 -", "c 1 -"]);
+        it.server.end().await;
+    }
+}
+
+#[tokio::test]
+async fn the_answer_to_a_watcher_has_only_what_has_changed() {
+    let it = Fixture::start(2).await;
+    let mut since = Index(0);
+    for number in 0..20 {
+        since = it.set(&number.to_string(), 1).await;
+    }
+    it.set("3", 2).await;
+    it.apply(it.counters.remove("4")).await;
+    let prefix = format!("{RESERVED_PREFIX}counter/");
+    for (since, expected) in
+        [(since, (1, Some(1))), (Index(0), (19, None)), (Index(9999), (19, None))]
+    {
+        let answer = it.read(Query::KvChanges { prefix: prefix.clone(), since }).await;
+        let Answer::KvChanges { written, deleted } = answer else { panic!("{answer:?}") };
+        assert_eq!((written.len(), deleted.map(|keys| keys.len())), expected, "{since:?}");
+    }
+    it.server.end().await;
+}
+
+#[tokio::test]
+async fn records_end_with_their_lease() {
+    let it = Fixture::start(2).await;
+    let (lease, other) = (it.lease().await, it.lease().await);
+    it.apply(it.counters.hold("a", &Counter::default(), lease.id())).await;
+    assert!(it.is_refused(it.counters.hold("a", &Counter::default(), other.id())).await);
+    let options = LeaseOptions { purpose: "", node: "n1", ttl: LIMIT };
+    let resume = async || Lease::resume(&it.client, Some(lease.id()), options).await.unwrap().id();
+    assert_eq!(resume().await, lease.id());
+    lease.clone().end().await.unwrap();
+    assert_eq!(it.counters.get("a").await.unwrap(), None);
+    assert!(matches!(lease.renew().await, Err(LeaseError::Ended)));
+    assert_ne!(resume().await, lease.id());
+    let unknown = Lease::create(&it.client, LeaseOptions { node: "n2", ..options }).await;
+    assert!(matches!(unknown, Err(LeaseError::Refused(_))));
+    it.server.end().await;
+}
+
+#[tokio::test]
+async fn the_fence_rises_with_each_leader_and_after_a_restore() {
+    let it = Fixture::start(2).await;
+    let (one, two, value) = (it.lease().await, it.lease().await, Counter::default());
+    let first = it.counters.lead("leader", &value, &one).await.unwrap();
+    let backup = it.backup().await;
+    let mut waiting = Box::pin(it.counters.lead("leader", &value, &two));
+    assert!(timeout(MOMENT, &mut waiting).await.is_err(), "the first one leads");
+    timeout(MOMENT, first.lost()).await.expect_err("the first one leads");
+    it.apply(first.guard()).await;
+
+    one.clone().end().await.unwrap();
+    let second = timeout(LIMIT, waiting).await.unwrap().unwrap();
+    assert!(second.fence() > first.fence());
+    assert!(it.is_refused(first.guard()).await);
+    timeout(LIMIT, first.lost()).await.unwrap();
+
+    it.client.restore(vec![backup]).await.unwrap();
+    timeout(LIMIT, second.lost()).await.unwrap();
+    let third = it.counters.lead("leader", &value, &one).await.unwrap();
+    assert!(third.fence() > second.fence());
+    assert!(it.is_refused(first.guard()).await && it.is_refused(second.guard()).await);
+
+    third.resign().await.unwrap();
+    one.clone().end().await.unwrap();
+    assert!(matches!(it.counters.lead("leader", &value, &one).await, Err(LeaseError::Ended)));
+    it.server.end().await;
+}

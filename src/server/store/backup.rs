@@ -1,0 +1,224 @@
+//! Collects all records of the store for a backup, and restores them from a backup.
+//!
+//! A backup may be too large for one command. Then its parts arrive one by one and are stored in
+//! [`Staged`] until the last command restores them.
+
+use std::sync::Arc;
+
+use base::model::{
+    Autopilot, Backup, Check, CheckStatus, Index, KvEntry, Node, NodeCoordinate, PreparedQuery,
+    Reply, Service, Session, Topic,
+};
+
+use super::prepared;
+use super::sessions;
+use super::step::Step;
+use super::tables::{
+    Catalog, Counters, LastIndexes, NodeIndexes, Part, Row, ServiceIndexes, Staged, Tables, clamp,
+    fold,
+};
+
+/// All records, which are shared with the tables until they are copied. Collecting references
+/// delays the writer much less than copying the records.
+#[derive(Debug)]
+pub(crate) struct SharedRecords {
+    kv: Vec<Arc<KvEntry>>,
+    sessions: Vec<Arc<Session>>,
+    nodes: Vec<Arc<Node>>,
+    services: Vec<Arc<Service>>,
+    checks: Vec<Arc<Check>>,
+    prepared: Vec<Arc<PreparedQuery>>,
+    coordinates: Vec<Arc<NodeCoordinate>>,
+    autopilot: Option<Arc<Autopilot>>,
+}
+
+/// Collects all records. The records of each table are in the table's order.
+pub(crate) fn gather(tables: &Tables) -> SharedRecords {
+    let nodes = tables.catalog.nodes().values();
+    SharedRecords {
+        kv: tables.kv.entries().map(Arc::clone).collect(),
+        sessions: tables.sessions.all().map(Arc::clone).collect(),
+        nodes: nodes.clone().map(|record| Arc::clone(&record.node)).collect(),
+        services: nodes.clone().flat_map(|it| it.services.values()).map(Arc::clone).collect(),
+        checks: nodes.clone().flat_map(|it| it.checks.values()).map(Arc::clone).collect(),
+        prepared: tables.prepared.all().map(Arc::clone).collect(),
+        coordinates: nodes.flat_map(|it| it.coordinates.values()).map(Arc::clone).collect(),
+        autopilot: tables.autopilot.clone(),
+    }
+}
+
+impl SharedRecords {
+    /// Copies the records into a backup.
+    pub(crate) fn copy(self) -> Backup {
+        Backup {
+            kv: copies(self.kv),
+            sessions: copies(self.sessions),
+            nodes: copies(self.nodes),
+            services: copies(self.services),
+            checks: copies(self.checks),
+            prepared: copies(self.prepared),
+            coordinates: copies(self.coordinates),
+            autopilot: self.autopilot.map(Arc::unwrap_or_clone),
+        }
+    }
+}
+
+fn copies<T: Clone>(shared: Vec<Arc<T>>) -> Vec<T> {
+    shared.into_iter().map(Arc::unwrap_or_clone).collect()
+}
+
+/// Replaces everything with the content of a backup. The records keep their indexes, and the
+/// store's index rises above the highest of these indexes and above its own previous value. A
+/// record is left out if the record that it belongs to is missing from the backup, such as the node
+/// of a check.
+pub(crate) fn restore(step: &mut Step<'_>, backup: Backup) -> Reply {
+    let mut staged = Staged::default();
+    staged.add(Arc::new(Part { id: 0, records: backup }));
+    replace_all(step, staged);
+    Reply::Done
+}
+
+/// Stores the next part of a backup. The first part discards all parts that were stored before.
+pub(crate) fn stage(step: &mut Step<'_>, id: u64, part: u32, records: Backup) -> Reply {
+    let place = usize::try_from(part).expect("32 bits fit");
+    if part == 0 {
+        let staged = take_staged(step);
+        step.journal.replaced.push(Tables { staged, ..Tables::default() });
+    }
+    let staged = &step.tables.staged;
+    if staged.parts().len() != place || staged.parts().iter().any(|part| part.id != id) {
+        return Reply::Flag(false);
+    }
+    step.mark_dirty(Row::Staged(part));
+    step.tables.staged.add(Arc::new(Part { id, records }));
+    Reply::Flag(true)
+}
+
+/// Removes the stored parts of a backup and returns them.
+fn take_staged(step: &mut Step<'_>) -> Staged {
+    for place in (0..).take(step.tables.staged.parts().len()) {
+        step.mark_dirty(Row::Staged(place));
+    }
+    std::mem::take(&mut step.tables.staged)
+}
+
+/// Restores the stored parts, if none is missing.
+pub(crate) fn restore_staged(step: &mut Step<'_>, id: u64, parts: u32) -> Reply {
+    let staged = step.tables.staged.parts();
+    let whole = usize::try_from(parts).expect("32 bits fit") == staged.len();
+    if !whole || staged.iter().any(|part| part.id != id) {
+        return Reply::Flag(false);
+    }
+    let staged = take_staged(step);
+    replace_all(step, staged);
+    Reply::Flag(true)
+}
+
+fn replace_all(step: &mut Step<'_>, staged: Staged) {
+    let (parts, built) = staged.into_built();
+    step.raise_index_above(built.highest);
+    let index = step.index;
+    let counters = Counters {
+        index: step.tables.counters.index,
+        clock: step.clock(),
+        last: all_indexes_at(index),
+    };
+    let (kv, catalog, cluster) = (built.kv, built.catalog, step.tables.cluster);
+    let next = Tables { counters, kv, catalog, cluster, ..Tables::default() };
+    let replaced = std::mem::replace(step.tables, next);
+    touch_catalog(&mut step.tables.catalog, index);
+    let records = || parts.iter().map(|part| &part.records);
+    for session in records().flat_map(|records| &records.sessions) {
+        put_session(step, session.clone());
+    }
+    for query in records().flat_map(|records| &records.prepared) {
+        let mut query = query.clone();
+        clamp(&mut query.create, &mut query.modify);
+        prepared::restore(step, query);
+    }
+    let settings = records().filter_map(|records| records.autopilot.as_ref()).next_back();
+    step.tables.autopilot = settings.map(|settings| {
+        let mut settings = settings.clone();
+        clamp(&mut settings.create, &mut settings.modify);
+        Arc::new(settings)
+    });
+    let held = correct_holders(&mut *step.tables);
+    let rows = held.into_iter().map(Row::Kv).chain(step.tables.rows_besides_keys());
+    step.journal.rows = rows.map(|row| (row, None)).collect();
+    step.journal.wiped = true;
+    step.journal.restored = built.entries;
+    step.journal.removals.clear();
+    step.journal.replaced.push(replaced);
+    step.touch(Topic::All);
+}
+
+/// Unlocks keys whose sessions are missing, and returns all keys that were locked in the backup.
+fn correct_holders(tables: &mut Tables) -> Vec<Arc<str>> {
+    let mut held = Vec::new();
+    for session in tables.kv.holders() {
+        let lives = tables.sessions.get(session).is_some();
+        for key in tables.kv.held_by(session) {
+            let entry = tables.kv.get(&key).expect("a key that is listed as locked exists");
+            let mut entry = KvEntry::clone(entry);
+            if lives {
+                entry.lock_index = entry.lock_index.max(1);
+            } else {
+                entry.session = None;
+            }
+            tables.kv.insert(Arc::new(entry));
+            held.push(key);
+        }
+    }
+    held
+}
+
+/// The last indexes after a restore, which changes all data at `index`.
+fn all_indexes_at(index: Index) -> LastIndexes {
+    LastIndexes {
+        kv: index,
+        reaped: index,
+        nodes: index,
+        node_extinction: index,
+        services: index,
+        service_extinction: index,
+        checks: index,
+        passing: index,
+        warning: index,
+        critical: index,
+        other: index,
+        sessions: index,
+        restored: index,
+        prepared: index,
+        coordinates: index,
+    }
+}
+
+/// Sets the last indexes of all nodes and services to `index`.
+fn touch_catalog(catalog: &mut Catalog, index: Index) {
+    let nodes: Vec<String> = catalog.nodes().keys().cloned().collect();
+    for name in nodes {
+        let last = catalog.node_indexes(&name).expect("the name was just listed");
+        *last = NodeIndexes { node: index, checks: index };
+    }
+    let services: Vec<String> = catalog.services().keys().cloned().collect();
+    for name in services {
+        let last = catalog.service_indexes(&name).expect("the name was just listed");
+        *last = ServiceIndexes { health: index, catalog: index, checks: index };
+    }
+}
+
+/// Restores a session. Its TTL starts again at the current cluster time. The session is left out if
+/// its node or a check is missing, or if a check is critical.
+fn put_session(step: &mut Step<'_>, mut session: Session) {
+    let node = fold(&session.spec.node);
+    let lives = |id| {
+        let check = step.tables.catalog.check(&node, id);
+        check.is_some_and(|check| check.status != CheckStatus::Critical)
+    };
+    if !step.tables.has_node(&node) || !session.bound_checks().all(lives) {
+        return;
+    }
+    clamp(&mut session.create, &mut session.modify);
+    session.deadline = sessions::deadline(&session, step.clock());
+    step.tables.sessions.insert(Arc::new(session));
+}

@@ -1,0 +1,261 @@
+//! The writing side of the store: it applies batches of commands and hands the changed rows to the
+//! persister.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use base::codec;
+use base::model::{COMMANDS, Envelope, Index, Topic, Written};
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+
+use super::apply;
+use super::engine::{Batch, Engine};
+use super::fault::Fault;
+use super::folder::Folders;
+use super::persist::{Persister, Ticket};
+use super::step::{Journal, Step};
+use super::tables::Tables;
+use super::view::View;
+
+/// A function that writes a checkpoint into the given folder, which must not exist, and returns the
+/// log position of the checkpoint. It may run on any thread while commands are applied.
+pub type Checkpoint = Box<dyn FnOnce(&Path) -> Result<Bytes, Fault> + Send>;
+
+/// The writing side of the store. It has one owner; readers use a [`View`].
+///
+/// Dropping the store writes all applied changes, but reports no error. To learn whether they were
+/// written, call [`Store::flush`] first.
+#[derive(Debug)]
+pub struct Store {
+    folders: Folders,
+    engine: Arc<Engine>,
+    persister: Persister,
+    tables: Arc<RwLock<Tables>>,
+    /// The number of batches that changed anything, shared with [`View::changes`].
+    changes: Arc<AtomicU64>,
+    /// The log position up to which commands were applied to the tables. It changes only while the
+    /// tables are locked for writing.
+    applied: Arc<Mutex<Option<Bytes>>>,
+    durable: Arc<Mutex<Durable>>,
+}
+
+/// The newest log position whose state survives a crash.
+#[derive(Debug, Default)]
+struct Durable {
+    /// The ticket of the last batch before this position.
+    ticket: Ticket,
+    position: Option<Bytes>,
+}
+
+/// The result of a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// One reply for each command, in order, each with the store's index after this command.
+    pub replies: Vec<Written>,
+    /// The topics that changed, each once, in order.
+    pub changes: Vec<Topic>,
+    /// The store's index after the batch.
+    pub index: Index,
+}
+
+impl Store {
+    /// Opens the store in a folder. Creates the folder and an empty store if they do not exist.
+    ///
+    /// This rebuilds the tables in memory, which takes about a microsecond for each row.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault`] if the disk fails, or if the stored data is damaged or in another format.
+    pub fn open(dir: &Path) -> Result<(Self, View), Fault> {
+        let folders = Folders::open(dir)?;
+        let engine = Arc::new(Engine::open(&folders.path())?);
+        let (tables, position) = engine.load()?;
+        let tables = Arc::new(RwLock::new(tables));
+        let store = Self {
+            persister: Persister::start(Arc::clone(&engine), Arc::clone(&tables))?,
+            folders,
+            engine,
+            tables: Arc::clone(&tables),
+            changes: Arc::default(),
+            applied: Arc::new(Mutex::new(position.clone())),
+            durable: Arc::new(Mutex::new(Durable { ticket: 0, position })),
+        };
+        let view = View::new(tables, Arc::clone(&store.changes), Arc::clone(&store.applied));
+        Ok((store, view))
+    }
+
+    /// The newest log position whose state survives a crash. After [`Store::open`], this is the
+    /// position found on disk. Each flush, checkpoint or restore then updates it.
+    ///
+    /// After a crash, all log entries after this position must be applied again. `None` if no
+    /// position is stored, so that all entries must be applied.
+    pub fn position(&self) -> Option<Bytes> {
+        self.durable.lock().position.clone()
+    }
+
+    /// Applies commands in order, each in an encoded [`Envelope`]. `position` is the log position
+    /// of the last command. Without commands, only the position changes.
+    ///
+    /// Readers see either all changes of the batch or none. When this call returns, the changes are
+    /// visible to readers and are in the persister's queue, but may not be on disk yet. If the
+    /// queue already has [`base::limits::PERSIST_QUEUE_MAX`] batches, this call waits for the
+    /// persister.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault`] if a payload is no envelope, if its command is of a later version, or if an earlier batch could not be written.
+    pub fn apply(&mut self, payloads: &[Bytes], position: Bytes) -> Result<Applied, Fault> {
+        failpoint!("store.apply.before", Fault::new);
+        let envelopes = payloads.iter().map(read).collect::<Result<Vec<_>, Fault>>()?;
+        let mut journal = Journal::default();
+        let mut tables = self.tables.write();
+        let mut replies = Vec::with_capacity(envelopes.len());
+        for envelope in &envelopes {
+            replies.push(apply::apply(Step::begin(&mut tables, &mut journal), envelope));
+            #[cfg(test)]
+            super::invariants::check_all(&tables);
+        }
+        if !journal.rows.is_empty() || !journal.removals.is_empty() {
+            self.changes.fetch_add(1, Ordering::Relaxed);
+        }
+        *self.applied.lock() = Some(position.clone());
+        // The changes are collected under a read lock, so that readers can continue.
+        let tables = RwLockWriteGuard::downgrade(tables);
+        let index = tables.counters.index;
+        let batch = batch(&tables, &mut journal, position);
+        drop(tables);
+        failpoint!("store.apply.before_persist", Fault::new);
+        self.persister.send(batch)?;
+        Ok(Applied { replies, changes: journal.topics.into_iter().collect(), index })
+    }
+
+    /// Prepares a checkpoint of the current state or of a slightly later state.
+    ///
+    /// This call returns at once. The returned function does the work: it waits for the persister,
+    /// writes the checkpoint, and returns the checkpoint's log position. This position is not lower
+    /// than the log position at the time of the call. If the store is restored before the function
+    /// runs, the checkpoint still contains the state from before the restore.
+    ///
+    /// # Errors
+    ///
+    /// This call itself always succeeds. The returned function fails with a [`Fault`] if the disk
+    /// fails.
+    pub fn checkpoint(&mut self) -> Result<Checkpoint, Fault> {
+        let (queue, ticket) = self.persister.barrier();
+        let (engine, durable) = (Arc::clone(&self.engine), Arc::clone(&self.durable));
+        let applied = self.applied.lock().clone();
+        Ok(Box::new(move |to| {
+            queue.wait(ticket)?;
+            let inside = engine.checkpoint(to)?;
+            durable.lock().raise(ticket, applied);
+            Ok(inside)
+        }))
+    }
+
+    /// Replaces the whole state with the checkpoint in `dir`, whose log position is `position`.
+    ///
+    /// The checkpoint's folder stays unchanged. This call returns when the new state is durable and
+    /// visible in every [`View`]. A crash at any moment leaves either the old state or the new one.
+    /// The caller must notify readers with [`Topic::All`].
+    ///
+    /// # Errors
+    ///
+    /// [`Fault`] if the disk fails, or if the files are damaged or in another format.
+    pub fn restore(&mut self, dir: &Path, position: Bytes) -> Result<(), Fault> {
+        // The persister may still be removing keys from the tables that will be replaced.
+        let (queue, ticket) = self.persister.barrier();
+        queue.wait(ticket)?;
+        let next = self.folders.adopt(dir)?;
+        failpoint!("restore.adopt.after", Fault::new);
+        let engine = Arc::new(Engine::open(&next)?);
+        let (tables, inside) = engine.load()?;
+        if inside.as_ref() != Some(&position) {
+            engine.write_position(&position)?;
+        }
+        engine.flush()?;
+        let persister = Persister::start(Arc::clone(&engine), Arc::clone(&self.tables))?;
+        failpoint!("restore.switch.before", Fault::new);
+        self.folders.switch()?;
+        failpoint!("restore.shown.before");
+
+        let mut shown = self.tables.write();
+        let replaced = std::mem::replace(&mut *shown, tables);
+        *self.applied.lock() = Some(position.clone());
+        self.changes.fetch_add(1, Ordering::Relaxed);
+        drop(shown);
+        drop(replaced);
+        // The old persister writes its queue before it ends: a running checkpoint may be waiting
+        // for these writes.
+        drop(std::mem::replace(&mut self.persister, persister));
+        self.durable = Arc::new(Mutex::new(Durable { ticket: 0, position: Some(position) }));
+        let old = std::mem::replace(&mut self.engine, engine);
+        // If a running checkpoint reads the old files, they stay until the next start of the server
+        // removes them.
+        if Arc::into_inner(old).is_some() {
+            self.folders.sweep()?;
+        }
+        Ok(())
+    }
+
+    /// Writes all applied changes to disk. After this returns, they survive a crash.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault`] if the disk fails.
+    pub fn flush(&mut self) -> Result<(), Fault> {
+        let (queue, ticket) = self.persister.barrier();
+        queue.wait(ticket)?;
+        self.engine.flush()?;
+        self.durable.lock().raise(ticket, self.applied.lock().clone());
+        Ok(())
+    }
+}
+
+impl Durable {
+    /// Stores the log position of a durable batch, unless a later batch is known to be durable.
+    fn raise(&mut self, ticket: Ticket, position: Option<Bytes>) {
+        if ticket >= self.ticket {
+            *self = Self { ticket, position };
+        }
+    }
+}
+
+/// Decodes an envelope.
+fn read(payload: &Bytes) -> Result<Envelope<&[u8]>, Fault> {
+    let envelope: Envelope<&[u8]> = codec::decode(payload).map_err(|error| {
+        Fault::new(format!("log entry of {} bytes is not an envelope: {error}", payload.len()))
+    })?;
+    // The number of the variant follows the version of the encoding. A server that skipped such a
+    // command would differ from the others for ever.
+    if envelope.command.get(1).is_some_and(|number| usize::from(*number) >= COMMANDS) {
+        return Err(Fault::new("the log has a command of a later version; upgrade this server"));
+    }
+    Ok(envelope)
+}
+
+/// Collects the changes of a batch that must be stored: each changed row once, in its current
+/// state.
+pub(super) fn batch(tables: &Tables, journal: &mut Journal, position: Bytes) -> Batch {
+    let rows = std::mem::take(&mut journal.rows).into_iter();
+    let rows = rows.map(|(row, known)| {
+        debug_assert!(
+            known.is_none() || known == tables.record(&row),
+            "the record of {row:?} is the current one"
+        );
+        let record = known.or_else(|| tables.record(&row));
+        (row, record)
+    });
+    Batch {
+        wiped: journal.wiped,
+        rows: rows.collect(),
+        bulk: Vec::new(),
+        restored: std::mem::take(&mut journal.restored),
+        removals: std::mem::take(&mut journal.removals),
+        replaced: std::mem::take(&mut journal.replaced),
+        counters: tables.counters.clone(),
+        cluster: tables.cluster,
+        position,
+    }
+}

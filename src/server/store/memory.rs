@@ -1,0 +1,140 @@
+//! The database of a simulation: a map in memory. In a power cut, it loses the same data as RocksDB
+//! without its write-ahead log. All flushed data survives. Of the later writes, only the oldest
+//! survive, and their number is arbitrary.
+//!
+//! RocksDB promises this behaviour, and tests with power cuts on real disks verify it. So the
+//! simulation does not need RocksDB itself.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use base::codec;
+use parking_lot::Mutex;
+
+use super::database::{Failure, Row};
+
+/// The file that holds the rows of a checkpoint.
+const ROWS: &str = "rows";
+
+static SIMULATED: AtomicBool = AtomicBool::new(false);
+/// The database of each folder. A simulated server that restarts finds its data here.
+static DATABASES: Mutex<BTreeMap<PathBuf, Arc<Mutex<State>>>> = Mutex::new(BTreeMap::new());
+
+type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// One change.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Put(Vec<u8>, Vec<u8>),
+    Delete(Vec<u8>),
+    DeleteRange(Vec<u8>, Vec<u8>),
+}
+
+/// An open database.
+pub(crate) struct Memory(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    rows: Rows,
+    flushed: Rows,
+    /// The batches written since the last flush.
+    unflushed: Vec<Vec<Change>>,
+    /// Whether the power of the disk was cut. Every write then fails.
+    dead: bool,
+}
+
+/// After this call, every database that is opened is a simulated one.
+pub fn simulate() {
+    SIMULATED.store(true, Ordering::SeqCst);
+}
+
+/// Cuts the power of all databases below `dir`. For each database, `keep` receives the number of
+/// writes that were not flushed, and returns how many of them survive, the oldest first.
+pub fn cut_power(dir: &Path, mut keep: impl FnMut(usize) -> usize) {
+    let mut databases = DATABASES.lock();
+    for database in databases.iter_mut().filter(|(path, _)| path.starts_with(dir)) {
+        let mut old = database.1.lock();
+        old.dead = true;
+        let kept = keep(old.unflushed.len());
+        let mut rows = old.flushed.clone();
+        old.unflushed.iter().take(kept).for_each(|changes| apply(&mut rows, changes));
+        drop(old);
+        let next = State { flushed: rows.clone(), rows, ..State::default() };
+        *database.1 = Arc::new(Mutex::new(next));
+    }
+}
+
+/// Whether databases are simulated.
+pub(crate) fn is_on() -> bool {
+    SIMULATED.load(Ordering::SeqCst)
+}
+
+fn apply(rows: &mut Rows, changes: &[Change]) {
+    for change in changes {
+        match change {
+            Change::Put(name, value) => drop(rows.insert(name.clone(), value.clone())),
+            Change::Delete(name) => drop(rows.remove(name)),
+            Change::DeleteRange(from, to) => rows.retain(|name, _| name < from || name >= to),
+        }
+    }
+}
+
+impl Memory {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let mut databases = DATABASES.lock();
+        if !path.exists() {
+            fs::create_dir(path)?;
+            databases.remove(path);
+        }
+        if let Some(state) = databases.get(path) {
+            return Ok(Self(Arc::clone(state)));
+        }
+        let rows: Rows = match fs::read(path.join(ROWS)) {
+            Ok(bytes) => codec::decode(&bytes)?,
+            Err(_) => Rows::default(), // the folder has no checkpoint
+        };
+        let state = State { flushed: rows.clone(), rows, ..State::default() };
+        let state = Arc::new(Mutex::new(state));
+        databases.insert(path.to_owned(), Arc::clone(&state));
+        Ok(Self(state))
+    }
+
+    pub(crate) fn get(&self, name: &[u8]) -> Option<Vec<u8>> {
+        self.0.lock().rows.get(name).cloned()
+    }
+
+    pub(crate) fn rows_from(&self, name: &[u8]) -> Vec<Row> {
+        let state = self.0.lock();
+        let rows = state.rows.range(name.to_vec()..);
+        rows.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
+    pub(crate) fn write(&self, changes: Vec<Change>) -> Result<(), Failure> {
+        let mut state = self.alive()?;
+        apply(&mut state.rows, &changes);
+        state.unflushed.push(changes);
+        Ok(())
+    }
+
+    pub(crate) fn flush(&self) -> Result<(), Failure> {
+        let mut state = self.alive()?;
+        state.flushed = state.rows.clone();
+        state.unflushed.clear();
+        Ok(())
+    }
+
+    pub(crate) fn checkpoint(&self, to: &Path) -> Result<(), Failure> {
+        self.flush()?;
+        fs::create_dir(to)?;
+        fs::write(to.join(ROWS), codec::encode(&self.0.lock().rows))?;
+        Ok(())
+    }
+
+    fn alive(&self) -> Result<parking_lot::MutexGuard<'_, State>, Failure> {
+        let state = self.0.lock();
+        if state.dead { Err("the power of this disk was cut".into()) } else { Ok(state) }
+    }
+}

@@ -1,0 +1,220 @@
+//! Reads the archive of a snapshot in one pass, and checks its checksums.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+
+use flate2::bufread::GzDecoder;
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+
+use super::consul;
+
+/// Maximum length of `meta.json` and of `SHA256SUMS`, in bytes.
+pub(super) const FILE_BYTES_MAX: usize = 1024 * 1024;
+
+pub(super) const META: &str = "meta.json";
+pub(super) const STATE: &str = "state.bin";
+pub(super) const SUMS: &str = "SHA256SUMS";
+
+/// Why an archive cannot be restored.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ArchiveError {
+    /// The archive is incomplete, or it is not compressed with gzip.
+    #[error("failed to decompress snapshot: {0}")]
+    Gzip(String),
+    /// The decompressed archive is not a valid tar file.
+    #[error("failed to read snapshot file: failed reading snapshot: {0}")]
+    Tar(String),
+    /// A file is missing.
+    #[error("failed to read snapshot file: {0} is missing")]
+    Missing(String),
+    /// The archive has a file of another name.
+    #[error(
+        "failed to read snapshot file: failed reading snapshot: unexpected file {0:?} in snapshot"
+    )]
+    Unexpected(String),
+    /// The list of checksums lacks a file.
+    #[error("failed to read snapshot file: hash check failed for {0:?}")]
+    NoSum(&'static str),
+    /// `meta.json` is invalid, or describes another state.
+    #[error("{0}")]
+    Meta(String),
+    /// The checksum of a file is wrong.
+    #[error("failed to read snapshot file: hash check failed for {0:?}")]
+    Sum(&'static str),
+    /// A file is too long.
+    #[error("failed to read snapshot file: {name} has more than {max} bytes")]
+    TooLarge {
+        /// The name of the file.
+        name: String,
+        /// The maximum length, in bytes.
+        max: usize,
+    },
+    /// The state was saved by another program.
+    #[error("snapshot was saved by neither Portolan nor Consul")]
+    Foreign,
+    /// The state was saved by Consul, but it is damaged or has an unknown version.
+    #[error("Consul's state: {0}; nothing was restored")]
+    Consul(#[from] consul::StateError),
+    /// The state was saved by Portolan, but it is damaged.
+    #[error("snapshot's state: {0}")]
+    State(String),
+}
+
+/// The content of `meta.json`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Meta {
+    pub(crate) version: u64,
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+    /// The size of `state.bin` in bytes; 0 if the writer did not store it.
+    #[serde(default)]
+    pub(crate) size: u64,
+}
+
+/// Checks an archive of any size, and returns its description. The state is not held in memory.
+pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
+    let (meta, size) = read(archive, &mut io::sink(), usize::MAX / 2)?;
+    let invalid =
+        |error| ArchiveError::Meta(format!("failed to decode snapshot metadata: {error}"));
+    let meta: Meta = serde_json::from_slice(&meta).map_err(invalid)?;
+    if meta.size != 0 && meta.size != size {
+        let why =
+            format!("snapshot holds {size} bytes of data, but its metadata says {}", meta.size);
+        return Err(ArchiveError::Meta(why));
+    }
+    Ok(Meta { size, ..meta })
+}
+
+/// Writes `state.bin`, of at most `state_max` bytes, to `state`. Returns `meta.json` and the length of the
+/// state. After an error, what `state` has got must not be used.
+pub(super) fn read(
+    archive: impl Read,
+    state: &mut dyn Write,
+    state_max: usize,
+) -> Result<(Vec<u8>, u64), ArchiveError> {
+    let max = state_max + 2 * FILE_BYTES_MAX;
+    let decoder = GzDecoder::new(io::BufReader::new(archive)).take(max as u64 + 1);
+    let mut plain = Decompressed { decoder, error: None };
+    let (mut meta, mut sums) = (Vec::new(), Vec::new());
+    let outputs = [
+        (META, &mut meta as &mut dyn Write, FILE_BYTES_MAX),
+        (SUMS, &mut sums, FILE_BYTES_MAX),
+        (STATE, state, state_max),
+    ];
+    let files = extract(&mut plain, outputs);
+    // The compressed stream ends with a checksum of its own. `plain` keeps the error.
+    drop(io::copy(&mut plain, &mut io::sink()));
+    if let Some(why) = plain.error {
+        return Err(ArchiveError::Gzip(why));
+    }
+    if plain.decoder.limit() == 0 {
+        return Err(ArchiveError::TooLarge { name: "the archive".to_owned(), max });
+    }
+    let files = files?;
+    compare(&files, &String::from_utf8_lossy(&sums))?;
+    Ok((meta, files.get(STATE).map_or(0, |file| file.length)))
+}
+
+/// What was found of one file.
+struct File {
+    sum: String,
+    length: u64,
+}
+
+/// Copies each file to the output with its name, up to the given length.
+fn extract(
+    plain: impl Read,
+    mut outputs: [(&'static str, &mut dyn Write, usize); 3],
+) -> Result<BTreeMap<&'static str, File>, ArchiveError> {
+    let unread = |why: io::Error| ArchiveError::Tar(why.to_string());
+    let mut files = BTreeMap::new();
+    for entry in tar::Archive::new(plain).entries().map_err(unread)? {
+        let entry = entry.map_err(unread)?;
+        let found = entry.path().map_err(unread)?.to_string_lossy().into_owned();
+        let Some((name, output, max)) = outputs.iter_mut().find(|(name, ..)| *name == found) else {
+            return Err(ArchiveError::Unexpected(found));
+        };
+        if files.contains_key(name) {
+            return Err(ArchiveError::Tar(format!("file {name:?} comes twice")));
+        }
+        // A sparse file can be much longer than its bytes in the archive, so each file has a limit too.
+        let mut summed = Summed { output: &mut **output, digest: Sha256::new() };
+        let length = io::copy(&mut entry.take(*max as u64 + 1), &mut summed).map_err(unread)?;
+        if length > *max as u64 {
+            return Err(ArchiveError::TooLarge { name: found, max: *max });
+        }
+        files.insert(*name, File { sum: format!("{:x}", summed.digest.finalize()), length });
+    }
+    Ok(files)
+}
+
+/// Checks that both files are listed with their checksums, and that every listed file exists.
+fn compare(files: &BTreeMap<&'static str, File>, sums: &str) -> Result<(), ArchiveError> {
+    let listed: BTreeMap<_, _> = sums
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .map(|(sum, name)| (name.trim(), sum))
+        .collect();
+    let mut needed = [SUMS, META, STATE].into_iter().chain(listed.keys().copied());
+    if let Some(name) = needed.find(|name| !files.contains_key(name)) {
+        return Err(ArchiveError::Missing(name.to_owned()));
+    }
+    for (name, file) in files.iter().filter(|(name, _)| **name != SUMS) {
+        let sum = listed.get(name).ok_or(ArchiveError::NoSum(name))?;
+        if !sum.eq_ignore_ascii_case(&file.sum) {
+            return Err(ArchiveError::Sum(name));
+        }
+    }
+    Ok(())
+}
+
+/// The decompressed stream. It keeps its first error in Go's words, to tell it from those of the tar file.
+struct Decompressed<R> {
+    decoder: io::Take<GzDecoder<R>>,
+    error: Option<String>,
+}
+
+impl<R: io::BufRead> Read for Decompressed<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let read = self.decoder.read(into);
+        let has_header = self.decoder.get_ref().header().is_some();
+        read.inspect_err(|error| {
+            self.error.get_or_insert_with(|| match error.kind() {
+                io::ErrorKind::UnexpectedEof => "unexpected EOF".to_owned(),
+                io::ErrorKind::InvalidInput if !has_header => "gzip: invalid header".to_owned(),
+                _ => error.to_string(),
+            });
+        })
+    }
+}
+
+/// Computes the checksum of what is written to `output`.
+struct Summed<'a> {
+    output: &'a mut dyn Write,
+    digest: Sha256,
+}
+
+impl Write for Summed<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.digest.update(bytes);
+        self.output.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
+}
+
+/// Reads bytes piece by piece, and calls the function before each piece.
+pub(super) struct Pausing<'a>(pub(super) &'a [u8], pub(super) fn());
+
+impl Read for Pausing<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.1();
+        self.0.read(into)
+    }
+}

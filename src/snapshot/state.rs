@@ -1,0 +1,52 @@
+//! Portolan's format of `state.bin`: a magic line, then the parts of a [`Backup`].
+
+use super::archive::{self, ArchiveError, Pausing};
+use super::consul::{self, LeftOut};
+use crate::model::Backup;
+use crate::{codec, limits};
+
+/// The first line of `state.bin`.
+pub(super) const MAGIC: &[u8] = b"portolan state 2\n";
+
+/// Encodes `state.bin`: the magic line, then the parts of the backup. Four bytes before each part
+/// contain its length.
+pub(crate) fn state_bytes(backup: &Backup, pause: fn()) -> Vec<u8> {
+    let mut out = MAGIC.to_vec();
+    for part in backup.parts(limits::BACKUP_PART_BYTES) {
+        pause();
+        let bytes = codec::encode(&part);
+        let length = u32::try_from(bytes.len()).expect("a part is far below four gigabytes");
+        out.extend(length.to_be_bytes());
+        out.extend(bytes);
+    }
+    out
+}
+
+/// Checks the checksums of an archive of Portolan or Consul, and decodes its state. Also returns
+/// how many of Consul's records were not imported.
+pub(crate) fn unpack(packed: &[u8], pause: fn()) -> Result<(Backup, LeftOut), ArchiveError> {
+    let (mut bytes, max) = (Vec::new(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
+    archive::read(Pausing(packed, pause), &mut bytes, max)?;
+    if consul::is_consul_state(&bytes) {
+        return Ok(consul::read(&bytes)?);
+    }
+    Ok((state(&bytes, pause)?, LeftOut::default()))
+}
+
+/// Decodes a `state.bin` that Portolan saved.
+pub(super) fn state(bytes: &[u8], pause: fn()) -> Result<Backup, ArchiveError> {
+    let mut rest = bytes.strip_prefix(MAGIC).ok_or(ArchiveError::Foreign)?;
+    let cut = || ArchiveError::State("cut short".to_owned());
+    let mut whole = Backup::default();
+    while !rest.is_empty() {
+        pause();
+        let (length, behind) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
+        let length = usize::try_from(u32::from_be_bytes(*length)).ok().ok_or_else(cut)?;
+        let (record, behind) = behind.split_at_checked(length).ok_or_else(cut)?;
+        let part: Backup =
+            codec::decode(record).map_err(|why| ArchiveError::State(why.to_string()))?;
+        whole.append(part);
+        rest = behind;
+    }
+    Ok(whole)
+}

@@ -1,0 +1,106 @@
+//! Writes the archive of a snapshot, which `consul snapshot inspect` can read.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::archive::{META, Pausing, STATE, SUMS};
+use super::state::state_bytes;
+use crate::model::{Backup, Server};
+
+/// The facts about the saved cluster that `meta.json` contains.
+pub(crate) struct Peers {
+    /// The servers of the cluster.
+    pub(crate) servers: Vec<Server>,
+    /// The term of Raft.
+    pub(crate) term: u64,
+    /// The index of the store.
+    pub(crate) index: u64,
+    /// When the snapshot was made, in seconds since 1970 by this host's clock.
+    pub(crate) seconds: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct MetaJson<'a> {
+    version: u8,
+    #[serde(rename = "ID")]
+    id: String,
+    index: u64,
+    term: u64,
+    peers: String,
+    configuration: ConfigurationJson<'a>,
+    configuration_index: u64,
+    size: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ConfigurationJson<'a> {
+    servers: Vec<ServerJson<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServerJson<'a> {
+    suffrage: u8,
+    #[serde(rename = "ID")]
+    id: &'a str,
+    address: &'a str,
+}
+
+/// Makes the archive of a backup.
+pub(crate) fn pack(backup: &Backup, peers: &Peers, pause: fn()) -> Vec<u8> {
+    packed(&state_bytes(backup, pause), peers, pause)
+}
+
+/// Makes the archive of an encoded state, see [`state_bytes`].
+pub(crate) fn packed(state: &[u8], peers: &Peers, pause: fn()) -> Vec<u8> {
+    let mut meta = meta_json(peers, state.len());
+    meta.push(b'\n');
+    let sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta, pause), sum(state, pause));
+    let packer = GzEncoder::new(Vec::with_capacity(state.len() / 2), Compression::fast());
+    let mut files = tar::Builder::new(packer);
+    for (name, bytes) in [(META, &meta[..]), (STATE, state), (SUMS, sums.as_bytes())] {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(peers.seconds);
+        header.set_cksum();
+        files.append_data(&mut header, name, Pausing(bytes, pause)).expect("a vector takes all");
+    }
+    let packer = files.into_inner().expect("a vector takes all");
+    packer.finish().expect("a vector takes all")
+}
+
+pub(super) fn meta_json(peers: &Peers, size: usize) -> Vec<u8> {
+    let addresses = peers.servers.iter().map(|server| rmpv::Value::from(server.address.as_str()));
+    let mut packed = Vec::new();
+    rmpv::encode::write_value(&mut packed, &addresses.collect()).expect("a vector takes all");
+    let servers = peers.servers.iter().map(|server| ServerJson {
+        suffrage: u8::from(!server.voter),
+        id: &server.id,
+        address: &server.address,
+    });
+    let meta = MetaJson {
+        version: 1,
+        id: format!("{}-{}-{}", peers.term, peers.index, peers.seconds * 1000),
+        index: peers.index,
+        term: peers.term,
+        peers: STANDARD.encode(packed),
+        configuration: ConfigurationJson { servers: servers.collect() },
+        configuration_index: 1,
+        size,
+    };
+    serde_json::to_vec(&meta).expect("these types can be JSON")
+}
+
+/// Returns the SHA-256 checksum in hexadecimal digits.
+pub(super) fn sum(bytes: &[u8], pause: fn()) -> String {
+    let mut digest = Sha256::new();
+    std::io::copy(&mut Pausing(bytes, pause), &mut digest).expect("a digest takes all");
+    format!("{:x}", digest.finalize())
+}
