@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use procfs::{Current as _, Uptime};
+
 /// Maximum number of bytes that are read from a file in `/proc`. Even on a host with a thousand
 /// processors, these files are shorter.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -91,16 +93,13 @@ pub fn host(data: &Path) -> Host {
     };
     let release = pairs(&text("/etc/os-release"), '=');
     let word = |name: &str| release.get(name).map_or("", |it| it.trim_matches('"')).to_owned();
-    let seconds = text("/proc/uptime");
-    let stat = text("/proc/stat");
-    let boot = stat.lines().find_map(|line| line.strip_prefix("btime "));
     let mut host = Host {
         memory: Memory(memory(&text("/proc/meminfo"))),
         cpus: cpus(&text("/proc/cpuinfo")),
         name: text("/proc/sys/kernel/hostname").trim().to_owned(),
-        uptime: seconds.split('.').next().and_then(|it| it.parse().ok()).unwrap_or_default(),
-        boot_time: boot.and_then(|boot| boot.trim().parse().ok()).unwrap_or_default(),
-        processes: processes(),
+        uptime: Uptime::current().map_or(0, |found| found.uptime_duration().as_secs()),
+        boot_time: procfs::boot_time_secs().unwrap_or_default(),
+        processes: procfs::process::all_processes().map_or(0, |all| all.flatten().count() as u64),
         platform: word("ID"),
         platform_family: word("ID_LIKE"),
         platform_version: word("VERSION_ID"),
@@ -146,14 +145,6 @@ fn memory(text: &str) -> BTreeMap<String, u64> {
 fn cpus(text: &str) -> Vec<Cpu> {
     let blocks = text.split("\n\n").map(|block| pairs(block, ':'));
     blocks.filter(|rows| rows.contains_key("processor")).map(Cpu).collect()
-}
-
-fn processes() -> u64 {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let is_process = |name: &std::ffi::OsStr| {
-        name.to_str().is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_digit()))
-    };
-    entries.filter(|entry| is_process(&entry.file_name())).fold(0, |count, _| count + 1)
 }
 
 fn disk(found: &rustix::fs::StatVfs) -> Disk {
