@@ -1,4 +1,4 @@
-//! The servers of one system on loopback addresses, from an empty disk to the end.
+//! Starts, inspects and stops the servers of one system, on loopback addresses.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,54 +13,54 @@ use tokio::time::{Instant, sleep};
 
 use crate::consul;
 use crate::etcd;
-use crate::machine::{self, Disk, Effort, Memory};
-use crate::rows::Work;
+use crate::machine::{self, Disk, Memory, Usage};
+use crate::rows::Workload;
 use crate::unbound;
 
 /// Port of the DNS server.
 pub(crate) const DNS_PORT: u16 = 8600;
-/// Longest time from start to a leader that all know.
-const START_PATIENCE: Duration = Duration::from_mins(1);
-/// Longest time from a start on a full disk to the same.
-const RESTART_PATIENCE: Duration = Duration::from_mins(10);
-/// Pause between two looks at something that is not ready.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// Bytes shown of the log of a server that died.
+/// Longest time from the start until all servers report the same leader.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Longest time from a restart with data until all servers report the same leader.
+const RESTART_TIMEOUT: Duration = Duration::from_mins(10);
+/// Pause between two checks of whether the servers are ready.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How many bytes of its log are shown when a server has exited.
 const LOG_TAIL_BYTES: usize = 1_000;
 
 /// A system that can be measured.
 #[derive(Clone, Debug)]
 pub(crate) struct System {
-    /// How the table calls it.
+    /// Its name in the table.
     pub(crate) name: &'static str,
-    /// What it speaks.
+    /// Its protocol and command line.
     pub(crate) kind: Kind,
     /// Its program, as an absolute path.
     pub(crate) program: PathBuf,
-    /// The first three bytes of its servers' addresses; they end in 1, 2 and 3, or only in 1.
+    /// The first three bytes of its servers' addresses. The last byte counts from 1.
     pub(crate) net: [u8; 3],
-    /// Instances that it is given at its start if nobody can register them.
+    /// How many service instances its configuration has, if it has no API to register them.
     pub(crate) instances: u32,
 }
 
-/// What a system speaks, and what its command line looks like.
+/// The protocol and the command line of a system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Consul's HTTP and DNS: ours and Consul itself.
+    /// Consul's HTTP API and DNS. Portolan is of this kind too.
     Consul,
     /// etcd's gRPC.
     Etcd,
-    /// DNS alone, from a configuration.
+    /// Only DNS, with records from a configuration file.
     Unbound,
 }
 
 impl Kind {
-    /// Whether a system of this kind can do such work at all.
-    pub(crate) fn takes(self, work: Work) -> bool {
+    /// Whether a system of this kind can serve the workload.
+    pub(crate) fn supports(self, workload: Workload) -> bool {
         match self {
             Self::Consul => true,
-            Self::Etcd => work != Work::Srv,
-            Self::Unbound => work == Work::Srv,
+            Self::Etcd => workload != Workload::Srv,
+            Self::Unbound => workload == Workload::Srv,
         }
     }
 
@@ -73,7 +73,7 @@ impl Kind {
         match self {
             Self::Consul => consul::write_all(api, batch).await,
             Self::Etcd => etcd::write_all(api, batch).await,
-            Self::Unbound => anyhow::bail!("{api}: holds no keys"),
+            Self::Unbound => anyhow::bail!("{api}: this system stores no keys"),
         }
     }
 
@@ -85,7 +85,7 @@ impl Kind {
         }
     }
 
-    /// What makes the program tell its version.
+    /// The argument that makes the program print its version.
     fn version(self) -> &'static str {
         match self {
             Self::Consul => "version",
@@ -94,7 +94,7 @@ impl Kind {
         }
     }
 
-    /// How many servers a cluster has: the three that a store needs, or one that only answers.
+    /// How many servers a cluster has.
     fn servers(self) -> usize {
         match self {
             Self::Consul | Self::Etcd => 3,
@@ -102,8 +102,8 @@ impl Kind {
         }
     }
 
-    /// Whether it holds the data set, so that its memory says something.
-    pub(crate) fn stores(self) -> bool {
+    /// Whether it stores the data set. Only then is its memory worth comparing.
+    pub(crate) fn is_store(self) -> bool {
         self.servers() > 1
     }
 
@@ -115,8 +115,8 @@ impl Kind {
         }
     }
 
-    /// Whether a server takes a write, or whatever it takes.
-    async fn try_out(self, api: SocketAddr) -> anyhow::Result<()> {
+    /// Checks that a server accepts a write, or a connection if it is no store.
+    async fn probe(self, api: SocketAddr) -> anyhow::Result<()> {
         match self {
             Self::Consul => consul::write(api, "bench-ready", b"yes").await,
             Self::Etcd => etcd::write(api, "bench-ready", b"yes").await,
@@ -128,7 +128,7 @@ impl Kind {
     }
 }
 
-/// Running servers. Dropped, they are killed.
+/// Running servers. They are killed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     kind: Kind,
@@ -145,7 +145,7 @@ struct Server {
 }
 
 impl System {
-    /// The first line of what `version` prints.
+    /// The first line that the program prints when it is asked for its version.
     pub(crate) async fn version(&self) -> anyhow::Result<String> {
         let path = self.program.display();
         let output = self.command().arg(self.kind.version()).output();
@@ -167,7 +167,7 @@ impl System {
         }
     }
 
-    /// Its program; that of unbound finds the libraries that were unpacked beside it.
+    /// The command that runs the program. unbound needs the libraries that were unpacked beside it.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         let home = self.program.ancestors().nth(2).filter(|_| self.kind == Kind::Unbound);
@@ -180,59 +180,59 @@ impl System {
 }
 
 impl Cluster {
-    /// Starts the servers with data and logs under `dir`, whose former content goes, and returns
-    /// when all name the same leader and take a write.
+    /// Empties `dir` and starts the servers with their data and logs in it. Returns when all report
+    /// the same leader and accept a write.
     ///
     /// # Errors
-    /// If something else answers at the addresses, a server ends, or a minute passes.
+    /// If another program uses the addresses, a server exits, or a minute passes.
     pub(crate) async fn start(system: &System, dir: &Path) -> anyhow::Result<Self> {
         for ip in system.ips() {
             let api = SocketAddr::from((ip, system.kind.port()));
-            let taken = TcpStream::connect(api).await.is_ok();
-            anyhow::ensure!(!taken, "{api}: another program answers here; stop it first");
+            let in_use = TcpStream::connect(api).await.is_ok();
+            anyhow::ensure!(!in_use, "{api}: another program listens here; stop it first");
         }
         if dir.exists() {
             std::fs::remove_dir_all(dir).with_context(|| dir.display().to_string())?;
         }
         std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
         let mut cluster = Self { kind: system.kind, dir: dir.to_owned(), servers: Vec::new() };
-        let up = cluster.bring_up(system, dir).await;
+        let up = cluster.start_servers(system, dir).await;
         up.with_context(|| format!("{} does not start", system.name))?;
         Ok(cluster)
     }
 
-    async fn bring_up(&mut self, system: &System, dir: &Path) -> anyhow::Result<()> {
+    async fn start_servers(&mut self, system: &System, dir: &Path) -> anyhow::Result<()> {
         for ip in system.ips() {
             self.servers.push(Server::start(system, ip, dir)?);
-            // The others join the first. Were it not listening yet, Consul would try again after
-            // 30 s. etcd answers when two are there.
+            // The others join the first server. If it were not listening yet, Consul would retry
+            // only after 30 s. etcd can't be awaited here, because it needs two members to answer.
             if self.kind == Kind::Consul && self.servers.len() == 1 {
                 self.wait_for_api().await?;
             }
         }
-        self.wait(START_PATIENCE).await
+        self.wait(START_TIMEOUT).await
     }
 
-    /// Kills all at once, starts them on what their disks hold, and returns after how many seconds
-    /// all name the same leader and take a write.
+    /// Kills all servers and restarts them with their data. Returns the seconds until all report
+    /// the same leader and accept a write.
     pub(crate) async fn restart(&mut self, system: &System) -> anyhow::Result<f64> {
         for server in &mut self.servers {
             server.child.start_kill().context("cannot kill a server")?;
         }
         for server in &mut self.servers {
-            server.child.wait().await.context("cannot wait for a server's end")?;
+            server.child.wait().await.context("cannot wait for a server to exit")?;
         }
         let begin = Instant::now();
         self.servers.clear();
         for ip in system.ips() {
             self.servers.push(Server::start(system, ip, &self.dir)?);
         }
-        let up = self.wait(RESTART_PATIENCE).await;
-        up.with_context(|| format!("{} does not start again", system.name))?;
+        let up = self.wait(RESTART_TIMEOUT).await;
+        up.with_context(|| format!("{} does not restart", system.name))?;
         Ok(begin.elapsed().as_secs_f64())
     }
 
-    /// Kills all and waits until they are gone; there is nothing to save.
+    /// Kills all servers and waits until they have exited.
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
             server.child.kill().await.context("cannot kill a server")?;
@@ -240,31 +240,31 @@ impl Cluster {
         Ok(())
     }
 
-    /// What it speaks.
+    /// The protocol of the servers.
     pub(crate) fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The addresses of the clients' APIs, in order.
+    /// The address of each server's API for clients.
     pub(crate) fn apis(&self) -> Vec<SocketAddr> {
         self.servers.iter().map(|server| (server.ip, self.kind.port()).into()).collect()
     }
 
-    /// The address of the leader's API, if all servers name the same.
+    /// The address of the leader's API. Fails unless all servers report the same leader.
     pub(crate) async fn leader(&self) -> anyhow::Result<SocketAddr> {
         self.kind.leader(&self.apis()).await
     }
 
-    /// What all servers have cost so far.
-    pub(crate) fn effort(&self) -> anyhow::Result<Effort> {
-        let mut sum = Effort::default();
+    /// The resources that all servers together have used so far.
+    pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
+        let mut sum = Usage::default();
         for server in &self.servers {
-            sum = sum.and(machine::effort(server.pid)?);
+            sum = sum.plus(machine::usage(server.pid)?);
         }
         Ok(sum)
     }
 
-    /// What the disk under their data has done so far, for everybody, where that is counted.
+    /// The counters of the disk with the servers' data, if the kernel has any.
     pub(crate) fn disk(&self) -> Option<Disk> {
         machine::disk(&self.dir)
     }
@@ -274,45 +274,51 @@ impl Cluster {
         self.servers.iter().map(|server| machine::memory(server.pid)).collect()
     }
 
-    /// An error with the end of its log if a server is gone.
+    /// Fails if a server has exited. The error has the end of its log.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
             if let Some(status) = server.child.try_wait()? {
-                anyhow::bail!("{} ended with {status}; {}", server.ip, tail(&server.log));
+                anyhow::bail!("{} exited with {status}; {}", server.ip, tail(&server.log));
             }
         }
         Ok(())
     }
 
-    /// Returns when the first server takes connections.
+    /// Waits until the first server accepts connections.
     async fn wait_for_api(&mut self) -> anyhow::Result<()> {
         let begin = Instant::now();
         while TcpStream::connect(self.apis()[0]).await.is_err() {
             self.check_alive()?;
-            let late = begin.elapsed() > START_PATIENCE;
-            anyhow::ensure!(!late, "no api after a minute; {}", tail(&self.servers[0].log));
-            sleep(LOOK_AGAIN).await;
+            let late = begin.elapsed() > START_TIMEOUT;
+            anyhow::ensure!(
+                !late,
+                "the API does not listen after a minute; {}",
+                tail(&self.servers[0].log)
+            );
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn wait(&mut self, patience: Duration) -> anyhow::Result<()> {
+    async fn wait(&mut self, limit: Duration) -> anyhow::Result<()> {
         let begin = Instant::now();
         loop {
             self.check_alive()?;
             let Err(error) = self.ready().await else { return Ok(()) };
-            if begin.elapsed() > patience {
+            if begin.elapsed() > limit {
                 let logs = self.servers[0].log.display();
-                return Err(error.context(format!("not ready in time; logs beside {logs}")));
+                return Err(
+                    error.context(format!("not ready in time; see {logs} and the logs beside it"))
+                );
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn ready(&self) -> anyhow::Result<()> {
         self.leader().await?;
         for api in self.apis() {
-            self.kind.try_out(api).await?;
+            self.kind.probe(api).await?;
         }
         Ok(())
     }
@@ -337,12 +343,12 @@ impl Server {
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("{} does not start", system.program.display()))?;
-        let pid = child.id().expect("nobody waited for it yet");
+        let pid = child.id().expect("the process was just started");
         Ok(Self { child, pid, ip, log })
     }
 }
 
-/// The address of the DNS server beside another API.
+/// The address of the DNS server of the agent with this API address.
 pub(crate) fn dns_of(api: SocketAddr) -> SocketAddr {
     SocketAddr::new(api.ip(), DNS_PORT)
 }
@@ -358,13 +364,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_ends_is_told_with_its_log() {
+    async fn exited_server_is_reported_with_its_log() {
         let dir = std::env::temp_dir().join(format!("portolan-bench-{}", std::process::id()));
         let (kind, program) = (Kind::Consul, "/bin/echo".into());
         let system = System { name: "broken", kind, program, net: [127, 0, 99], instances: 0 };
         let error = Cluster::start(&system, &dir).await.unwrap_err();
         let text = format!("{error:#}");
-        assert!(text.starts_with("broken does not start: 127.0.99.1 ended with"), "{text}");
+        assert!(text.starts_with("broken does not start: 127.0.99.1 exited with"), "{text}");
         assert!(text.contains("agent -server -bootstrap-expect=3 -node=server1"), "{text}");
         std::fs::remove_dir_all(&dir).unwrap();
     }

@@ -1,4 +1,4 @@
-//! What is asked of ours and of Consul outside the measured rows, and how a server is started.
+//! The command line of Portolan and Consul, and the requests that prepare a measurement.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -7,16 +7,17 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::deadline::with_timeout;
 use crate::http::{Connection, request};
-use crate::patience::patiently;
 
 /// Port of the HTTP API.
 pub(crate) const HTTP_PORT: u16 = 8500;
-/// The same for both systems. Consul's default of 200 connections a client would refuse the load.
+/// Settings for both systems. Consul's default of 200 connections for each client would refuse the
+/// load.
 const SETTINGS: &str = "performance { raft_multiplier = 1 } \
      limits { http_max_conns_per_client = 10000 } disable_update_check = true";
 
-/// The command line of one of three servers, which join the first two.
+/// The command line of one of three servers. All join the first two.
 pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<String> {
     let mut line = ["agent", "-server", "-bootstrap-expect=3"].map(str::to_owned).to_vec();
     line.push(format!("-node=server{}", ip.octets()[3]));
@@ -28,20 +29,20 @@ pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<Stri
     line
 }
 
-/// The address of the leader's API, if all servers name the same.
+/// The address of the leader's API. Fails unless all servers report the same leader.
 pub(crate) async fn leader(apis: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
     let mut leader = None;
     for api in apis {
-        let other = named_leader(*api).await?;
+        let other = reported_leader(*api).await?;
         let leader = *leader.get_or_insert(other);
-        anyhow::ensure!(other == leader, "{api} names {other} as leader, not {leader}");
+        anyhow::ensure!(other == leader, "{api} reports {other} as leader, not {leader}");
     }
     Ok(SocketAddr::from((leader.context("no servers")?, HTTP_PORT)))
 }
 
 /// Writes one key.
 pub(crate) async fn write(api: SocketAddr, key: &str, value: &[u8]) -> anyhow::Result<()> {
-    ask(api, "PUT", &format!("/v1/kv/{key}"), value).await.map(drop)
+    send(api, "PUT", &format!("/v1/kv/{key}"), value).await.map(drop)
 }
 
 /// Writes several keys in one transaction.
@@ -51,12 +52,12 @@ pub(crate) async fn write_all(api: SocketAddr, batch: &[(String, Vec<u8>)]) -> a
         format!(r#"{{"KV":{{"Verb":"set","Key":"{key}","Value":"{value}"}}}}"#)
     });
     let body = format!("[{}]", sets.collect::<Vec<_>>().join(","));
-    ask(api, "PUT", "/v1/txn", body.as_bytes()).await.map(drop)
+    send(api, "PUT", "/v1/txn", body.as_bytes()).await.map(drop)
 }
 
-/// One request outside the measured rows, on a connection of its own; anything but 200 within ten
-/// seconds is an error.
-pub(crate) async fn ask(
+/// Sends one unmeasured request on a new connection. Fails unless the response has status 200 and
+/// arrives within ten seconds.
+pub(crate) async fn send(
     api: SocketAddr,
     method: &str,
     path: &str,
@@ -69,20 +70,22 @@ pub(crate) async fn ask(
         anyhow::ensure!(response.status == 200, "status {}: {text}", response.status);
         Ok(response.body.to_vec())
     };
-    patiently(exchange).await.with_context(|| format!("{method} http://{api}{path}"))
+    with_timeout(exchange).await.with_context(|| format!("{method} http://{api}{path}"))
 }
 
-/// The address of the leader that a server names.
-async fn named_leader(api: SocketAddr) -> anyhow::Result<Ipv4Addr> {
-    let body = ask(api, "GET", "/v1/status/leader", b"").await?;
+/// The address of the leader that a server reports.
+async fn reported_leader(api: SocketAddr) -> anyhow::Result<Ipv4Addr> {
+    let body = send(api, "GET", "/v1/status/leader", b"").await?;
     let text = String::from_utf8_lossy(&body);
     let leader: SocketAddr = text
         .trim()
         .trim_matches('"')
         .parse()
-        .with_context(|| format!("{api} knows no leader: {text}"))?;
+        .with_context(|| format!("{api} reports no leader: {text}"))?;
     match leader {
         SocketAddr::V4(leader) => Ok(*leader.ip()),
-        SocketAddr::V6(leader) => anyhow::bail!("{leader}: not one of the addresses we gave"),
+        SocketAddr::V6(leader) => {
+            anyhow::bail!("{leader}: the leader is not a server of this cluster")
+        }
     }
 }

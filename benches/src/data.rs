@@ -10,32 +10,31 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Kind, dns_of};
 use crate::consul;
-use crate::dns::Asker;
-use crate::rows::{SERVICE_INSTANCES, Work, service};
-use crate::source::{Random, key, value};
+use crate::dns::DnsClient;
+use crate::generator::{Random, key, value};
+use crate::rows::{SERVICE_INSTANCES, Workload, service};
 use crate::steps::Size;
 
 /// Writes in one transaction. Source: Consul HTTP API, Transactions: at most 64 operations; etcd
 /// takes 128.
 const BATCH_KEYS: u32 = 64;
-/// Transactions under way at once while the data set is loaded.
+/// Concurrent transactions while the data set is loaded.
 const LOADERS: u32 = 8;
-/// Registrations under way at once.
+/// Concurrent registrations while the data set is loaded.
 const REGISTRARS: u32 = 32;
 /// Nodes that instances are spread over.
 pub(crate) const NODES: u32 = 1_000;
-/// Longest time from registration to all instances in every server's DNS answers.
-const DNS_PATIENCE: Duration = Duration::from_secs(10);
-/// Pause between two looks at DNS.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// Longest time from the registrations until every server's DNS answers have all instances.
+const DNS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between two DNS queries while waiting for that.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Lets the data grow from one size to another and, where there is a catalogue, waits until every
-/// server answers with the last service: the same for every system, so the memory read after it
-/// stands on equal work.
+/// Adds data until the size is `to`. If the system has DNS, waits until every server resolves the
+/// last service, so that all systems have done the same work when their memory is read.
 pub(crate) async fn grow(cluster: &Cluster, from: Size, to: Size) -> anyhow::Result<()> {
     let (kind, apis) = (cluster.kind(), cluster.apis());
     let mut loaders = JoinSet::new();
-    for loader in (0..LOADERS).filter(|_| kind.stores()) {
+    for loader in (0..LOADERS).filter(|_| kind.is_store()) {
         let api = apis[loader as usize % apis.len()];
         loaders.spawn(fill_part(kind, api, loader, from.keys..to.keys));
     }
@@ -46,7 +45,7 @@ pub(crate) async fn grow(cluster: &Cluster, from: Size, to: Size) -> anyhow::Res
     while let Some(done) = loaders.join_next().await {
         done.context("a loader failed")?.context("cannot load the data")?;
     }
-    if kind.takes(Work::Srv) {
+    if kind.supports(Workload::Srv) {
         for api in apis {
             wait_for_dns(dns_of(api), to.services() - 1, SERVICE_INSTANCES).await?;
         }
@@ -54,7 +53,7 @@ pub(crate) async fn grow(cluster: &Cluster, from: Size, to: Size) -> anyhow::Res
     Ok(())
 }
 
-/// Every [`LOADERS`]th batch of keys, beginning with this loader's.
+/// Writes every [`LOADERS`]th batch of keys, starting at batch number `loader`.
 async fn fill_part(
     kind: Kind,
     api: SocketAddr,
@@ -71,7 +70,7 @@ async fn fill_part(
     Ok(())
 }
 
-/// Every [`REGISTRARS`]th instance, beginning with this registrar's.
+/// Registers every [`REGISTRARS`]th instance, starting at offset `registrar`.
 async fn register_part(
     api: SocketAddr,
     registrar: u32,
@@ -80,12 +79,12 @@ async fn register_part(
     let step = usize::try_from(REGISTRARS).expect("32");
     for number in (instances.start + registrar..instances.end).step_by(step) {
         let body = instance(number);
-        consul::ask(api, "PUT", "/v1/catalog/register", body.as_bytes()).await?;
+        consul::send(api, "PUT", "/v1/catalog/register", body.as_bytes()).await?;
     }
     Ok(())
 }
 
-/// A registration of one instance; those of one service are on nodes of their own.
+/// The body that registers one instance. The instances of a service are on different nodes.
 /// Source: Consul HTTP API, Catalog, "Register Entity".
 fn instance(number: u32) -> String {
     let (service, Node { name, address }) = (service(number / SERVICE_INSTANCES), node(number));
@@ -94,7 +93,7 @@ fn instance(number: u32) -> String {
     format!(r#"{{"Node":"{name}","Address":"{address}","Service":{{{id},"Port":{port}}}}}"#)
 }
 
-/// A node of the catalogue.
+/// A node of the catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     /// Its name.
@@ -115,23 +114,23 @@ pub(crate) fn port(instance: u32) -> u32 {
     20_000 + instance / NODES
 }
 
-/// Returns when a server's DNS has so many instances of the service with this number.
+/// Waits until a DNS server returns `instances` records for the service with this number.
 pub(crate) async fn wait_for_dns(
     server: SocketAddr,
     number: u32,
     instances: u32,
 ) -> anyhow::Result<()> {
-    let mut asker = Asker::open(server).await?;
+    let mut client = DnsClient::open(server).await?;
     let begin = Instant::now();
     loop {
-        let found = match asker.ask(number).await {
+        let found = match client.send(number).await {
             Ok(answer) if u32::from(answer.records) == instances => return Ok(()),
             Ok(answer) => format!("{} records instead of {instances}", answer.records),
             Err(error) => error,
         };
-        let late = begin.elapsed() > DNS_PATIENCE;
+        let late = begin.elapsed() > DNS_TIMEOUT;
         anyhow::ensure!(!late, "SRV {}.service.consul at {server}: {found}", service(number));
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! What is asked of etcd: its few messages, encoded and read by hand, and how a member is started.
+//! The command line of etcd, and the few messages of its API that the benchmark needs.
 //!
 //! Source: etcd v3.5, `rpc.proto` (KV and Maintenance); Protocol Buffers, "Encoding".
 
@@ -7,42 +7,43 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+use crate::deadline::with_timeout;
 use crate::grpc::{Connection, Head, framed};
-use crate::patience::patiently;
 
 /// Port of the clients' API.
 pub(crate) const CLIENT_PORT: u16 = 2379;
-/// Port of the members among themselves.
+/// Port for the traffic between members.
 const PEER_PORT: u16 = 2380;
-/// The write of one key.
+/// The method that writes one key.
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
-/// The read of one key.
+/// The method that reads one key.
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
-/// Several writes at once.
+/// The method that runs a transaction.
 const TXN: &str = "/etcdserverpb.KV/Txn";
-/// Who a member is and whom it follows.
+/// The method that returns the ids of a member and of its leader.
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-/// Every version of a key is kept, so a long run passes the default quota of 2 GiB and is refused
-/// from then on. This is the largest that etcd's own page on system limits suggests.
+/// etcd keeps every version of a key, so a long run would exceed the default quota of 2 GiB, and
+/// writes would fail. This is the largest quota that etcd's page on system limits suggests.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
-/// Groups of seven bits in the longest number.
-const NUMBER_BYTES_MAX: usize = 10;
+/// Length of the longest varint.
+const VARINT_BYTES_MAX: usize = 10;
 
-/// A field of a message: its number is beside it.
+/// The value of a field of a message.
 #[derive(Debug, PartialEq, Eq)]
 enum Field<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
 
-/// What a member says of itself.
+/// The ids of a member and of its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Status {
     member: u64,
     leader: u64,
 }
 
-/// The command line of one of three members; all else is etcd's default, syncing included.
+/// The command line of one of three members. All other settings are etcd's defaults, which sync
+/// every write.
 pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<String> {
     let name = |ip: &Ipv4Addr| format!("server{}", ip.octets()[3]);
     let peer = |ip: &Ipv4Addr| format!("{}=http://{ip}:{PEER_PORT}", name(ip));
@@ -61,42 +62,42 @@ pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<Stri
     ]
 }
 
-/// The address of the leader's API, if all members name the same.
+/// The address of the leader's API. Fails unless all members report the same leader.
 pub(crate) async fn leader(apis: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
     let mut members = Vec::with_capacity(apis.len());
     for api in apis {
-        let answer = ask(*api, STATUS, &[]).await?;
+        let answer = send(*api, STATUS, &[]).await?;
         members.push(status(&answer).with_context(|| format!("{api}: no status"))?);
     }
     let leader = members.first().context("no members")?.leader;
     for (api, member) in apis.iter().zip(&members) {
         let other = member.leader;
-        anyhow::ensure!(other == leader && other != 0, "{api} names {other:x} as its leader");
+        anyhow::ensure!(other == leader && other != 0, "{api} reports {other:x} as its leader");
     }
     let at = members.iter().position(|member| member.member == leader);
-    at.map(|at| apis[at]).with_context(|| format!("{leader:x} leads and is not one of ours"))
+    at.map(|at| apis[at]).with_context(|| format!("the leader {leader:x} is not in this cluster"))
 }
 
 /// Writes one key.
 pub(crate) async fn write(api: SocketAddr, key: &str, value: &[u8]) -> anyhow::Result<()> {
-    ask(api, PUT, &put(key, value)).await.map(drop)
+    send(api, PUT, &put(key, value)).await.map(drop)
 }
 
 /// Writes several keys in one transaction, without conditions.
 pub(crate) async fn write_all(api: SocketAddr, batch: &[(String, Vec<u8>)]) -> anyhow::Result<()> {
-    ask(api, TXN, &txn(batch)).await.map(drop)
+    send(api, TXN, &txn(batch)).await.map(drop)
 }
 
-/// One call outside the measured rows, on a connection of its own; anything but status 0 within
-/// ten seconds is an error.
-async fn ask(api: SocketAddr, method: &str, message: &[u8]) -> anyhow::Result<Vec<u8>> {
+/// Makes one unmeasured call on a new connection. Fails unless the response has status 0 and
+/// arrives within ten seconds.
+async fn send(api: SocketAddr, method: &str, message: &[u8]) -> anyhow::Result<Vec<u8>> {
     let call = async {
         let mut connection = Connection::open(api).await?;
         let answer = connection.call(&Head::new(api, method), &framed(message)).await?;
         anyhow::ensure!(answer.status == 0, "gRPC status {}", answer.status);
         Ok(answer.message.to_vec())
     };
-    patiently(call).await.with_context(|| format!("{method} at {api}"))
+    with_timeout(call).await.with_context(|| format!("{method} at {api}"))
 }
 
 /// `PutRequest`: the key is field 1, the value field 2.
@@ -114,16 +115,16 @@ pub(crate) fn range(key: &str) -> Vec<u8> {
     out
 }
 
-/// The same with field 7, `serializable`: the member answers from what it has.
+/// `RangeRequest` with field 7, `serializable`: the member answers from its local state.
 pub(crate) fn serializable_range(key: &str) -> Vec<u8> {
     let mut out = range(key);
-    put_number(&mut out, 7 << 3);
-    put_number(&mut out, 1);
+    put_varint(&mut out, 7 << 3);
+    put_varint(&mut out, 1);
     out
 }
 
-/// `TxnRequest`: field 2 is what to do when all conditions hold, and there are none; in each of
-/// these, field 2 is a put.
+/// `TxnRequest` without conditions. Field 2 has the operations to run on success, and field 2 of an
+/// operation is a put.
 fn txn(batch: &[(String, Vec<u8>)]) -> Vec<u8> {
     let mut out = Vec::new();
     for (key, value) in batch {
@@ -145,15 +146,16 @@ fn status(message: &[u8]) -> Option<Status> {
     Some(Status { member, leader })
 }
 
-/// The first field of this number; none as well if the message breaks off before it.
+/// The first field with this number. `None` if there is none, or the message is truncated before
+/// it.
 fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
     while !message.is_empty() {
-        let tag = take_number(&mut message)?;
+        let tag = take_varint(&mut message)?;
         let found = match tag & 7 {
-            0 => Field::Number(take_number(&mut message)?),
+            0 => Field::Number(take_varint(&mut message)?),
             1 => Field::Bytes(message.split_off(..8)?),
             2 => {
-                let length = usize::try_from(take_number(&mut message)?).ok()?;
+                let length = usize::try_from(take_varint(&mut message)?).ok()?;
                 Field::Bytes(message.split_off(..length)?)
             }
             5 => Field::Bytes(message.split_off(..4)?),
@@ -167,13 +169,13 @@ fn field(mut message: &[u8], wanted: u64) -> Option<Field<'_>> {
 }
 
 fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
-    put_number(out, field << 3 | 2);
-    put_number(out, bytes.len() as u64);
+    put_varint(out, field << 3 | 2);
+    put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// A number in groups of seven bits, the lowest first.
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
+/// Appends a varint: groups of seven bits, the lowest first.
+fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number > 0x7f {
         out.push(u8::try_from(number & 0x7f).expect("seven bits") | 0x80);
         number >>= 7;
@@ -181,9 +183,9 @@ fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(u8::try_from(number).expect("seven bits"));
 }
 
-fn take_number(from: &mut &[u8]) -> Option<u64> {
+fn take_varint(from: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
-    for group in 0..NUMBER_BYTES_MAX {
+    for group in 0..VARINT_BYTES_MAX {
         let byte = from.split_off_first()?;
         number |= u64::from(byte & 0x7f) << (7 * group);
         if byte & 0x80 == 0 {
@@ -198,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_as_protobuf_draws_them() {
+    fn messages_have_the_wire_format_of_protobuf() {
         assert_eq!(put("ab", b"xyz"), *b"\x0a\x02ab\x12\x03xyz");
         assert_eq!(range("ab"), *b"\x0a\x02ab");
         assert_eq!(serializable_range("ab"), *b"\x0a\x02ab\x38\x01");
@@ -226,16 +228,16 @@ mod tests {
     }
 
     #[test]
-    fn numbers_come_back() {
+    fn varints_round_trip() {
         for number in [0, 1, 127, 128, 16_384, u64::MAX] {
             let mut bytes = Vec::new();
-            put_number(&mut bytes, number);
-            assert_eq!(take_number(&mut bytes.as_slice()), Some(number));
+            put_varint(&mut bytes, number);
+            assert_eq!(take_varint(&mut bytes.as_slice()), Some(number));
         }
     }
 
     #[test]
-    fn a_member_knows_all_three() {
+    fn initial_cluster_lists_the_members() {
         let ips = [1, 2, 3].map(|last| Ipv4Addr::new(127, 0, 4, last));
         let line = arguments(&ips, ips[1], Path::new("/d")).join(" ");
         assert!(line.starts_with("--name=server2 --data-dir=/d --initial-cluster=server1=http://127.0.4.1:2380,server2=http://127.0.4.2:2380,"), "{line}");

@@ -1,6 +1,6 @@
-//! Small arithmetic on measurements, and how figures are written.
+//! Statistics of measurements, and the formatting of numbers.
 
-/// A count as a float; exact up to 2^53, far above what a run can count.
+/// Converts a count to a float. This is exact up to 2^53, far above any count of a run.
 #[expect(clippy::cast_precision_loss, reason = "counts of a run stay far below 2^53")]
 pub(crate) fn float(count: u64) -> f64 {
     count as f64
@@ -11,18 +11,18 @@ pub(crate) fn per(whole: f64, parts: f64) -> f64 {
     if parts > 0.0 { whole / parts } else { 0.0 }
 }
 
-/// Median with the least and the greatest of several runs.
+/// The median, minimum and maximum of several runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
-    /// The middle value; of an even number of runs, the mean of the two in the middle.
+    /// The middle value, or the mean of the two middle values.
     pub(crate) median: f64,
-    /// The least.
+    /// The minimum.
     pub(crate) min: f64,
-    /// The greatest.
+    /// The maximum.
     pub(crate) max: f64,
 }
 
-/// The spread of some values; none of no values.
+/// The spread of the values, or `None` if there are none.
 pub(crate) fn spread(values: impl IntoIterator<Item = f64>) -> Option<Spread> {
     let mut sorted: Vec<f64> = values.into_iter().collect();
     sorted.sort_by(f64::total_cmp);
@@ -32,7 +32,7 @@ pub(crate) fn spread(values: impl IntoIterator<Item = f64>) -> Option<Spread> {
     Some(Spread { median: f64::midpoint(sorted[lower], sorted[upper]), min, max })
 }
 
-/// Three significant digits or so: `12,345`, `12.3`, `1.23`, `0.012`.
+/// Formats a number with at least about three digits: `12,345`, `12.3`, `1.23`, `0.012`.
 pub(crate) fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 99.95 => thousands(value),
@@ -42,12 +42,22 @@ pub(crate) fn short(value: f64) -> String {
     }
 }
 
-/// A count, in full.
+/// Formats a number like [`short`], without trailing zeros after the point.
+pub(crate) fn trimmed(value: f64) -> String {
+    let text = short(value);
+    if text.contains('.') {
+        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+    } else {
+        text
+    }
+}
+
+/// Formats a count with all its digits.
 pub(crate) fn whole(count: u32) -> String {
     thousands(f64::from(count))
 }
 
-/// A whole number with a comma before every third digit.
+/// Rounds to an integer and separates the thousands with commas.
 fn thousands(value: f64) -> String {
     let digits = format!("{value:.0}");
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);

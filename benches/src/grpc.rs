@@ -1,8 +1,8 @@
-//! As little gRPC as a load generator needs: one HTTP/2 connection, one call at a time.
+//! A minimal gRPC client: one HTTP/2 connection, one call at a time.
 //!
-//! Messages are bytes that the caller encoded. The task that calls also drives the connection, so
-//! that a call costs no hop between tasks; between calls nothing is read, which a server allows
-//! for longer than any pause of ours. Source: gRPC, "gRPC over HTTP2".
+//! The caller encodes the messages. The calling task also drives the connection, which saves a
+//! switch between tasks for each call. Nothing is read between calls; servers tolerate that for
+//! longer than the benchmark ever pauses. Source: gRPC, "gRPC over HTTP2".
 
 use std::future::poll_fn;
 use std::io::{self, Error, ErrorKind};
@@ -14,48 +14,48 @@ use h2::client::SendRequest;
 use http_crate::{HeaderMap, Method, Request, StatusCode, Version, header};
 use tokio::net::TcpStream;
 
-/// Bytes before a message: whether it is compressed, and its length.
+/// Length of the prefix of a message: a flag for compression, and the length.
 pub(crate) const FRAME_BYTES: usize = 5;
-/// Longest answer that is read; ours are of some hundred bytes.
+/// Longest answer that is read. Those of the benchmark have a few hundred bytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A connection to one server.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    calls: SendRequest<Bytes>,
-    wire: h2::client::Connection<TcpStream, Bytes>,
+    sender: SendRequest<Bytes>,
+    driver: h2::client::Connection<TcpStream, Bytes>,
     body: Vec<u8>,
 }
 
-/// How a call ended.
+/// The result of a call.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Answer<'a> {
-    /// The code of gRPC; zero is good. Source: gRPC, "Status codes".
+    /// The status code; zero means success. Source: gRPC, "Status codes".
     pub(crate) status: u16,
     /// The message, without its frame; empty after a failure.
     pub(crate) message: &'a [u8],
 }
 
 impl Connection {
-    /// Connects to `server` and greets it.
+    /// Connects to `server` and does the HTTP/2 handshake.
     pub(crate) async fn open(server: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
-        let (calls, wire) = h2::client::handshake(stream).await.map_err(broken)?;
-        Ok(Self { calls, wire, body: Vec::new() })
+        let (sender, driver) = h2::client::handshake(stream).await.map_err(io_error)?;
+        Ok(Self { sender, driver, body: Vec::new() })
     }
 
-    /// Sends a framed message and returns once the whole answer is here.
+    /// Sends a framed message and waits for the whole answer.
     ///
-    /// After an error, or when dropped half-way, the connection is of no further use.
+    /// The connection can't be used after an error, or after this future was dropped.
     pub(crate) async fn call(&mut self, head: &Head, framed: &[u8]) -> io::Result<Answer<'_>> {
         let message = Bytes::copy_from_slice(framed);
-        // Both are dropped together, with the connection: neither can be lost half-way.
+        // Cancelling a branch is safe: the connection is discarded if the call does not finish.
         let status = tokio::select! {
             biased;
-            status = unary(&mut self.calls, head, message, &mut self.body) => status?,
-            ended = &mut self.wire => {
-                ended.map_err(broken)?;
+            status = unary(&mut self.sender, head, message, &mut self.body) => status?,
+            ended = &mut self.driver => {
+                ended.map_err(io_error)?;
                 return Err(Error::new(ErrorKind::UnexpectedEof, "closed before the answer"));
             }
         };
@@ -64,15 +64,16 @@ impl Connection {
     }
 }
 
-/// What stands before every call of one method, built once.
+/// The request headers for all calls of one method, built once.
 #[derive(Clone, Debug)]
 pub(crate) struct Head(Request<()>);
 
 impl Head {
-    /// The head of calls of `method`, as in `/package.Service/Method`, to `server`.
+    /// The headers for calls of `method` on `server`. A method looks like
+    /// `/package.Service/Method`.
     ///
     /// # Panics
-    /// If `method` is no path: methods come from this program alone.
+    /// If `method` is not a valid path. All methods come from this program.
     pub(crate) fn new(server: SocketAddr, method: &str) -> Self {
         let request = Request::builder()
             .method(Method::POST)
@@ -85,10 +86,10 @@ impl Head {
     }
 }
 
-/// A message behind its frame, uncompressed.
+/// Puts the gRPC prefix before an uncompressed message.
 ///
 /// # Panics
-/// If it is longer than 4 GiB: messages come from this program alone.
+/// If the message is longer than 4 GiB. All messages come from this program.
 pub(crate) fn framed(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).expect("a message is shorter than 4 GiB");
     let mut out = Vec::with_capacity(FRAME_BYTES + message.len());
@@ -98,34 +99,34 @@ pub(crate) fn framed(message: &[u8]) -> Vec<u8> {
     out
 }
 
-/// One call; its answer, frame and all, is left in `body`, and its status returned.
+/// Makes one call and returns its status. Leaves the answer, with its prefix, in `body`.
 async fn unary(
-    calls: &mut SendRequest<Bytes>,
+    sender: &mut SendRequest<Bytes>,
     head: &Head,
     message: Bytes,
     body: &mut Vec<u8>,
 ) -> io::Result<u16> {
     body.clear();
-    poll_fn(|context| calls.poll_ready(context)).await.map_err(broken)?;
-    let (answer, mut sending) = calls.send_request(head.0.clone(), false).map_err(broken)?;
-    sending.send_data(message, true).map_err(broken)?;
-    let answer = answer.await.map_err(broken)?;
+    poll_fn(|context| sender.poll_ready(context)).await.map_err(io_error)?;
+    let (answer, mut sending) = sender.send_request(head.0.clone(), false).map_err(io_error)?;
+    sending.send_data(message, true).map_err(io_error)?;
+    let answer = answer.await.map_err(io_error)?;
     if answer.status() != StatusCode::OK {
         return Err(invalid(&format!("HTTP status {}", answer.status().as_u16())));
     }
     if let Some(status) = status(answer.headers()) {
-        return Ok(status); // such an answer has no body
+        return Ok(status); // A status in the headers means that there is no body.
     }
     let mut receiving = answer.into_body();
     read(&mut receiving, body).await?;
-    let trailers = receiving.trailers().await.map_err(broken)?;
+    let trailers = receiving.trailers().await.map_err(io_error)?;
     trailers.as_ref().and_then(status).ok_or_else(|| invalid("an answer without a status"))
 }
 
 async fn read(receiving: &mut RecvStream, body: &mut Vec<u8>) -> io::Result<()> {
     while let Some(part) = receiving.data().await {
-        let part = part.map_err(broken)?;
-        receiving.flow_control().release_capacity(part.len()).map_err(broken)?;
+        let part = part.map_err(io_error)?;
+        receiving.flow_control().release_capacity(part.len()).map_err(io_error)?;
         body.extend_from_slice(&part);
         if body.len() > ANSWER_BYTES_MAX {
             return Err(invalid("answer longer than 4 MiB"));
@@ -138,7 +139,7 @@ fn status(headers: &HeaderMap) -> Option<u16> {
     headers.get("grpc-status")?.to_str().ok()?.parse().ok()
 }
 
-fn broken(error: h2::Error) -> Error {
+fn io_error(error: h2::Error) -> Error {
     if error.is_io() {
         error.into_io().expect("an error of the socket")
     } else {
@@ -157,12 +158,13 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn a_frame_says_the_length() {
+    fn frame_starts_with_the_length() {
         assert_eq!(framed(b"abc"), *b"\0\0\0\0\x03abc");
         assert_eq!(framed(b""), [0; 5]);
     }
 
-    /// Answers calls one by one: a message with a status behind it, or a status alone.
+    /// Answers each call with a message and a status, or only with a status if the message is
+    /// empty.
     async fn serve(listener: TcpListener, answers: [(&'static [u8], &'static str); 3]) {
         let (stream, _) = listener.accept().await.unwrap();
         let mut server = h2::server::handshake(stream).await.unwrap();

@@ -1,83 +1,45 @@
-//! Latencies in logarithmic buckets: at most 0.8 % off, fixed memory, cheap to record and merge.
+//! A histogram of latencies, with fixed memory and an error below 1 %.
 
 use std::time::Duration;
 
-/// Buckets of one power of two, and the last value, plus one, that has a bucket of its own.
-const STEPS: u64 = 128;
-/// Powers of two in [`STEPS`].
-const STEP_BITS: u32 = STEPS.trailing_zeros();
-/// Longest latency told apart, in nanoseconds: 2^36 - 1, 68 seconds.
+/// Longest latency that is recorded exactly, in nanoseconds: 68 seconds.
 const NANOS_MAX: u64 = (1 << 36) - 1;
-/// Buckets in all.
-const SLOTS: usize = slot(NANOS_MAX) + 1;
+/// Significant decimal digits of a recorded latency. Each worker has a histogram, and a third digit
+/// would raise its size from 30 KB to 220 KB.
+const DIGITS: u8 = 2;
 
 /// Counts of latencies.
 #[derive(Clone, Debug)]
-pub(crate) struct Histogram {
-    counts: Vec<u64>,
-    total: u64,
-}
+pub(crate) struct Histogram(hdrhistogram::Histogram<u64>);
 
 impl Default for Histogram {
     fn default() -> Self {
-        Self { counts: vec![0; SLOTS], total: 0 }
+        let nanos = hdrhistogram::Histogram::new_with_max(NANOS_MAX, DIGITS);
+        Self(nanos.expect("the bounds are valid"))
     }
 }
 
 impl Histogram {
-    /// Counts one latency; what is longer than 68 seconds counts as 68 seconds.
+    /// Records one latency. A latency above 68 seconds counts as 68 seconds.
     pub(crate) fn record(&mut self, latency: Duration) {
-        let nanos = u64::try_from(latency.as_nanos()).unwrap_or(NANOS_MAX).min(NANOS_MAX);
-        self.counts[slot(nanos)] += 1;
-        self.total += 1;
+        self.0.saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(NANOS_MAX));
     }
 
-    /// Adds all that another one counted.
+    /// Adds the latencies of another histogram.
     pub(crate) fn merge(&mut self, other: &Self) {
-        for (mine, theirs) in self.counts.iter_mut().zip(&other.counts) {
-            *mine += theirs;
-        }
-        self.total += other.total;
+        self.0.add(&other.0).expect("all histograms have the same bounds");
     }
 
-    /// How many were recorded.
+    /// The number of recorded latencies.
     pub(crate) fn total(&self) -> u64 {
-        self.total
+        self.0.len()
     }
 
-    /// The latency that `per_mille` of all did not exceed (nearest rank); zero of none.
-    pub(crate) fn quantile(&self, per_mille: u64) -> Duration {
-        let rank = (self.total * per_mille).div_ceil(1000).max(1);
-        let mut seen = 0;
-        for (at, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= rank {
-                return Duration::from_nanos(middle(at));
-            }
-        }
-        Duration::ZERO
+    /// The latency that `per_mille` of all recorded ones did not exceed. Zero if there are none.
+    pub(crate) fn quantile(&self, per_mille: u32) -> Duration {
+        let nanos = self.0.value_at_quantile(f64::from(per_mille) / 1e3);
+        Duration::from_nanos(self.0.median_equivalent(nanos))
     }
-}
-
-/// The bucket of a value: its own below 128, then 128 to each power of two.
-#[expect(clippy::cast_possible_truncation, reason = "a slot is below 4,096")]
-const fn slot(nanos: u64) -> usize {
-    if nanos < STEPS {
-        return nanos as usize;
-    }
-    let shift = nanos.ilog2() - STEP_BITS;
-    (((shift as u64 + 1) * STEPS) + (nanos >> shift) - STEPS) as usize
-}
-
-/// The middle of a bucket, in nanoseconds.
-fn middle(slot: usize) -> u64 {
-    let slot = slot as u64;
-    if slot < STEPS {
-        return slot;
-    }
-    let shift = slot / STEPS - 1;
-    let floor = (slot % STEPS + STEPS) << shift;
-    floor + (1 << shift) / 2
 }
 
 #[cfg(test)]
@@ -85,25 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_is_found_within_a_hundredth() {
-        for nanos in (0..=36).flat_map(|bit| {
-            let power = 1_u64 << bit;
-            [power - 1, power, power + power / 3, power + power / 2]
-        }) {
-            let nanos = nanos.min(NANOS_MAX);
-            let found = middle(slot(nanos));
-            assert!(found.abs_diff(nanos) * 100 <= nanos, "{nanos} became {found}");
-        }
-    }
-
-    #[test]
-    fn slots_follow_each_other_without_a_gap() {
-        let slots: Vec<_> = (0..100_000).map(slot).collect();
-        assert!(slots.windows(2).all(|two| two[1] == two[0] || two[1] == two[0] + 1));
-    }
-
-    #[test]
-    fn quantiles_of_a_thousand_and_of_none() {
+    fn quantiles_of_merged_histograms_are_within_one_percent() {
         let mut half = Histogram::default();
         let mut all = Histogram::default();
         for micros in 1..=500 {
@@ -120,9 +64,9 @@ mod tests {
     }
 
     #[test]
-    fn hours_count_as_the_longest() {
+    fn latency_above_the_limit_counts_as_the_limit() {
         let mut one = Histogram::default();
         one.record(Duration::from_hours(2));
-        assert!(one.quantile(500) > Duration::from_secs(67));
+        assert_eq!(one.quantile(500).as_secs(), 68);
     }
 }

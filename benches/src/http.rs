@@ -1,7 +1,7 @@
-//! As little HTTP/1.1 as a load generator needs: one kept connection, one request at a time.
+//! A minimal HTTP/1.1 client: one persistent connection, one request at a time.
 //!
-//! Requests are bytes that the caller prepared. Of a response only status, length and body are
-//! read. Source: RFC 9112, sections 6 and 7.1.
+//! The caller encodes the requests. Only the status, the index and the body of a response are read.
+//! Source: RFC 9112, sections 6 and 7.1.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::SocketAddr;
@@ -9,11 +9,12 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Longest response that is read, head and body; ours are of some hundred bytes.
+/// Longest response that is read, with its headers. Those of the benchmark have a few hundred
+/// bytes.
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most headers of a response; Consul sends some ten.
+/// Most headers of a response. Consul sends about ten.
 const HEADERS_MAX: usize = 32;
-/// First size of the read buffer.
+/// Initial size of the read buffer.
 const BUFFER_BYTES: usize = 8 * 1024;
 
 /// A connection to one server.
@@ -35,7 +36,7 @@ pub(crate) struct Response<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Where a response ends, and what its head says.
+/// The status, the index and the total length of a response.
 #[derive(Debug, PartialEq, Eq)]
 struct Parsed {
     status: u16,
@@ -51,9 +52,9 @@ impl Connection {
         Ok(Self { stream, input: Vec::with_capacity(BUFFER_BYTES), body: Vec::new() })
     }
 
-    /// Sends a prepared request and returns once the whole response is here.
+    /// Sends an encoded request and waits for the whole response.
     ///
-    /// After an error, or when dropped half-way, the connection is of no further use.
+    /// The connection can't be used after an error, or after this future was dropped.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> io::Result<Response<'_>> {
         self.stream.write_all(request).await?;
         self.input.clear();
@@ -75,7 +76,7 @@ impl Connection {
     }
 }
 
-/// The bytes of a request; `path` with its query.
+/// Encodes a request. `path` includes the query.
 pub(crate) fn request(method: &str, path: &str, host: SocketAddr, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let mut out = format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n").into_bytes();
@@ -87,7 +88,8 @@ pub(crate) fn request(method: &str, path: &str, host: SocketAddr, body: &[u8]) -
     out
 }
 
-/// The response at the start of `input`, its body copied into `body`; none if more must come.
+/// Parses the response at the start of `input` and copies its body into `body`. Returns `None` if
+/// the response is incomplete.
 fn parse(input: &[u8], body: &mut Vec<u8>) -> io::Result<Option<Parsed>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut head = httparse::Response::new(&mut headers);
@@ -121,8 +123,8 @@ fn parse(input: &[u8], body: &mut Vec<u8>) -> io::Result<Option<Parsed>> {
     Ok(used.map(|used| Parsed { status, index, bytes: head_bytes + used }))
 }
 
-/// Copies the chunks of `input` into `body` and returns how many bytes they took, none if more
-/// must come. Trailers are not expected.
+/// Copies the chunks of `input` into `body`. Returns how many bytes of `input` they used, or `None`
+/// if they are incomplete. Trailers are not supported.
 fn unchunk(input: &[u8], body: &mut Vec<u8>) -> io::Result<Option<usize>> {
     let mut at = 0;
     loop {
@@ -136,7 +138,7 @@ fn unchunk(input: &[u8], body: &mut Vec<u8>) -> io::Result<Option<usize>> {
             return Ok(None);
         };
         if &input[end..end + 2] != b"\r\n" {
-            return Err(invalid("a chunk without its end"));
+            return Err(invalid("a chunk lacks its final CRLF"));
         }
         at = end + 2;
         if size == 0 {
@@ -146,8 +148,8 @@ fn unchunk(input: &[u8], body: &mut Vec<u8>) -> io::Result<Option<usize>> {
     }
 }
 
-fn find(hay: &[u8], needle: &[u8]) -> Option<usize> {
-    hay.windows(needle.len()).position(|part| part == needle)
+fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    haystack.windows(needle.len()).position(|part| part == needle)
 }
 
 fn invalid(what: &str) -> Error {
@@ -170,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ways_to_say_the_length() {
+    fn content_length_and_chunks_are_parsed() {
         assert_eq!(whole(PLAIN), (200, PLAIN.len(), "true".to_owned()));
         assert_eq!(whole(CHUNKS), (500, CHUNKS.len(), "abc0123456789".to_owned()));
         let empty = b"HTTP/1.1 204 No Content\r\n\r\n";
@@ -178,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_a_response_asks_for_more() {
+    fn truncated_response_is_incomplete() {
         for text in [PLAIN, CHUNKS] {
             for cut in 0..text.len() {
                 assert_eq!(parse(&text[..cut], &mut Vec::new()).unwrap(), None, "cut at {cut}");
@@ -187,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error() {
+    fn malformed_response_is_an_error() {
         for text in [
             "SSH-2.0\r\n\r\n",
             "HTTP/1.1 200 OK\r\n\r\n",
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_as_long_as_memory_does_not_overflow() {
+    fn huge_chunk_size_does_not_overflow() {
         let text = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nfffffffffffffffe\r\n";
         assert!(parse(text.as_bytes(), &mut Vec::new()).is_ok_and(|parsed| parsed.is_none()));
     }

@@ -1,7 +1,7 @@
-//! One measurement: the workers of a row, the closed loop, and what is counted meanwhile.
+//! Measures one row: starts its workers, and collects their counters and the resources used.
 //!
-//! In the closed loop every connection asks, waits for its answer, and asks again; the open one has
-//! a file of its own.
+//! In the closed loop, each connection sends a request, waits for the response, and sends the next.
+//! The open loop is in `open_loop.rs`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,22 +15,22 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::cluster::{Cluster, Kind};
 use crate::dns::Answer;
 use crate::figures::{float, per};
+use crate::generator::Generator;
 use crate::histogram::Histogram;
-use crate::machine::{self, Disk, Effort};
-use crate::open::{Alarm, Schedule, open};
+use crate::machine::{self, Disk, Usage};
+use crate::open_loop::{Schedule, Timer, open_loop};
 use crate::rows::Row;
-use crate::source::Source;
 use crate::steps::Size;
-use crate::worker::{Worker, lanes};
+use crate::worker::{Worker, servers_of};
 
-/// Share of errors above which a row of a run does not count, in requests: 1 in 1,000.
+/// A sample is invalid if more than one in this many requests failed.
 const ERRORS_ONE_IN: u64 = 1_000;
-/// Kinds of errors that are told apart in one worker; the rest count as "other".
+/// Most kinds of errors that are counted separately. Further kinds count as "other".
 const ERROR_KINDS_MAX: usize = 16;
-/// Pause after an error, so that a dead server is not asked a million times a second.
-const PAUSE: Duration = Duration::from_millis(10);
+/// Pause after an error, so that a dead server doesn't get a million requests a second.
+const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
-/// When a row is measured.
+/// The period in which a row is measured.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
     from: Instant,
@@ -38,47 +38,48 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// From `from` on, for `measured`.
+    /// A window that starts at `from` and lasts for `measured`.
     pub(crate) fn new(from: Instant, measured: Duration) -> Self {
         Self { from, to: from + measured }
     }
 
-    /// Whether a moment is between the two.
-    pub(crate) fn holds(&self, moment: Instant) -> bool {
+    /// Whether the moment lies in the window.
+    pub(crate) fn contains(&self, moment: Instant) -> bool {
         moment >= self.from && moment < self.to
     }
 }
 
-/// What a row showed in one run.
+/// The result of one row in one run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sample {
-    /// Good answers a second, those that came within the window.
+    /// Successful responses a second, within the window.
     pub(crate) rate: f64,
-    /// In the open loop, how many were due a second; zero in the closed one.
+    /// Requests a second that the open loop scheduled. Zero in the closed loop.
     pub(crate) due: f64,
     /// Median latency in milliseconds.
     pub(crate) p50: f64,
     /// 99th percentile in milliseconds.
     pub(crate) p99: f64,
-    /// What a good answer cost the servers together.
-    pub(crate) servers: Effort,
-    /// What it cost the load generator.
-    pub(crate) client: Effort,
-    /// What the disk did for a good answer, by everybody; none where it is not counted.
+    /// The resources that all servers together used for one successful response.
+    pub(crate) servers: Usage,
+    /// The resources that the load generator used for one successful response.
+    pub(crate) client: Usage,
+    /// The disk's activity for one successful response, by all processes. `None` if the kernel
+    /// doesn't count it.
     pub(crate) disk: Option<Disk>,
     /// Processors that the load generator itself kept busy.
     pub(crate) client_cores: f64,
-    /// Processors that programs beside the measurement kept busy, or the host took away.
+    /// Processors that unrelated programs kept busy, or that the hypervisor took away.
     pub(crate) other_cores: f64,
     /// Bytes of an answer's body (HTTP) or message (gRPC, DNS), on average.
     pub(crate) bytes: f64,
     /// Records in a DNS answer, on average; zero for others.
     pub(crate) records: f64,
-    /// Good answers, all that latencies stand on.
+    /// The number of successful responses whose latency was recorded.
     pub(crate) good: u64,
     /// In the open loop, requests that found every connection busy when they were due.
     pub(crate) late: u64,
-    /// Everything else, by kind.
+    /// The number of failed requests, by kind of error.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -94,41 +95,41 @@ impl Sample {
     }
 }
 
-/// What everybody has cost so far, or cost between two moments.
+/// The resources used so far, or between two moments.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
-    servers: Effort,
-    client: Effort,
+    servers: Usage,
+    client: Usage,
     /// Processor seconds of all programs.
-    everybody: f64,
+    all_processes: f64,
     disk: Option<Disk>,
 }
 
-/// Which answers' latencies count.
+/// Which requests count for the latencies.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Counts {
-    /// Those that come within the window: the closed loop's.
-    WhatEnds,
-    /// Those of requests that were due within it, however late they come: the open loop's.
-    WhatIsDue,
+pub(crate) enum CountBy {
+    /// Those that complete within the window. The closed loop uses this.
+    Completion,
+    /// Those that were due within the window, however late they complete. The open loop uses this.
+    DueTime,
 }
 
-/// What one worker counted.
+/// The counters of one worker, or the sum of several.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
-    /// Of the good answers that count.
+pub(crate) struct Counters {
+    /// Latencies of successful responses.
     pub(crate) latencies: Histogram,
-    /// Good answers that came within the window.
+    /// Successful responses that arrived within the window.
     pub(crate) answered: u64,
     /// Requests due within the window that found all connections busy.
     pub(crate) late: u64,
     bytes: u64,
     records: u64,
-    /// All that went wrong, by kind.
+    /// The number of failed requests, by kind of error.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
-/// Drives one row against the servers behind `apis` and returns when it is over.
+/// Measures one row against the servers at `apis`.
 pub(crate) async fn drive(
     row: Row,
     apis: &[SocketAddr],
@@ -142,10 +143,10 @@ pub(crate) async fn drive(
     let mut workers = JoinSet::new();
     for worker in connected {
         match &schedule {
-            None => workers.spawn(closed(worker, window)),
+            None => workers.spawn(closed_loop(worker, window)),
             Some(schedule) => {
-                let alarm = Alarm::new().context("no timer for a worker")?;
-                workers.spawn(open(worker, Arc::clone(schedule), alarm, window))
+                let timer = Timer::new().context("cannot create a worker's timer")?;
+                workers.spawn(open_loop(worker, Arc::clone(schedule), timer, window))
             }
         };
     }
@@ -153,15 +154,16 @@ pub(crate) async fn drive(
     let before = Cost::read(cluster)?;
     sleep_until(window.to).await;
     let cost = Cost::read(cluster)?.since(before);
-    let mut sum = Tally::default();
-    while let Some(tally) = workers.join_next().await {
-        sum.merge(tally.context("a worker of the load generator failed")?);
+    let mut sum = Counters::default();
+    while let Some(counters) = workers.join_next().await {
+        sum.merge(counters.context("a worker of the load generator failed")?);
     }
     let sample = sum.sample(plan.measured, cost);
     Ok(Sample { due: plan.rate.unwrap_or(0.0), ..sample })
 }
 
-/// The workers of a row, connected: at a low rate the warm-up would not reach all of them.
+/// Creates the workers of a row and connects them. At a low rate, the warm-up would not use every
+/// connection.
 async fn connect(
     row: Row,
     apis: &[SocketAddr],
@@ -170,8 +172,8 @@ async fn connect(
 ) -> anyhow::Result<Vec<Worker>> {
     let mut connecting = JoinSet::new();
     for number in 0..row.connections {
-        let source = Source::new(row.work, size, number);
-        let worker = Worker::new(kind, source, lanes(apis, number, row.connections));
+        let generator = Generator::new(row.workload, size, number);
+        let worker = Worker::new(kind, generator, servers_of(apis, number, row.connections));
         connecting.spawn(worker.connect());
     }
     let mut workers = Vec::with_capacity(row.connections);
@@ -181,65 +183,65 @@ async fn connect(
     Ok(workers)
 }
 
-/// How long rows run, over which data, and how fast.
+/// The duration, the data size and the rate of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Load before the measurement.
+    /// Duration of the load before the measurement.
     pub(crate) warmup: Duration,
-    /// The measurement.
+    /// Duration of the measurement.
     pub(crate) measured: Duration,
-    /// What the system holds.
+    /// The size of the data set.
     pub(crate) size: Size,
-    /// Requests that are due a second; none is the closed loop, as many as are answered.
+    /// Requests a second in the open loop. `None` chooses the closed loop.
     pub(crate) rate: Option<f64>,
 }
 
-/// Asks, waits and asks again until the window closes.
-async fn closed(mut worker: Worker, window: Window) -> Tally {
-    let mut tally = Tally::default();
+/// Sends one request after another until the window ends.
+async fn closed_loop(mut worker: Worker, window: Window) -> Counters {
+    let mut counters = Counters::default();
     let mut begin = Instant::now();
     while begin < window.to {
-        let outcome = worker.ask().await;
-        tally.count(outcome, begin, window, Counts::WhatEnds).await;
+        let outcome = worker.send().await;
+        counters.count(outcome, begin, window, CountBy::Completion).await;
         begin = Instant::now();
     }
-    tally
+    counters
 }
 
 impl Cost {
     fn read(cluster: &Cluster) -> anyhow::Result<Self> {
-        let client = machine::effort(std::process::id())?;
-        let (servers, disk) = (cluster.effort()?, cluster.disk());
-        Ok(Self { servers, client, everybody: machine::busy_seconds()?, disk })
+        let client = machine::usage(std::process::id())?;
+        let (servers, disk) = (cluster.usage()?, cluster.disk());
+        Ok(Self { servers, client, all_processes: machine::busy_seconds()?, disk })
     }
 
     fn since(self, before: Self) -> Self {
         Self {
             servers: self.servers.since(before.servers),
             client: self.client.since(before.client),
-            everybody: self.everybody - before.everybody,
+            all_processes: self.all_processes - before.all_processes,
             disk: self.disk.zip(before.disk).map(|(now, before)| now.since(before)),
         }
     }
 }
 
-impl Tally {
-    /// Counts an answer that is there now, its latency from `begin`.
+impl Counters {
+    /// Counts a request that has just completed. Its latency is measured from `begin`.
     pub(crate) async fn count(
         &mut self,
         outcome: Result<Answer, String>,
         begin: Instant,
         window: Window,
-        counts: Counts,
+        count_by: CountBy,
     ) {
         let end = Instant::now();
-        let is_within = match counts {
-            Counts::WhatEnds => window.holds(end),
-            Counts::WhatIsDue => window.holds(begin),
+        let is_within = match count_by {
+            CountBy::Completion => window.contains(end),
+            CountBy::DueTime => window.contains(begin),
         };
         match outcome {
             Ok(answer) => {
-                self.answered += u64::from(window.holds(end));
+                self.answered += u64::from(window.contains(end));
                 if is_within {
                     self.latencies.record(end - begin);
                     self.bytes += answer.bytes as u64;
@@ -247,9 +249,9 @@ impl Tally {
                 }
             }
             Err(kind) => {
-                // Errors count whenever they come: one in the warm-up is no better.
+                // Errors count during the warm-up too.
                 self.error(kind);
-                sleep(PAUSE).await;
+                sleep(ERROR_PAUSE).await;
             }
         }
     }
@@ -260,11 +262,11 @@ impl Tally {
     }
 
     fn errors_of(&mut self, kind: String, count: u64) {
-        let room = self.errors.len() < ERROR_KINDS_MAX || self.errors.contains_key(&kind);
-        *self.errors.entry(if room { kind } else { "other".to_owned() }).or_default() += count;
+        let fits = self.errors.len() < ERROR_KINDS_MAX || self.errors.contains_key(&kind);
+        *self.errors.entry(if fits { kind } else { "other".to_owned() }).or_default() += count;
     }
 
-    /// Adds all that another worker counted.
+    /// Adds the counters of another worker.
     pub(crate) fn merge(&mut self, other: Self) {
         self.answered += other.answered;
         self.late += other.late;
@@ -276,7 +278,7 @@ impl Tally {
         }
     }
 
-    /// What all workers' counts amount to.
+    /// Turns the summed counters of all workers into a sample.
     fn sample(self, measured: Duration, cost: Cost) -> Sample {
         let good = self.latencies.total();
         let seconds = measured.as_secs_f64();
@@ -288,11 +290,11 @@ impl Tally {
             due: 0.0,
             p50: millis(500),
             p99: millis(990),
-            servers: cost.servers.each(answered),
-            client: cost.client.each(answered),
-            disk: cost.disk.map(|disk| disk.each(answered)),
+            servers: cost.servers.per_request(answered),
+            client: cost.client.per_request(answered),
+            disk: cost.disk.map(|disk| disk.per_request(answered)),
             client_cores: cost.client.cpu / seconds,
-            other_cores: (cost.everybody - ours).max(0.0) / seconds,
+            other_cores: (cost.all_processes - ours).max(0.0) / seconds,
             bytes: per(float(self.bytes), float(good)),
             records: per(float(self.records), float(good)),
             good,
@@ -308,11 +310,11 @@ mod tests {
 
     #[test]
     fn kinds_of_errors_are_bounded() {
-        let mut tally = Tally::default();
+        let mut counters = Counters::default();
         for kind in 0..100 {
-            tally.error(format!("{kind:03}"));
+            counters.error(format!("{kind:03}"));
         }
-        assert_eq!(tally.errors.len(), ERROR_KINDS_MAX + 1);
-        assert_eq!(tally.errors["other"], 84);
+        assert_eq!(counters.errors.len(), ERROR_KINDS_MAX + 1);
+        assert_eq!(counters.errors["other"], 84);
     }
 }

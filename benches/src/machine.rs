@@ -1,62 +1,65 @@
-//! What Linux says about processes and about this machine.
+//! Reads the resource usage of processes, and a description of this machine, from `/proc`.
 
 use std::path::Path;
 
 use anyhow::Context as _;
+use procfs::process::{MountInfo, Process};
+use procfs::{
+    CpuInfo, Current as _, CurrentSI as _, KernelStats, LoadAverage, Meminfo, ProcResult,
+};
 
 use crate::figures::{float, per};
 
-/// Clock ticks in a second in `/proc/<pid>/stat`: USER_HZ, 100 on every architecture we build for.
-/// Source: proc_pid_stat(5), "utime".
-const TICKS_PER_SECOND: f64 = 100.0;
-/// Bytes in a sector, whatever the disk's own are.
+/// Bytes in a sector of `/proc/diskstats`, whatever the disk's own sector size is.
 const SECTOR_BYTES: f64 = 512.0;
 /// KiB in a MiB.
 const KIB_PER_MIB: f64 = 1024.0;
+/// Bytes in a GiB.
+const BYTES_PER_GIB: u64 = 1 << 30;
 
 /// Memory of a process in MiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Memory {
-    /// Resident now.
+    /// The current resident size.
     pub(crate) resident: f64,
-    /// Most that was ever resident.
+    /// The highest resident size so far.
     pub(crate) peak: f64,
 }
 
-/// What a process has cost so far, or cost between two moments.
+/// The resources that a process has used so far, or between two moments.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Effort {
-    /// Processor time, user and system, all threads, in seconds.
+pub(crate) struct Usage {
+    /// User and system time of all threads, in seconds.
     pub(crate) cpu: f64,
-    /// System calls that wrote, into files or sockets; `send` and its like are none of these.
+    /// `write` system calls to files or sockets. The kernel doesn't count `send` and its variants.
     pub(crate) writes: f64,
-    /// How often a thread of it gave the processor away to wait; threads that ended are forgotten.
+    /// Voluntary context switches of the threads that still exist.
     pub(crate) switches: f64,
 }
 
-/// What a disk has done, or did between two moments.
+/// The activity of a disk so far, or between two moments.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Disk {
-    /// Bytes that were sent to it.
+    /// Bytes written.
     pub(crate) written: f64,
-    /// How often it was told to make everything last.
+    /// Completed flushes of the disk's cache.
     pub(crate) flushes: f64,
 }
 
 impl Disk {
-    /// What came after `before`.
+    /// The difference to an earlier reading.
     pub(crate) fn since(self, before: Self) -> Self {
         Self { written: self.written - before.written, flushes: self.flushes - before.flushes }
     }
 
-    /// The share of one of so many requests; nothing if there were none.
-    pub(crate) fn each(self, requests: f64) -> Self {
+    /// The average for one request. Zero if there were no requests.
+    pub(crate) fn per_request(self, requests: f64) -> Self {
         Self { written: per(self.written, requests), flushes: per(self.flushes, requests) }
     }
 }
 
-impl Effort {
-    /// What came after `before`.
+impl Usage {
+    /// The difference to an earlier reading.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
             cpu: self.cpu - before.cpu,
@@ -65,8 +68,8 @@ impl Effort {
         }
     }
 
-    /// The share of one of so many requests; nothing if there were none.
-    pub(crate) fn each(self, requests: f64) -> Self {
+    /// The average for one request. Zero if there were no requests.
+    pub(crate) fn per_request(self, requests: f64) -> Self {
         Self {
             cpu: per(self.cpu, requests),
             writes: per(self.writes, requests),
@@ -74,8 +77,8 @@ impl Effort {
         }
     }
 
-    /// What two processes cost together.
-    pub(crate) fn and(self, other: Self) -> Self {
+    /// The sum for two processes.
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             cpu: self.cpu + other.cpu,
             writes: self.writes + other.writes,
@@ -84,151 +87,80 @@ impl Effort {
     }
 }
 
-/// What a process has cost so far.
-/// Source: proc_pid_io(5), "syscw"; proc_pid_status(5), "voluntary_ctxt_switches".
-pub(crate) fn effort(pid: u32) -> anyhow::Result<Effort> {
-    let io = read(&format!("/proc/{pid}/io"))?;
-    let writes = count(&io, "syscw:").with_context(|| format!("/proc/{pid}/io: no syscw"))?;
-    let folder = format!("/proc/{pid}/task");
-    let mut switches = 0;
-    for task in std::fs::read_dir(&folder).context(folder)? {
-        // A thread may end while we look.
-        let status = std::fs::read_to_string(task?.path().join("status")).unwrap_or_default();
-        switches += count(&status, "voluntary_ctxt_switches:").unwrap_or(0);
-    }
-    Ok(Effort { cpu: cpu_seconds(pid)?, writes: float(writes), switches: float(switches) })
+/// The resources that a process has used so far.
+pub(crate) fn usage(pid: u32) -> anyhow::Result<Usage> {
+    let process = Process::new(pid.cast_signed())?;
+    let writes = float(process.io()?.syscw);
+    // A thread that exits while the list is read is skipped.
+    let threads = process.tasks()?.flatten().filter_map(|thread| thread.status().ok());
+    let switches = float(threads.filter_map(|status| status.voluntary_ctxt_switches).sum());
+    let stat = process.stat()?;
+    Ok(Usage { cpu: seconds(stat.utime + stat.stime), writes, switches })
 }
 
-/// What the disk under `path` has done so far, for everybody; none if the kernel does not count it
-/// for this kind of disk.
+/// The activity of the disk that has `path`, by all processes. `None` if the kernel doesn't count it.
 ///
-/// Of a single process the kernel counts no syncs, and of its bytes those of whole pages that it
-/// made dirty: with pages of a file system's own size, up to megabytes for each write of a few.
+/// The counters of a single process are not useful here. They lack syncs, and they count whole dirty
+/// pages, which can be megabytes for a write of a few bytes.
 pub(crate) fn disk(path: &Path) -> Option<Disk> {
-    let path = path.canonicalize().ok()?;
-    let mounts = read("/proc/self/mountinfo").ok()?;
-    disk_of(&read("/proc/diskstats").ok()?, holder(&mounts, &path)?.device)
+    let device = mount_of(path).ok()??.majmin;
+    let disks = procfs::diskstats().ok()?;
+    let disk = disks.iter().find(|disk| format!("{}:{}", disk.major, disk.minor) == device)?;
+    Some(Disk {
+        written: float(disk.sectors_written) * SECTOR_BYTES,
+        flushes: float(disk.flushes?),
+    })
 }
 
-/// Processor time of a process so far, user and system, all its threads, in seconds.
-fn cpu_seconds(pid: u32) -> anyhow::Result<f64> {
-    let text = read(&format!("/proc/{pid}/stat"))?;
-    let ticks = ticks(&text).with_context(|| format!("/proc/{pid}/stat: {text:?}"))?;
-    Ok(float(ticks) / TICKS_PER_SECOND)
-}
-
-/// Processor seconds that everybody on this machine has used so far, or that the host took away.
-/// Source: proc_stat(5), "cpu": user, nice, system, steal; interrupts belong to nobody.
+/// The processor seconds that all processes have used so far, plus those that the hypervisor took
+/// away. Interrupts are left out, because they belong to no process.
 pub(crate) fn busy_seconds() -> anyhow::Result<f64> {
-    let text = read("/proc/stat")?;
-    let ticks = busy(&text).context("/proc/stat: no line of all processors")?;
-    Ok(float(ticks) / TICKS_PER_SECOND)
+    let total = KernelStats::current()?.total;
+    Ok(seconds(total.user + total.nice + total.system + total.steal.unwrap_or(0)))
 }
 
-/// Memory of a process now.
+/// The current memory of a process.
 pub(crate) fn memory(pid: u32) -> anyhow::Result<Memory> {
-    let text = read(&format!("/proc/{pid}/status"))?;
-    let mib = |name: &str| {
-        let kib = kib(&text, name).with_context(|| format!("/proc/{pid}/status: no {name}"))?;
-        anyhow::Ok(float(kib) / KIB_PER_MIB)
-    };
-    Ok(Memory { resident: mib("VmRSS:")?, peak: mib("VmHWM:")? })
+    let status = Process::new(pid.cast_signed())?.status()?;
+    let sizes = status.vmrss.zip(status.vmhwm);
+    let (resident, peak) = sizes.with_context(|| format!("process {pid} has exited"))?;
+    Ok(Memory { resident: float(resident) / KIB_PER_MIB, peak: float(peak) / KIB_PER_MIB })
 }
 
-/// One line on this machine: processors, memory, kernel, load before we begin.
+/// Describes this machine in one line: processors, memory, kernel and current load.
 pub(crate) fn describe() -> String {
-    let or_unknown = |text: anyhow::Result<String>| text.unwrap_or_else(|_| "unknown".to_owned());
     let cpus = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
-    let info = or_unknown(read("/proc/cpuinfo"));
-    let model = info.lines().find_map(|line| line.strip_prefix("model name\t: "));
-    let model = model.unwrap_or("unknown model");
-    let total = kib(&or_unknown(read("/proc/meminfo")), "MemTotal:").unwrap_or(0);
-    let kernel = or_unknown(read("/proc/sys/kernel/osrelease"));
-    let load = or_unknown(read("/proc/loadavg"));
-    let load: Vec<_> = load.split(' ').take(3).collect();
-    format!(
-        "{cpus} processors ({model}), {} GiB, Linux {}, load average before {}",
-        total / (1024 * 1024),
-        kernel.trim(),
-        load.join(" ")
-    )
+    let info = CpuInfo::current().ok();
+    let model = info.as_ref().and_then(|info| info.model_name(0)).unwrap_or("unknown model");
+    let gib = Meminfo::current().map_or(0, |memory| memory.mem_total / BYTES_PER_GIB);
+    // `procfs::KernelVersion` would drop the distribution's suffix.
+    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease");
+    let kernel = kernel.as_deref().map_or("unknown", str::trim);
+    let load = LoadAverage::current().map_or_else(
+        |_| "unknown".to_owned(),
+        |load| format!("{:.2} {:.2} {:.2}", load.one, load.five, load.fifteen),
+    );
+    format!("{cpus} processors ({model}), {gib} GiB, Linux {kernel}, load average before {load}")
 }
 
-/// The kind of file system that holds `path`, as the kernel names it.
+/// The type of the file system that has `path`, as the kernel names it.
 pub(crate) fn file_system(path: &Path) -> anyhow::Result<String> {
-    let path = path.canonicalize().with_context(|| path.display().to_string())?;
-    let mounts = read("/proc/self/mountinfo")?;
-    Ok(holder(&mounts, &path).map_or("unknown", |mount| mount.kind).to_owned())
+    let mount = mount_of(path).with_context(|| path.display().to_string())?;
+    Ok(mount.map_or_else(|| "unknown".to_owned(), |mount| mount.fs_type))
 }
 
-fn read(path: &str) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| path.to_owned())
+fn seconds(ticks: u64) -> f64 {
+    float(ticks) / float(procfs::ticks_per_second())
 }
 
-/// Fields 14 and 15; the second field is a name in brackets that may hold anything.
-fn ticks(stat: &str) -> Option<u64> {
-    let (_, rest) = stat.rsplit_once(") ")?;
-    let mut fields = rest.split(' ').skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
+fn mount_of(path: &Path) -> ProcResult<Option<MountInfo>> {
+    Ok(deepest_mount(Process::myself()?.mountinfo()?.0, &path.canonicalize()?))
 }
 
-fn busy(stat: &str) -> Option<u64> {
-    let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
-    let fields: Vec<u64> = line.split_whitespace().map_while(|one| one.parse().ok()).collect();
-    let [user, nice, system, _idle, _wait, _irq, _softirq, steal, ..] = fields[..] else {
-        return None;
-    };
-    Some(user + nice + system + steal)
-}
-
-fn kib(status: &str, name: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-    line.trim().strip_suffix(" kB")?.parse().ok()
-}
-
-/// A number behind a name at the beginning of a line.
-fn count(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
-}
-
-/// Source: Linux, "I/O statistics fields": field 7, sectors written; 16, flush requests completed.
-fn disk_of(diskstats: &str, device: &str) -> Option<Disk> {
-    let (major, minor) = device.split_once(':')?;
-    let line = diskstats.lines().find_map(|line| {
-        let mut fields = line.split_whitespace();
-        (fields.next() == Some(major) && fields.next() == Some(minor)).then_some(fields)
-    });
-    // The fields count from one, and the device's name stands before the first.
-    let fields: Vec<_> = line?.collect();
-    let of = |field: usize| fields.get(field)?.parse().ok().map(float);
-    Some(Disk { written: of(7)? * SECTOR_BYTES, flushes: of(16)? })
-}
-
-/// What is mounted somewhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mount<'a> {
-    /// The disk, as `major:minor`.
-    device: &'a str,
-    /// The file system.
-    kind: &'a str,
-}
-
-/// Of all mounts above `path` the deepest, and of those the last.
-fn holder<'a>(mountinfo: &'a str, path: &Path) -> Option<Mount<'a>> {
-    mountinfo
-        .lines()
-        .filter_map(|line| {
-            let (mount, kind) = line.split_once(" - ")?;
-            let mut fields = mount.split(' ').skip(2);
-            let device = fields.next()?;
-            let point = Path::new(fields.nth(1)?);
-            let deep = path.starts_with(point).then(|| point.components().count())?;
-            Some((deep, Mount { device, kind: kind.split(' ').next()? }))
-        })
-        .max_by_key(|(deep, _)| *deep)
-        .map(|(_, mount)| mount)
+/// The deepest mount above `path`. Of several at the same point, the last one hides the others.
+fn deepest_mount(mounts: Vec<MountInfo>, path: &Path) -> Option<MountInfo> {
+    let above = mounts.into_iter().filter(|mount| path.starts_with(&mount.mount_point));
+    above.max_by_key(|mount| mount.mount_point.components().count())
 }
 
 #[cfg(test)]
@@ -236,62 +168,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_name_with_brackets_and_spaces_is_passed_over() {
-        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 900 0 0 0 17 4 0 0 20 0 1 0 100";
-        assert_eq!(ticks(stat), Some(21));
-        assert_eq!(ticks("42 nonsense"), None);
+    fn path_belongs_to_the_deepest_mount() {
+        let mounts = [
+            "1 0 0:1 / / rw - overlay o rw",
+            "2 1 0:2 / /tmp rw shared:1 - tmpfs t rw",
+            "3 1 0:3 / /tmp/disk rw - ext4 /dev/a rw",
+        ]
+        .map(|line| MountInfo::from_line(line).unwrap());
+        let of = |path: &str| deepest_mount(mounts.to_vec(), Path::new(path)).unwrap().fs_type;
+        assert_eq!(of("/tmp/disk/x"), "ext4");
+        assert_eq!(of("/tmp/diskette"), "tmpfs");
+        assert_eq!(of("/var"), "overlay");
     }
 
     #[test]
-    fn the_machine_is_busy_with_user_nice_system_and_steal() {
-        let stat = "cpu  1 20 300 9 9 9 9 4000 9 9\ncpu0 1 1 1 1 1 1 1 1 1 1\n";
-        assert_eq!(busy(stat), Some(4321));
-        assert_eq!(busy("intr 7\n"), None);
-        assert!(busy_seconds().unwrap() > 0.0);
-    }
-
-    #[test]
-    fn status_lines_are_found_by_name() {
-        let status = "VmHWM:\t  2048 kB\nVmRSS:\t  1024 kB\nThreads:\t1\n";
-        assert_eq!(kib(status, "VmRSS:"), Some(1024));
-        assert_eq!(kib(status, "VmSwap:"), None);
-    }
-
-    #[test]
-    fn counts_are_found_by_name_and_by_device() {
-        let io = "wchar: 9\nsyscw: 42\n";
-        assert_eq!(count(io, "syscw:"), Some(42));
-        assert_eq!(count(io, "syscr:"), None);
-        let disks = "   7       0 loop0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17\n 254       0 vda \
-                     1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 1600 17\n   8       0 old 1 2 3\n";
-        assert_eq!(
-            disk_of(disks, "254:0"),
-            Some(Disk { written: 7.0 * SECTOR_BYTES, flushes: 1600.0 })
-        );
-        assert_eq!(disk_of(disks, "7:0").map(|disk| disk.flushes), Some(16.0));
-        assert_eq!(disk_of(disks, "8:0"), None, "an older kernel counts no flushes");
-        assert_eq!(disk_of(disks, "0:38"), None);
-    }
-
-    #[test]
-    fn the_deepest_mount_holds_the_path() {
-        let mounts = "1 0 0:1 / / rw - overlay o rw\n2 1 0:2 / /tmp rw shared:1 - tmpfs t rw\n\
-                      3 1 0:3 / /tmp/disk rw - ext4 /dev/a rw\n";
-        let of = |path: &str| holder(mounts, Path::new(path)).map(|mount| mount.kind);
-        assert_eq!(of("/tmp/disk/x"), Some("ext4"));
-        assert_eq!(of("/tmp/diskette"), Some("tmpfs"));
-        assert_eq!(of("/var"), Some("overlay"));
-        assert_eq!(holder(mounts, Path::new("/tmp")).unwrap().device, "0:2");
-    }
-
-    #[test]
-    fn this_process_has_memory_and_a_file_system() {
+    fn this_process_and_machine_can_be_read() {
         let own = memory(std::process::id()).unwrap();
         assert!(own.resident > 0.0 && own.peak >= own.resident);
-        let effort = effort(std::process::id()).unwrap();
-        assert!(effort.cpu >= 0.0 && effort.switches >= 0.0);
-        let twice = effort.and(effort).since(effort);
-        assert!((twice.writes - effort.writes).abs() < 0.5);
+        let usage = usage(std::process::id()).unwrap();
+        assert!(usage.cpu >= 0.0 && usage.switches >= 0.0);
+        let twice = usage.plus(usage).since(usage);
+        assert!((twice.writes - usage.writes).abs() < 0.5);
+        assert!(busy_seconds().unwrap() > 0.0);
         assert_ne!(file_system(Path::new("/proc")).unwrap(), "unknown");
     }
 }

@@ -1,46 +1,47 @@
-//! Portolan, the real Consul and the real etcd under one and the same load, in turn, on one
-//! machine.
+//! Compares Portolan with Consul, etcd and unbound under the same load, on one machine.
 //!
-//! A run brings up three servers of one system on empty disks, loads the same data into them,
-//! drives each row of the table for some seconds, and takes them down; then the next system has
-//! its turn: A B C A B C. Only the system under load exists at that moment. Stopping the idle ones
-//! with SIGSTOP would keep their memory and, on waking them, begin their turn with an election and
-//! with gossip that believes everybody dead; a fresh start gives every run the same beginning, and
-//! an honest figure for idle memory.
+//! The systems take turns: A B C A B C. In a turn, the program starts three servers of one system
+//! on empty disks, loads the data set, measures each row of the table for some seconds, and stops
+//! the servers. Only the system under load runs. Pausing the others with SIGSTOP would keep their
+//! memory in use, and their turn would begin with an election and with members that are marked as
+//! failed. A new start gives every run the same conditions, and a true figure for idle memory.
 //!
-//! Ours and Consul get the same command line and requests; etcd has its own command line and gets,
-//! over gRPC, the same keys and values in the same order, over as many connections with one
-//! request at a time on each. Most rows are a closed loop (a connection asks again when it has its
-//! answer), so latencies are those of a saturated system and rates are its capacity; in the open
-//! rows requests are due by the clock, at a share of that capacity. Rates are comparable within one
-//! table only, never between machines. Processor time for 1,000 requests is the quiet figure: other
-//! programs disturb it least. To see how much of a ratio is noise, let Consul run against itself:
-//! `--ours` with the path of Consul.
+//! Portolan and Consul get the same command line and requests. etcd gets the same keys and values
+//! in the same order over gRPC, with the same number of connections and one request at a time on
+//! each. Most rows are a closed loop: a connection sends its next request when it has the response.
+//! Their rates are the capacity of the system, and their latencies are those of a saturated system.
+//! In the open-loop rows, requests follow a schedule, at a share of that capacity.
 //!
-//! Given several sizes, the data grows within a turn and the rows run at each, so that the table
-//! shows cost against size. At the end of a turn all servers are killed and started again on the
-//! largest.
+//! Compare rates only within one table, never between machines. Other programs disturb the
+//! processor time for 1,000 requests least. To see how much of a ratio is noise, measure a program
+//! against itself: give `--ours` and `--before` the same path.
+//!
+//! If several sizes are given, the data grows within a turn, and the rows run at each size. At the
+//! end of a turn, all servers are killed and restarted with the largest size.
+//!
+//! Start reading in `run.rs`, which has the order of a turn, and in `rows.rs`, which lists the
+//! rows.
 
 mod cluster;
 mod consul;
 mod data;
+mod deadline;
 mod dns;
 mod etcd;
 mod figures;
+mod generator;
 mod grpc;
 mod histogram;
 mod http;
 mod load;
 mod machine;
-mod once;
-mod open;
+mod one_shot;
+mod open_loop;
 mod options;
-mod patience;
 mod plot;
 mod report;
 mod rows;
 mod run;
-mod source;
 mod steps;
 mod unbound;
 mod worker;
@@ -58,18 +59,18 @@ fn main() -> ExitCode {
     let options = Options::parse();
     match start(&options) {
         Ok(table) => {
-            // The reader of a pipe may be gone; there is nobody left to tell.
+            // If the pipe is closed, there is no place to report the error.
             drop(writeln!(std::io::stdout().lock(), "{table}"));
             ExitCode::SUCCESS
         }
         Err(error) => {
-            say(&format!("portolan-bench: {error:#}"));
+            log(&format!("portolan-bench: {error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Runs everything on a small runtime of its own and returns the finished table.
+/// Runs all measurements on a new runtime and returns the table.
 fn start(options: &Options) -> anyhow::Result<String> {
     options.check()?;
     tokio::runtime::Builder::new_multi_thread()
@@ -80,19 +81,18 @@ fn start(options: &Options) -> anyhow::Result<String> {
         .block_on(until_stopped(options))
 }
 
-/// The whole measurement, or an error as soon as somebody asks us to stop: either way the servers
-/// that were started are dropped, and so killed.
+/// Runs all measurements, or fails at SIGINT or SIGTERM. In both cases the servers are killed.
 async fn until_stopped(options: &Options) -> anyhow::Result<String> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
-    // Dropping the measurement is how it is cancelled: its clusters kill their children.
+    // Dropping the future cancels the measurement, and its clusters kill their processes.
     tokio::select! {
-        table = run::everything(options) => table,
+        table = run::measure_all(options) => table,
         _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
         _ = terminate.recv() => anyhow::bail!("terminated"),
     }
 }
 
-/// One line of progress or of warning, on stderr, so that stdout holds the table alone.
-fn say(line: &str) {
+/// Prints progress or a warning to stderr, so that stdout has only the table.
+fn log(line: &str) {
     drop(writeln!(std::io::stderr().lock(), "{line}"));
 }

@@ -1,4 +1,4 @@
-//! What the command line may choose.
+//! The command line and its validation.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -7,47 +7,52 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 
 use crate::cluster::{Kind, System};
-use crate::once::{BURST_MAX, WAITERS_MAX};
+use crate::one_shot::{BURST_MAX, WAITERS_MAX};
 use crate::rows::{Pace, ROWS, Row, SERVICE_INSTANCES};
 
-/// Most runs that one table may stand on.
+/// Most runs of each system.
 const RUNS_MAX: u32 = 99;
-/// Longest time that one row may be driven, in seconds.
+/// Longest measurement of one row, in seconds.
 const SECONDS_MAX: f64 = 3_600.0;
 /// Most keys in the data set: the key's decimal number has eight digits.
 const KEYS_MAX: u32 = 10_000_000;
 
-/// Most instances in the catalogue: the number of a service has six digits.
+/// Most instances in the catalog: the number of a service has six digits.
 const INSTANCES_MAX: u32 = 1_000_000;
 /// Most sizes that the data grows through.
 const SIZES_MAX: usize = 8;
-/// Most shares of the peak that the open rows run at.
+/// Most load levels of the open-loop rows.
 const SHARES_MAX: usize = 20;
-/// Most connections of an open row: the servers take 20,000 each.
+/// Most connections of an open-loop row. Each server is configured to accept 10,000.
 const CONNECTIONS_MAX: usize = 30_000;
-/// Least and greatest share of the peak.
+/// Lowest and highest load of an open-loop row, as a share of the peak rate.
 const SHARE_MIN: f64 = 0.01;
 const SHARE_MAX: f64 = 5.0;
 
-/// Compares Portolan with the real Consul and etcd: same client, same requests, same machine, in turn.
+/// Compares Portolan with Consul, etcd and unbound. They take turns on this machine, with the same
+/// client and requests.
 #[derive(Parser, Debug)]
 #[command(name = "portolan-bench", version)]
 pub(crate) struct Options {
-    /// Our program.
+    /// The build of Portolan to measure.
     #[arg(long, default_value = "target/release/portolan")]
     pub(crate) ours: PathBuf,
-    /// The real Consul [default: ~/.cache/portolan-peers/usr/bin/consul].
+    /// Another build of Portolan, which takes turns with --ours. The table has the ratio of the two;
+    /// `--only ours,before` measures nothing else.
+    #[arg(long, value_name = "PROGRAM")]
+    before: Option<PathBuf>,
+    /// The program of Consul [default: ~/.cache/portolan-peers/usr/bin/consul].
     #[arg(long)]
     consul: Option<PathBuf>,
-    /// The real etcd [default: ~/.cache/portolan-peers/usr/bin/etcd].
+    /// The program of etcd [default: ~/.cache/portolan-peers/usr/bin/etcd].
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// unbound, the ceiling of the DNS row [default: ~/.cache/portolan-peers/usr/sbin/unbound].
+    /// The program of unbound, for the DNS row [default: ~/.cache/portolan-peers/usr/sbin/unbound].
     #[arg(long)]
     unbound: Option<PathBuf>,
-    /// Measure only these systems (with commas between, or repeated).
+    /// Measure only these systems (separated by commas, or repeated).
     #[arg(long, value_enum, value_delimiter = ',')]
-    only: Vec<Only>,
+    only: Vec<SystemName>,
     /// Runs of each system; the table shows their median and range.
     #[arg(long, default_value_t = 3)]
     pub(crate) runs: u32,
@@ -60,48 +65,52 @@ pub(crate) struct Options {
     /// Seconds without load before idle memory is read.
     #[arg(long, default_value_t = 3.0)]
     settle: f64,
-    /// Keys in the data set. With several numbers (with commas between, each above the one before)
-    /// the data grows, and rows that depend on it run at each size.
+    /// Keys in the data set. With several ascending numbers, separated by commas, the data grows,
+    /// and the rows that depend on it run at each size.
     #[arg(long, value_delimiter = ',', default_value = "100000")]
     pub(crate) keys: Vec<u32>,
-    /// Instances in the catalogue, in services of ten; several numbers likewise.
+    /// Service instances in the catalog, ten for each service. Takes several numbers, like --keys.
     #[arg(long, value_delimiter = ',', default_value = "10")]
     pub(crate) instances: Vec<u32>,
     /// Which servers the connections go to.
     #[arg(long, value_enum, default_value = "all")]
     pub(crate) target: Target,
-    /// Only these rows (with commas between, or repeated): put-1, put-64, put-256, get, get-256,
-    /// get-consistent, get-consistent-256, get-stale, dns-srv, put-64-4k, put-256-4k, put-open, get-open.
+    /// Measure only these rows (separated by commas, or repeated): put-1, put-64, put-256, get,
+    /// get-256, get-consistent, get-consistent-256, get-stale, dns-srv, put-64-4k, put-256-4k,
+    /// put-open, get-open.
     #[arg(long = "row", value_delimiter = ',')]
     rows: Vec<String>,
-    /// The open rows run at these shares of each system's own peak (with commas between): its
-    /// highest rate in the closed rows of the same requests.
+    /// Load of the open-loop rows, as shares of each system's peak rate (separated by commas). The
+    /// peak is its highest rate in the closed-loop rows with the same requests.
     #[arg(long, value_delimiter = ',', default_value = "0.5")]
     pub(crate) open: Vec<f64>,
-    /// Connections that the requests of an open row are spread over: the most that wait at once.
+    /// Connections of an open-loop row. This is the most requests that can be in flight.
     #[arg(long, default_value_t = 256)]
     pub(crate) open_connections: usize,
-    /// Writes the open rows' latency against load as an SVG picture into this file.
+    /// Write an SVG plot of latency against load in the open-loop rows to this file.
     #[arg(long)]
     pub(crate) plot: Option<PathBuf>,
-    /// Services that 50 agents register at once, timed until every server's DNS has them; 0 for none.
+    /// Let 50 agents register this many services, and time it until every server's DNS has them; 0
+    /// for none.
     #[arg(long, default_value_t = 0)]
     pub(crate) burst: u32,
-    /// Reads that wait for a service's next change, timed until the last is answered; 0 for none.
+    /// Start this many blocking reads of one service, and time a change until the last has it; 0
+    /// for none.
     #[arg(long, default_value_t = 0)]
     pub(crate) waiters: u32,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1)]
     pub(crate) client_threads: usize,
-    /// Where the servers keep data and logs: on the disk that you mean, not in memory.
+    /// Folder for the servers' data and logs. It should be on a real disk, not in memory.
     #[arg(long, default_value = "target/bench")]
     pub(crate) data: PathBuf,
 }
 
-/// A system to measure.
+/// The systems, in the order of their turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Only {
+enum SystemName {
     Ours,
+    Before,
     Consul,
     Etcd,
     Unbound,
@@ -110,22 +119,24 @@ enum Only {
 /// Where connections go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
-    /// To the leader alone.
+    /// Only to the leader.
     Leader,
-    /// Evenly over the three servers, as behind a balancer.
+    /// Evenly to the three servers, as behind a load balancer.
     All,
 }
 
 impl Options {
-    /// Whether every figure is within its bounds; the error names the first that is not.
+    /// Checks that all values are within their bounds. The error names the first that is not.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
+        let lacks_before = self.only.contains(&SystemName::Before) && self.before.is_none();
+        anyhow::ensure!(!lacks_before, "--only before: name the program with --before");
         let runs = self.runs;
         anyhow::ensure!((1..=RUNS_MAX).contains(&runs), "--runs {runs}: 1 to {RUNS_MAX}");
         check_sizes("keys", &self.keys, 1..=KEYS_MAX)?;
         check_sizes("instances", &self.instances, SERVICE_INSTANCES..=INSTANCES_MAX)?;
         for instances in &self.instances {
             let whole = instances.is_multiple_of(SERVICE_INSTANCES);
-            anyhow::ensure!(whole, "--instances {instances}: whole services of ten");
+            anyhow::ensure!(whole, "--instances {instances}: must be a multiple of 10");
         }
         let (burst, waiters) = (self.burst, self.waiters);
         anyhow::ensure!(burst <= BURST_MAX, "--burst {burst}: 0 to {BURST_MAX}");
@@ -147,7 +158,7 @@ impl Options {
         self.check_open()
     }
 
-    /// The same for the open rows.
+    /// Checks the options of the open-loop rows.
     fn check_open(&self) -> anyhow::Result<()> {
         let shares = self.open.len();
         anyhow::ensure!((1..=SHARES_MAX).contains(&shares), "--open: 1 to {SHARES_MAX} shares");
@@ -160,18 +171,21 @@ impl Options {
         anyhow::ensure!(fits, "--open-connections {connections}: 1 to {CONNECTIONS_MAX}");
         let rows = self.rows();
         for open in rows.iter().filter(|row| row.pace == Pace::Open) {
-            let finds_peak = |row: &&Row| row.pace == Pace::Closed && row.work == open.work;
+            let finds_peak = |row: &&Row| row.pace == Pace::Closed && row.workload == open.workload;
             let name = open.name;
             let with = ROWS.iter().rfind(finds_peak).map_or("none", |row| row.name);
             let found = rows.iter().any(|row| finds_peak(&row));
-            anyhow::ensure!(found, "--row {name}: the peak comes from a closed row, add {with}");
+            anyhow::ensure!(
+                found,
+                "--row {name}: needs the peak rate of a closed-loop row; add {with}"
+            );
         }
         let is_open = rows.iter().any(|row| row.pace == Pace::Open);
-        anyhow::ensure!(self.plot.is_none() || is_open, "--plot: there is no open row to draw");
+        anyhow::ensure!(self.plot.is_none() || is_open, "--plot: no open-loop row is selected");
         Ok(())
     }
 
-    /// The rows that were asked for, in the table's order.
+    /// The selected rows, in the order of the table.
     pub(crate) fn rows(&self) -> Vec<Row> {
         let wanted = |row: &&Row| self.rows.is_empty() || self.rows.iter().any(|n| n == row.name);
         let chosen = ROWS.iter().filter(wanted).map(|row| match row.pace {
@@ -186,68 +200,73 @@ impl Options {
         Duration::from_secs_f64(self.seconds)
     }
 
-    /// How long each row runs before that.
+    /// How long each row runs before it is measured.
     pub(crate) fn warmup(&self) -> Duration {
         Duration::from_secs_f64(self.warmup)
     }
 
-    /// How long a new cluster is left alone before its idle memory is read.
+    /// How long a new cluster gets no load before its idle memory is read.
     pub(crate) fn settle(&self) -> Duration {
         Duration::from_secs_f64(self.settle)
     }
 
     /// The systems to measure, ours first.
     ///
-    /// Peers may be missing, which is said loudly; ours may not, unless it was not asked for.
+    /// A missing build of Portolan is an error. Any other missing program is skipped with a
+    /// warning.
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
-        let mut systems = Vec::with_capacity(4);
-        for only in [Only::Ours, Only::Consul, Only::Etcd, Only::Unbound] {
+        let mut systems = Vec::new();
+        for &only in SystemName::value_variants() {
             if !self.only.is_empty() && !self.only.contains(&only) {
                 continue;
             }
-            let system = self.system(only);
-            if !self.rows().iter().any(|row| system.kind.takes(row.work)) {
-                continue; // none of the rows asked for is its work
+            let Some(system) = self.system(only) else { continue };
+            if !self.rows().iter().any(|row| system.kind.supports(row.workload)) {
+                continue; // It supports none of the selected rows.
             }
             let path = system.program.display();
             if system.program.is_file() {
                 systems.push(System { program: absolute(&system.program)?, ..system });
-            } else if only == Only::Ours {
+            } else if matches!(only, SystemName::Ours | SystemName::Before) {
                 anyhow::bail!("{path}: no such program; build it first, or measure with --only");
             } else {
                 let name = system.name;
-                crate::say(&format!("*** {path} IS MISSING: {name} IS NOT MEASURED ***"));
+                crate::log(&format!("*** {path} IS MISSING: {name} IS NOT MEASURED ***"));
             }
         }
-        anyhow::ensure!(!systems.is_empty(), "none of the programs asked for is there");
+        anyhow::ensure!(!systems.is_empty(), "none of the selected programs exists");
         Ok(systems)
     }
 
-    fn system(&self, only: Only) -> System {
+    /// Describes one system. Returns `None` for `before` without its option.
+    fn system(&self, only: SystemName) -> Option<System> {
         let (name, kind, program, net) = match only {
-            Only::Ours => ("ours", Kind::Consul, self.ours.clone(), [127, 0, 2]),
-            Only::Consul => {
+            SystemName::Ours => ("ours", Kind::Consul, self.ours.clone(), [127, 0, 2]),
+            SystemName::Before => ("before", Kind::Consul, self.before.clone()?, [127, 0, 5]),
+            SystemName::Consul => {
                 ("Consul", Kind::Consul, peer(self.consul.as_ref(), "bin/consul"), [127, 0, 3])
             }
-            Only::Unbound => {
+            SystemName::Unbound => {
                 let program = peer(self.unbound.as_ref(), "sbin/unbound");
                 ("unbound", Kind::Unbound, program, [127, 0, 4])
             }
-            Only::Etcd => ("etcd", Kind::Etcd, peer(self.etcd.as_ref(), "bin/etcd"), [127, 0, 4]),
+            SystemName::Etcd => {
+                ("etcd", Kind::Etcd, peer(self.etcd.as_ref(), "bin/etcd"), [127, 0, 4])
+            }
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
-        System { name, kind, program, net, instances }
+        Some(System { name, kind, program, net, instances })
     }
 }
 
-/// The program that was chosen, or the one that the script for the peers unpacks.
+/// The given path, or the program that `.ci/peers` unpacks.
 fn peer(chosen: Option<&PathBuf>, name: &str) -> PathBuf {
     let home = || std::env::home_dir().unwrap_or_else(|| PathBuf::from("/root"));
     let usual = || home().join(".cache/portolan-peers/usr").join(name);
     chosen.cloned().unwrap_or_else(usual)
 }
 
-/// Whether the sizes of the data are within their bounds and rise.
+/// Checks that the sizes are within their bounds and ascending.
 fn check_sizes(flag: &str, sizes: &[u32], bounds: RangeInclusive<u32>) -> anyhow::Result<()> {
     let (least, most) = (bounds.start(), bounds.end());
     let count = sizes.len();
@@ -289,19 +308,19 @@ mod tests {
         assert_eq!(refused(&["--keys", "5,0"]), "--keys 0: 1 to 10000000");
         let rising = "--keys: each number must be above the one before";
         assert_eq!(refused(&["--keys", "5,9,9"]), rising);
-        assert_eq!(refused(&["--instances", "15"]), "--instances 15: whole services of ten");
+        assert_eq!(refused(&["--instances", "15"]), "--instances 15: must be a multiple of 10");
         assert_eq!(refused(&["--burst", "100001"]), "--burst 100001: 0 to 100000");
         assert_eq!(refused(&["--waiters", "10001"]), "--waiters 10001: 0 to 10000");
         assert_eq!(refused(&["--row", "nil"]), "--row nil: there is no such row, see --help");
     }
 
     #[test]
-    fn an_open_row_needs_one_that_finds_the_peak() {
+    fn open_loop_row_needs_a_closed_loop_row() {
         let check = |args: &[&str]| parse(args).check().map_err(|error| error.to_string());
-        let why = "--row put-open: the peak comes from a closed row, add put-256";
+        let why = "--row put-open: needs the peak rate of a closed-loop row; add put-256";
         assert_eq!(check(&["--row", "put-open,get"]), Err(why.to_owned()));
         assert_eq!(check(&["--row", "put-open,put-64", "--open", "0.1,0.9"]), Ok(()));
-        let why = "--plot: there is no open row to draw";
+        let why = "--plot: no open-loop row is selected";
         assert_eq!(check(&["--row", "get", "--plot", "a.svg"]), Err(why.to_owned()));
         assert_eq!(check(&["--open", "0.5,9"]), Err("--open 9: 0.01 to 5".to_owned()));
         let why = "--open-connections 0: 1 to 30000";
@@ -321,6 +340,18 @@ mod tests {
     fn open_rows_have_the_connections_that_were_asked_for() {
         let rows = parse(&["--row", "put-64,put-open", "--open-connections", "9"]).rows();
         assert_eq!(rows.iter().map(|row| row.connections).collect::<Vec<_>>(), [64, 9]);
+    }
+
+    #[test]
+    fn another_build_takes_turns_with_ours() {
+        let program = std::env::current_exe().unwrap();
+        let program = program.to_str().unwrap();
+        let options = parse(&["--ours", program, "--before", program, "--only", "before,ours"]);
+        let names: Vec<_> = options.systems().unwrap().iter().map(|system| system.name).collect();
+        assert_eq!(names, ["ours", "before"]);
+        assert!(parse(&["--ours", program, "--before", "/no/such/program"]).systems().is_err());
+        let error = parse(&["--only", "before"]).check().unwrap_err();
+        assert_eq!(error.to_string(), "--only before: name the program with --before");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The table, in Markdown.
+//! Formats the results as Markdown tables.
 
 use std::fmt::Write as _;
 
@@ -9,21 +9,21 @@ use crate::rows::SERVICE_INSTANCES;
 use crate::run::Turn;
 use crate::steps::{Size, Step};
 
-/// Share of its threads that the load generator may be busy before it is called the limit.
+/// If the load generator's threads are busier than this, the report names it as the bottleneck.
 const CLIENT_BUSY_MAX: f64 = 0.9;
-/// Processors that other programs may keep busy before a row is called disturbed.
+/// If other programs keep more processors busy than this, the report warns of a disturbed row.
 const OTHERS_BUSY_MAX: f64 = 0.1;
 /// Bytes in a MiB.
 const BYTES_PER_MIB: f64 = 1024.0 * 1024.0;
-/// Stands where a system cannot do the work of a row.
-const NOT_TAKEN: &str = "–";
+/// The cell for a system that doesn't support the workload of a row.
+const UNSUPPORTED: &str = "–";
 
-/// Under which circumstances the table came about.
+/// The conditions of the measurement, for the heading of the report.
 #[derive(Clone, Debug)]
-pub(crate) struct Setting {
+pub(crate) struct Conditions {
     /// Processors, memory, kernel, load.
     pub(crate) machine: String,
-    /// One line for each system.
+    /// The version of each system.
     pub(crate) versions: Vec<String>,
     /// File system under the data.
     pub(crate) disk: String,
@@ -33,50 +33,50 @@ pub(crate) struct Setting {
     pub(crate) runs: u32,
     /// Seconds measured for each row.
     pub(crate) seconds: f64,
-    /// Seconds before that.
+    /// Seconds of warm-up for each row.
     pub(crate) warmup: f64,
     /// Threads of the load generator.
     pub(crate) client_threads: usize,
-    /// Connections of the open rows.
+    /// Connections of the open-loop rows.
     pub(crate) open_connections: usize,
-    /// Whether only the leader was asked.
+    /// Whether all requests went to the leader.
     pub(crate) leader_only: bool,
     /// Services registered at once; 0 for none.
     pub(crate) burst: u32,
-    /// Reads that waited for one change; 0 for none.
+    /// Blocking reads that waited for one change; 0 for none.
     pub(crate) waiters: u32,
 }
 
 /// A system's name and its turns, in the order of the runs.
-type Result = (&'static str, Vec<Turn>);
-/// Takes one figure out of a sample.
+type SystemTurns = (&'static str, Vec<Turn>);
+/// Selects one figure of a sample.
 type Pick = fn(&Sample) -> f64;
 
-/// Everything as one Markdown text. Ratios are of the first system over each other one.
-pub(crate) fn table(setting: &Setting, steps: &[Step], results: &[Result]) -> String {
+/// The whole report. A ratio is the first system's figure divided by that of another system.
+pub(crate) fn table(conditions: &Conditions, steps: &[Step], results: &[SystemTurns]) -> String {
     let sections = [
-        heading(setting, results),
+        heading(conditions, results),
         speed(steps, results),
         latency(steps, results),
         cost(steps, results),
-        work(steps, results),
-        beside(steps, results),
+        activity(steps, results),
+        fairness(steps, results),
         growth(steps, results),
-        memory(setting, results),
-        once(setting, results),
-        notes(setting, steps, results),
+        memory(conditions, results),
+        one_shot(conditions, results),
+        notes(conditions, steps, results),
     ];
-    let said: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
-    said.join("\n")
+    let filled: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
+    filled.join("\n")
 }
 
-/// A sample in one line, for the progress.
+/// Summarizes a sample in one line, for the progress log.
 pub(crate) fn one_line(sample: &Sample) -> String {
-    let verdict = if sample.is_valid() { "" } else { ", INVALID" };
+    let status = if sample.is_valid() { "" } else { ", INVALID" };
     let due =
         if sample.due > 0.0 { format!(" of {} due", short(sample.due)) } else { String::new() };
     format!(
-        "{} a second{due}, p50 {} ms, p99 {} ms, {} errors{verdict}",
+        "{} a second{due}, p50 {} ms, p99 {} ms, {} errors{status}",
         short(sample.rate),
         short(sample.p50),
         short(sample.p99),
@@ -84,51 +84,50 @@ pub(crate) fn one_line(sample: &Sample) -> String {
     )
 }
 
-fn heading(setting: &Setting, results: &[Result]) -> String {
+fn heading(conditions: &Conditions, results: &[SystemTurns]) -> String {
     let alone = match results {
         [(name, _)] => format!("\n**Only {name} was measured: there are no ratios.**\n"),
         _ => String::new(),
     };
-    let goal = if setting.leader_only { "the leader" } else { "all three servers evenly" };
+    let goal = if conditions.leader_only { "the leader" } else { "all three servers evenly" };
     format!(
         "Machine: {}; data on {}.\n{}.\n\
-         Three servers on loopback, one system at a time, {} runs in turn from empty disks, each \
-         row {} s after {} s of warm-up, {} keys of 128 B and {} instances in \
-         services of ten, over {goal}, {} client thread(s) \
-         on the same machine. Closed loop, but for the rows at a share of the own peak: there \
-         requests are due evenly over {} connections, and latencies count from \
-         when they were due. Medians, in brackets least to greatest; ratios: the first \
-         system over each other one, whose range is that of neighbouring runs (rate: more is \
-         better; everything else: less is better). etcd is asked over gRPC, its default and \
-         its `?consistent` GET are one and the same linearizable range, `?stale` is its \
-         serializable one; unbound is a single server with one thread that \
-         has the service as local data; {NOT_TAKEN} where a system cannot do \
-         such work.\n{alone}",
-        setting.machine,
-        setting.disk,
-        setting.versions.join("; "),
-        setting.runs,
-        setting.seconds,
-        setting.warmup,
-        of_sizes(setting, |size| whole(size.keys)),
-        of_sizes(setting, |size| whole(size.instances)),
-        setting.client_threads,
-        setting.open_connections,
+         Three servers on loopback, one system at a time, {} runs in turn from empty disks. Each \
+         row is measured for {} s after {} s of warm-up. The data set has {} keys of 128 B and {} \
+         instances in services of ten. Requests go to {goal}, from {} client thread(s) on the same \
+         machine. Rows are a closed loop, except those at a share of the system's own peak rate: \
+         there, requests are due evenly over {} connections, and latencies count from when they \
+         were due. Figures are medians, with minimum and maximum in brackets. A ratio is the first \
+         system divided by another one, and its range compares the two within each run. More is \
+         better for rates, less for everything else. etcd is called over gRPC: its default and its \
+         `?consistent` GET are the same linearizable range, and `?stale` is a serializable one. \
+         unbound is a single server with one thread that has the services as local data. \
+         {UNSUPPORTED} means that a system doesn't support the row.\n{alone}",
+        conditions.machine,
+        conditions.disk,
+        conditions.versions.join("; "),
+        conditions.runs,
+        conditions.seconds,
+        conditions.warmup,
+        of_sizes(conditions, |size| whole(size.keys)),
+        of_sizes(conditions, |size| whole(size.instances)),
+        conditions.client_threads,
+        conditions.open_connections,
     )
 }
 
-/// One figure of all sizes, each said once.
-fn of_sizes(setting: &Setting, pick: impl Fn(&Size) -> String) -> String {
-    let mut all: Vec<_> = setting.sizes.iter().map(pick).collect();
+/// Lists one figure of all sizes, without repetitions.
+fn of_sizes(conditions: &Conditions, pick: impl Fn(&Size) -> String) -> String {
+    let mut all: Vec<_> = conditions.sizes.iter().map(pick).collect();
     all.dedup();
     all.join(", then ")
 }
 
-fn speed(steps: &[Step], results: &[Result]) -> String {
+fn speed(steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = head("requests a second", &with_ratios(results));
     for (at, step) in steps.iter().enumerate() {
         let mut cells = cells(results, at, |sample| sample.rate);
-        for ratio in cells.iter_mut().skip(results.len()).filter(|cell| *cell != NOT_TAKEN) {
+        for ratio in cells.iter_mut().skip(results.len()).filter(|cell| *cell != UNSUPPORTED) {
             *ratio = format!("**{ratio}**");
         }
         line(&mut out, &step.title(), &cells);
@@ -136,25 +135,25 @@ fn speed(steps: &[Step], results: &[Result]) -> String {
     out
 }
 
-fn latency(steps: &[Step], results: &[Result]) -> String {
+fn latency(steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = head("latency, p50 / p99 ms", &with_ratios(results));
     let p50: Pick = |sample| sample.p50;
     let p99: Pick = |sample| sample.p99;
-    let both = |first, second| format!("{} / {}", middle(first), range(second));
+    let both = |first, second| format!("{} / {}", format_median(first), range(second));
     for (at, step) in steps.iter().enumerate() {
         let own = results.iter().map(|(_, turns)| {
-            taken(turns, at, || both(row_spread(turns, at, p50), row_spread(turns, at, p99)))
+            if_supported(turns, at, || both(row_spread(turns, at, p50), row_spread(turns, at, p99)))
         });
         let ratios = pairs(results).map(|(first, second)| {
             let (p50, p99) = (ratios(first, second, at, p50), ratios(first, second, at, p99));
-            taken(first, at, || taken(second, at, || both(p50, p99)))
+            if_supported(first, at, || if_supported(second, at, || both(p50, p99)))
         });
         line(&mut out, &step.title(), &own.chain(ratios).collect::<Vec<_>>());
     }
     out
 }
 
-fn cost(steps: &[Step], results: &[Result]) -> String {
+fn cost(steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = head("servers' CPU s for 1,000", &with_ratios(results));
     for (at, step) in steps.iter().enumerate() {
         line(&mut out, &step.title(), &cells(results, at, |sample| sample.servers.cpu * 1e3));
@@ -162,53 +161,56 @@ fn cost(steps: &[Step], results: &[Result]) -> String {
     out
 }
 
-/// The quiet figures beside processor time: what a change removes shows here first.
-fn work(steps: &[Step], results: &[Result]) -> String {
+/// System calls, context switches and disk activity for each request. These have little noise, so
+/// they show the effect of an optimization first.
+fn activity(steps: &[Step], results: &[SystemTurns]) -> String {
     let what = "work for each request: servers' write calls / thread switches; bytes to the disk / \
-                flushes of it, by everybody; client's switches";
+                flushes, by all processes; client's switches";
     let mut out = head(what, &names(results));
     for (at, step) in steps.iter().enumerate() {
         let cells = results.iter().map(|(_, turns)| {
-            let of = |pick| middle(row_spread(turns, at, pick));
+            let of = |pick| format_median(row_spread(turns, at, pick));
             let (writes, switches) = (of(|one| one.servers.writes), of(|one| one.servers.switches));
             let client = of(|one| one.client.switches);
             let samples = turns.iter().filter_map(|turn| turn.samples[at].as_ref());
             let disks = samples.filter(|one| one.is_valid()).filter_map(|one| one.disk);
             let disk = |pick: fn(Disk) -> f64| {
                 let spread = spread(disks.clone().map(pick));
-                spread.map_or_else(|| NOT_TAKEN.to_owned(), |spread| short(spread.median))
+                spread.map_or_else(|| UNSUPPORTED.to_owned(), |spread| short(spread.median))
             };
             let (bytes, flushes) = (disk(|disk| disk.written), disk(|disk| disk.flushes));
-            taken(turns, at, || format!("{writes} / {switches}; {bytes} / {flushes}; {client}"))
+            if_supported(turns, at, || {
+                format!("{writes} / {switches}; {bytes} / {flushes}; {client}")
+            })
         });
         line(&mut out, &step.title(), &cells.collect::<Vec<_>>());
     }
     out
 }
 
-/// What tells whether a row was measured fairly.
-fn beside(steps: &[Step], results: &[Result]) -> String {
-    let what = "client's / other programs' cores, bytes an answer";
+/// The figures that show whether a row was measured fairly.
+fn fairness(steps: &[Step], results: &[SystemTurns]) -> String {
+    let what = "client's / other programs' cores, bytes in a response";
     let mut out = head(what, &names(results));
     for (at, step) in steps.iter().enumerate() {
         let cells = results.iter().map(|(_, turns)| {
-            let of = |pick| middle(row_spread(turns, at, pick));
+            let of = |pick| format_median(row_spread(turns, at, pick));
             let (client, other) = (of(|one| one.client_cores), of(|one| one.other_cores));
-            taken(turns, at, || format!("{client} / {other}, {}", of(|one| one.bytes)))
+            if_supported(turns, at, || format!("{client} / {other}, {}", of(|one| one.bytes)))
         });
         line(&mut out, &step.title(), &cells.collect::<Vec<_>>());
     }
     out
 }
 
-/// Cost against size: for each row that ran at several sizes, all of them and how much the last
-/// costs more than the first.
-fn growth(steps: &[Step], results: &[Result]) -> String {
+/// For each row that ran at several sizes: the processor time at each size, and the ratio of the
+/// last to the first.
+fn growth(steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = String::new();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for step in steps.iter().filter(|step| step.size.is_some()) {
         let title = step.without_size();
-        if told.contains(&title) {
+        if reported.contains(&title) {
             continue;
         }
         if out.is_empty() {
@@ -220,10 +222,10 @@ fn growth(steps: &[Step], results: &[Result]) -> String {
             same.map(|(at, step)| (at, step.size.clone().unwrap_or_default())).unzip();
         let cells = results
             .iter()
-            .map(|(_, turns)| taken(turns, places[0], || grown(turns, &places)))
+            .map(|(_, turns)| if_supported(turns, places[0], || grown(turns, &places)))
             .collect::<Vec<_>>();
         line(&mut out, &format!("{title}: {}", sizes.join(" / ")), &cells);
-        told.push(title);
+        reported.push(title);
     }
     out
 }
@@ -231,7 +233,7 @@ fn growth(steps: &[Step], results: &[Result]) -> String {
 fn grown(turns: &[Turn], places: &[usize]) -> String {
     let spreads: Vec<_> =
         places.iter().map(|at| row_spread(turns, *at, |one| one.servers.cpu * 1e3)).collect();
-    let all = spreads.iter().copied().map(middle).collect::<Vec<_>>().join(" / ");
+    let all = spreads.iter().copied().map(format_median).collect::<Vec<_>>().join(" / ");
     match (spreads.first(), spreads.last()) {
         (Some(Some(first)), Some(Some(last))) => {
             format!("{all}, × {}", short(per(last.median, first.median)))
@@ -240,10 +242,10 @@ fn grown(turns: &[Turn], places: &[usize]) -> String {
     }
 }
 
-fn memory(setting: &Setting, results: &[Result]) -> String {
+fn memory(conditions: &Conditions, results: &[SystemTurns]) -> String {
     let mut out = head("memory of the servers, MiB", &with_ratios(results));
     memory_lines(&mut out, "idle", results, |turn| &turn.idle);
-    for (stage, size) in setting.sizes.iter().enumerate() {
+    for (stage, size) in conditions.sizes.iter().enumerate() {
         let (keys, instances) = (whole(size.keys), whole(size.instances));
         let moment = format!("with {keys} keys and {instances} instances");
         memory_lines(&mut out, &moment, results, |turn| &turn.filled[stage]);
@@ -252,13 +254,13 @@ fn memory(setting: &Setting, results: &[Result]) -> String {
     let peak = |turn: &Turn| most(&turn.loaded, |server| server.peak);
     line(&mut out, "peak of the largest", &turn_cells(results, peak));
     memory_lines(&mut out, "after the restart", results, |turn| &turn.restarted);
-    let keys = setting.sizes.last().map_or(0, |size| size.keys);
+    let keys = conditions.sizes.last().map_or(0, |size| size.keys);
     let each = |turn: &Turn| {
         let last = most(turn.filled.last()?, |server| server.resident)?;
         let more = last - most(&turn.idle, |server| server.resident)?;
         Some(per(more.max(0.0) * BYTES_PER_MIB, f64::from(keys)))
     };
-    let what = format!("bytes a key: the largest with {} keys less the largest idle", whole(keys));
+    let what = format!("bytes a key: the largest with {} keys minus the largest idle", whole(keys));
     line(&mut out, &what, &turn_cells(results, each));
     let start = |turn: &Turn| Some(turn.start_seconds);
     line(&mut out, "start to first writes, s", &turn_cells(results, start));
@@ -267,17 +269,18 @@ fn memory(setting: &Setting, results: &[Result]) -> String {
     out
 }
 
-/// What was timed as a whole, if it was asked for.
-fn once(setting: &Setting, results: &[Result]) -> String {
+/// The burst of registrations and the blocking reads, if they were measured.
+fn one_shot(conditions: &Conditions, results: &[SystemTurns]) -> String {
     let mut out = String::new();
-    if setting.burst > 0 {
-        let services = whole(setting.burst);
+    if conditions.burst > 0 {
+        let services = whole(conditions.burst);
         let what =
             format!("{services} services registered by 50 agents, to the last in all DNS, s");
         line(&mut out, &what, &turn_cells(results, |turn| turn.burst_seconds));
     }
-    if setting.waiters > 0 {
-        let what = format!("a change to the last of {} waiting reads, ms", whole(setting.waiters));
+    if conditions.waiters > 0 {
+        let what =
+            format!("a change to the last of {} waiting reads, ms", whole(conditions.waiters));
         line(&mut out, &what, &turn_cells(results, |turn| turn.wake_millis));
     }
     if out.is_empty() { out } else { head("once", &with_ratios(results)) + &out }
@@ -286,7 +289,7 @@ fn once(setting: &Setting, results: &[Result]) -> String {
 fn memory_lines(
     out: &mut String,
     moment: &str,
-    results: &[Result],
+    results: &[SystemTurns],
     of: impl Fn(&Turn) -> &[Memory],
 ) {
     let sum = |turn: &Turn| {
@@ -302,8 +305,8 @@ fn most(servers: &[Memory], pick: fn(&Memory) -> f64) -> Option<f64> {
     servers.iter().map(pick).reduce(f64::max)
 }
 
-/// All that a reader must know before he believes the figures.
-fn notes(setting: &Setting, steps: &[Step], results: &[Result]) -> String {
+/// Warnings about anything that makes the figures less reliable.
+fn notes(conditions: &Conditions, steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = String::new();
     for (name, turns) in results {
         for (run, turn) in turns.iter().enumerate() {
@@ -314,7 +317,7 @@ fn notes(setting: &Setting, steps: &[Step], results: &[Result]) -> String {
             for (step, sample) in steps.iter().zip(&turn.samples) {
                 let place = format!("{name}, run {run}, {}", step.title());
                 if let Some(sample) = sample {
-                    note_sample(&mut out, &place, sample, setting.client_threads);
+                    note_sample(&mut out, &place, sample, conditions.client_threads);
                 }
             }
         }
@@ -332,7 +335,7 @@ fn notes(setting: &Setting, steps: &[Step], results: &[Result]) -> String {
         );
     }
     if out.is_empty() {
-        "No errors, no change of leader, whole DNS answers, no other programs.\n".to_owned()
+        "No errors, no change of leader, complete DNS answers, no other programs.\n".to_owned()
     } else {
         out
     }
@@ -346,25 +349,25 @@ fn note_sample(out: &mut String, place: &str, sample: &Sample, client_threads: u
     }
     let share = per(sample.client_cores, float(client_threads as u64));
     if share > CLIENT_BUSY_MAX {
-        note(out, &format!("{place}: the client was the limit"));
+        note(out, &format!("{place}: the client was the bottleneck"));
     }
     if sample.records > 0.0 && sample.records < f64::from(SERVICE_INSTANCES) {
         let records = short(sample.records);
-        note(out, &format!("{place}: {records} records an answer, not all"));
+        note(out, &format!("{place}: {records} records in an answer, fewer than all"));
     }
 }
 
 fn note_errors(out: &mut String, place: &str, sample: &Sample) {
     if sample.good == 0 {
-        note(out, &format!("{place}: INVALID, not one good answer"));
+        note(out, &format!("{place}: INVALID, no request succeeded"));
     }
     if sample.failed() == 0 {
         return;
     }
     let kinds = sample.errors.iter().map(|(kind, count)| format!("{count} × {kind}"));
     let kinds = kinds.collect::<Vec<_>>().join(", ");
-    let verdict = if sample.is_valid() { "errors" } else { "INVALID, left out of the medians" };
-    note(out, &format!("{place}: {verdict}: {kinds}; {} good", short(float(sample.good))));
+    let status = if sample.is_valid() { "errors" } else { "INVALID, left out of the medians" };
+    note(out, &format!("{place}: {status}: {kinds}; {} succeeded", short(float(sample.good))));
 }
 
 fn note(out: &mut String, text: &str) {
@@ -372,12 +375,12 @@ fn note(out: &mut String, text: &str) {
 }
 
 /// A column for each system.
-fn names(results: &[Result]) -> Vec<String> {
+fn names(results: &[SystemTurns]) -> Vec<String> {
     results.iter().map(|(name, _)| (*name).to_owned()).collect()
 }
 
-/// A column for each system, and one for the first over each other.
-fn with_ratios(results: &[Result]) -> Vec<String> {
+/// A column for each system, and one for each ratio.
+fn with_ratios(results: &[SystemTurns]) -> Vec<String> {
     let mut columns = names(results);
     if let [(first, _), others @ ..] = results {
         columns.extend(others.iter().map(|(name, _)| format!("{first} / {name}")));
@@ -385,15 +388,19 @@ fn with_ratios(results: &[Result]) -> Vec<String> {
     columns
 }
 
-/// The first system's turns with those of each other.
-fn pairs(results: &[Result]) -> impl Iterator<Item = (&[Turn], &[Turn])> {
+/// Pairs the first system's turns with those of each other system.
+fn pairs(results: &[SystemTurns]) -> impl Iterator<Item = (&[Turn], &[Turn])> {
     let first = results.first().map_or(&[][..], |(_, turns)| turns);
     results.iter().skip(1).map(move |(_, turns)| (first, &turns[..]))
 }
 
-/// What `cell` says, unless the system cannot do the work of this row.
-fn taken(turns: &[Turn], at: usize, cell: impl FnOnce() -> String) -> String {
-    if turns.iter().any(|turn| turn.samples[at].is_some()) { cell() } else { NOT_TAKEN.to_owned() }
+/// Returns `cell()`, or a dash if the system doesn't support this row.
+fn if_supported(turns: &[Turn], at: usize, cell: impl FnOnce() -> String) -> String {
+    if turns.iter().any(|turn| turn.samples[at].is_some()) {
+        cell()
+    } else {
+        UNSUPPORTED.to_owned()
+    }
 }
 
 fn head(first: &str, columns: &[String]) -> String {
@@ -409,35 +416,38 @@ fn line(out: &mut String, first: &str, cells: &[String]) {
 }
 
 /// One figure of one row for each system, and the ratios.
-fn cells(results: &[Result], at: usize, pick: Pick) -> Vec<String> {
-    let own =
-        results.iter().map(|(_, turns)| taken(turns, at, || range(row_spread(turns, at, pick))));
+fn cells(results: &[SystemTurns], at: usize, pick: Pick) -> Vec<String> {
+    let own = results
+        .iter()
+        .map(|(_, turns)| if_supported(turns, at, || range(row_spread(turns, at, pick))));
     let ratios = pairs(results).map(|(first, second)| {
-        taken(first, at, || taken(second, at, || range(ratios(first, second, at, pick))))
+        if_supported(first, at, || {
+            if_supported(second, at, || range(ratios(first, second, at, pick)))
+        })
     });
     own.chain(ratios).collect()
 }
 
-fn turn_cells(results: &[Result], pick: impl Fn(&Turn) -> Option<f64>) -> Vec<String> {
+fn turn_cells(results: &[SystemTurns], pick: impl Fn(&Turn) -> Option<f64>) -> Vec<String> {
     let of = |turns: &[Turn]| spread(turns.iter().filter_map(&pick));
-    let told = |spread: Option<Spread>| spread.map_or_else(|| NOT_TAKEN.to_owned(), in_full);
-    let own = results.iter().map(|(_, turns)| told(of(turns)));
+    let cell =
+        |spread: Option<Spread>| spread.map_or_else(|| UNSUPPORTED.to_owned(), format_spread);
+    let own = results.iter().map(|(_, turns)| cell(of(turns)));
     let ratios = pairs(results).map(|(first, second)| {
         let both = of(first).zip(of(second));
         let ratio = both.map(|(first, second)| short(per(first.median, second.median)));
-        ratio.unwrap_or_else(|| NOT_TAKEN.to_owned())
+        ratio.unwrap_or_else(|| UNSUPPORTED.to_owned())
     });
     own.chain(ratios).collect()
 }
 
-/// The valid samples of one row.
+/// The spread of one figure over the valid samples of a row.
 fn row_spread(turns: &[Turn], at: usize, pick: Pick) -> Option<Spread> {
     let samples = turns.iter().filter_map(|turn| turn.samples[at].as_ref());
     spread(samples.filter(|one| one.is_valid()).map(pick))
 }
 
-/// The ratio of the medians; its range is that of the runs compared one by one, each with its
-/// neighbour in time.
+/// The ratio of the medians. Its range comes from the ratios within each run.
 fn ratios(first: &[Turn], second: &[Turn], at: usize, pick: Pick) -> Option<Spread> {
     let pairs = first.iter().zip(second);
     let pairs = pairs.filter_map(|(a, b)| a.samples[at].as_ref().zip(b.samples[at].as_ref()));
@@ -448,10 +458,10 @@ fn ratios(first: &[Turn], second: &[Turn], at: usize, pick: Pick) -> Option<Spre
 }
 
 fn range(spread: Option<Spread>) -> String {
-    spread.map_or_else(|| "invalid".to_owned(), in_full)
+    spread.map_or_else(|| "invalid".to_owned(), format_spread)
 }
 
-fn in_full(Spread { median, min, max }: Spread) -> String {
+fn format_spread(Spread { median, min, max }: Spread) -> String {
     if min.total_cmp(&max).is_eq() {
         short(median)
     } else {
@@ -459,14 +469,14 @@ fn in_full(Spread { median, min, max }: Spread) -> String {
     }
 }
 
-fn middle(spread: Option<Spread>) -> String {
+fn format_median(spread: Option<Spread>) -> String {
     spread.map_or_else(|| "invalid".to_owned(), |spread| short(spread.median))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::Effort;
+    use crate::machine::Usage;
     use crate::rows::ROWS;
     use crate::steps::{sizes, steps};
 
@@ -476,8 +486,8 @@ mod tests {
             rate,
             p50: 1e3 / rate,
             p99: 4e3 / rate,
-            servers: Effort { cpu: 0.1 / rate, writes: 3.0, switches: 0.5 },
-            client: Effort { switches: 0.25, ..Effort::default() },
+            servers: Usage { cpu: 0.1 / rate, writes: 3.0, switches: 0.5 },
+            client: Usage { switches: 0.25, ..Usage::default() },
             disk: Some(Disk { written: 512.0, flushes: 0.125 }),
             client_cores: 0.25,
             bytes: 4.0,
@@ -504,8 +514,8 @@ mod tests {
         }
     }
 
-    fn setting() -> Setting {
-        Setting {
+    fn conditions() -> Conditions {
+        Conditions {
             machine: "2 processors".to_owned(),
             versions: vec!["ours: 1".to_owned(), "Consul: 2".to_owned()],
             disk: "ext4".to_owned(),
@@ -522,12 +532,12 @@ mod tests {
     }
 
     #[test]
-    fn ratios_stand_on_medians_and_on_neighbours() {
+    fn ratios_use_medians_and_their_range_uses_runs() {
         let ours = vec![turn(1_000.0, 0), turn(3_000.0, 0), turn(2_000.0, 0)];
         let consul = vec![turn(100.0, 0), turn(150.0, 0), turn(400.0, 0)];
         let text = table(
-            &setting(),
-            &steps(&ROWS[..1], &[], &setting().sizes),
+            &conditions(),
+            &steps(&ROWS[..1], &[], &conditions().sizes),
             &[("ours", ours), ("Consul", consul)],
         );
         for line in [
@@ -554,14 +564,14 @@ mod tests {
         }
         assert!(
             text.ends_with(
-                "No errors, no change of leader, whole DNS answers, no other programs.\n"
+                "No errors, no change of leader, complete DNS answers, no other programs.\n"
             ),
             "{text}"
         );
     }
 
     #[test]
-    fn a_third_system_has_its_own_ratio_and_gaps_where_it_cannot() {
+    fn third_system_has_a_ratio_and_dashes_for_unsupported_rows() {
         let mut etcd = turn(500.0, 0);
         etcd.samples.push(None);
         let two = |rate| {
@@ -570,7 +580,7 @@ mod tests {
             vec![turn]
         };
         let results = [("ours", two(1_000.0)), ("Consul", two(100.0)), ("etcd", vec![etcd])];
-        let text = table(&setting(), &steps(&ROWS[..2], &[], &setting().sizes), &results);
+        let text = table(&conditions(), &steps(&ROWS[..2], &[], &conditions().sizes), &results);
         for line in [
             "| latency, p50 / p99 ms | ours | Consul | etcd | ours / Consul | ours / etcd |",
             "| PUT 128 B, 1 connection | 1,000 | 100 | 500 | **10.0** | **2.00** |",
@@ -584,9 +594,10 @@ mod tests {
     }
 
     #[test]
-    fn a_run_with_too_many_errors_is_left_out_and_told() {
+    fn run_with_too_many_errors_is_excluded_and_reported() {
         let turns = vec![turn(100.0, 11), turn(200.0, 10)];
-        let text = table(&setting(), &steps(&ROWS[..1], &[], &setting().sizes), &[("ours", turns)]);
+        let text =
+            table(&conditions(), &steps(&ROWS[..1], &[], &conditions().sizes), &[("ours", turns)]);
         assert!(text.contains("| PUT 128 B, 1 connection | 200 |"), "{text}");
         assert!(text.contains("| PUT 128 B, 1 connection | 5.00 / 20.0 |"), "{text}");
         assert!(text.contains("run 1, PUT 128 B, 1 connection: INVALID, left out"), "{text}");
@@ -596,10 +607,10 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_a_valid_run_says_so() {
+    fn row_without_a_valid_run_is_marked_invalid() {
         let text = table(
-            &setting(),
-            &steps(&ROWS[..1], &[], &setting().sizes),
+            &conditions(),
+            &steps(&ROWS[..1], &[], &conditions().sizes),
             &[("ours", vec![turn(100.0, 5_000)])],
         );
         assert!(text.contains("| PUT 128 B, 1 connection | invalid |"), "{text}");
@@ -607,39 +618,45 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_told_for_rows_at_several_sizes() {
+    fn growth_is_reported_for_rows_at_several_sizes() {
         let sizes = sizes(&[1_000, 1_000_000], &[10]);
-        let setting = Setting { sizes: sizes.clone(), ..setting() };
+        let conditions = Conditions { sizes: sizes.clone(), ..conditions() };
         let steps = steps(&ROWS[..1], &[], &sizes);
         let mut one = turn(1_000.0, 0);
         one.samples.push(Some(sample(500.0, 0)));
-        let text = table(&setting, &steps, &[("ours", vec![one])]);
+        let text = table(&conditions, &steps, &[("ours", vec![one])]);
         for line in [
             "1,000, then 1,000,000 keys of 128 B and 10 instances",
             "| PUT 128 B, 1 connection; 1,000,000 keys | 500 |",
             "| PUT 128 B, 1 connection: 1,000 keys / 1,000,000 keys | 0.100 / 0.200, × 2.00 |",
             "| with 1,000,000 keys and 10 instances, all servers | 51.0 |",
-            "| bytes a key: the largest with 1,000,000 keys less the largest idle | 15.7 |",
+            "| bytes a key: the largest with 1,000,000 keys minus the largest idle | 15.7 |",
         ] {
             assert!(text.contains(line), "{line}\n{text}");
         }
     }
 
     #[test]
-    fn a_saturated_client_is_told() {
+    fn saturated_client_is_reported() {
         let mut busy = turn(100.0, 0);
         busy.samples[0].as_mut().unwrap().client_cores = 0.95;
-        let text =
-            table(&setting(), &steps(&ROWS[..1], &[], &setting().sizes), &[("ours", vec![busy])]);
-        assert!(text.contains("- ours, run 1, PUT 128 B, 1 connection: the client was the limit"));
+        let text = table(
+            &conditions(),
+            &steps(&ROWS[..1], &[], &conditions().sizes),
+            &[("ours", vec![busy])],
+        );
+        assert!(
+            text.contains("- ours, run 1, PUT 128 B, 1 connection: the client was the bottleneck")
+        );
     }
 
     #[test]
-    fn other_programs_are_told() {
+    fn load_of_other_programs_is_reported() {
         let mut disturbed = turn(100.0, 0);
         disturbed.samples[0].as_mut().unwrap().other_cores = 0.5;
         let turns = vec![disturbed, turn(100.0, 0)];
-        let text = table(&setting(), &steps(&ROWS[..1], &[], &setting().sizes), &[("ours", turns)]);
+        let text =
+            table(&conditions(), &steps(&ROWS[..1], &[], &conditions().sizes), &[("ours", turns)]);
         assert!(text.contains("- DISTURBED: in 1 measurements other programs kept"), "{text}");
     }
 }

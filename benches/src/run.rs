@@ -1,4 +1,4 @@
-//! The order of things: runs, systems in turn, and what happens within one turn.
+//! The order of the measurements: runs, the systems' turns in a run, and the steps of a turn.
 
 use std::path::Path;
 
@@ -9,51 +9,51 @@ use crate::cluster::{Cluster, Kind, System};
 use crate::data::grow;
 use crate::figures::whole;
 use crate::load::{self, Plan, Sample};
+use crate::log;
 use crate::machine::{self, Memory};
-use crate::once;
+use crate::one_shot;
 use crate::options::{Options, Target};
 use crate::plot;
-use crate::report::{self, Setting};
+use crate::report::{self, Conditions};
 use crate::rows::Pace;
-use crate::say;
 use crate::steps::{Size, Step, sizes, steps};
 
-/// Slowest open loop: a system that has no peak is not measured in it.
+/// Lowest rate of an open loop. A system without a valid peak rate skips the open-loop rows.
 const RATE_MIN: f64 = 1.0;
 
-/// What one system showed in one run.
+/// The results of one system in one run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Turn {
-    /// One sample for each step, none where the system cannot do such work.
+    /// One sample for each step, or `None` if the system doesn't support the workload.
     pub(crate) samples: Vec<Option<Sample>>,
     /// Each server's memory after the start.
     pub(crate) idle: Vec<Memory>,
-    /// The same at each size, once the data was there.
+    /// Each server's memory at each size, after the data was loaded.
     pub(crate) filled: Vec<Vec<Memory>>,
-    /// The same after all rows.
+    /// Each server's memory after all rows.
     pub(crate) loaded: Vec<Memory>,
-    /// The same after the restart.
+    /// Each server's memory after the restart.
     pub(crate) restarted: Vec<Memory>,
-    /// Seconds that a burst of registrations took, if one was asked for.
+    /// Seconds that the burst of registrations took, with `--burst`.
     pub(crate) burst_seconds: Option<f64>,
-    /// Milliseconds from a change to the last answer to who waited for it, likewise.
+    /// Milliseconds from a change until the last blocking read had it, with `--waiters`.
     pub(crate) wake_millis: Option<f64>,
-    /// Seconds from the start of the processes to the first writes taken by all.
+    /// Seconds from the start of the processes until each accepted a write.
     pub(crate) start_seconds: f64,
-    /// Seconds from the start of killed servers with all the data to the same; none of what holds
-    /// no data.
+    /// Seconds from the restart with all data until each server accepted a write. `None` if the
+    /// system is no store.
     pub(crate) restart_seconds: Option<f64>,
-    /// Rows after which another server led than before.
+    /// The number of rows during which the leader changed.
     pub(crate) leader_changes: u32,
 }
 
 /// Measures all systems in turn and returns the finished report.
-pub(crate) async fn everything(options: &Options) -> anyhow::Result<String> {
+pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
     let systems = options.systems()?;
     let sizes = sizes(&options.keys, &options.instances);
     let steps = steps(&options.rows(), &options.open, &sizes);
     std::fs::create_dir_all(&options.data).with_context(|| options.data.display().to_string())?;
-    let setting = setting(options, &systems, sizes).await?;
+    let conditions = conditions(options, &systems, sizes).await?;
     let mut turns: Vec<Vec<Turn>> = systems.iter().map(|_| Vec::new()).collect();
     for run in 1..=options.runs {
         for (system, turns) in systems.iter().zip(&mut turns) {
@@ -64,26 +64,26 @@ pub(crate) async fn everything(options: &Options) -> anyhow::Result<String> {
     }
     let results: Vec<_> = systems.iter().map(|system| system.name).zip(turns).collect();
     if let Some(file) = &options.plot {
-        let picture = plot::svg(&plot::panels(&steps, &results));
+        let picture = plot::svg(&plot::panels(&steps, &results)).context("cannot draw the plot")?;
         std::fs::write(file, picture).with_context(|| file.display().to_string())?;
     }
-    Ok(report::table(&setting, &steps, &results))
+    Ok(report::table(&conditions, &steps, &results))
 }
 
-async fn setting(
+async fn conditions(
     options: &Options,
     systems: &[System],
     sizes: Vec<Size>,
-) -> anyhow::Result<Setting> {
+) -> anyhow::Result<Conditions> {
     let mut versions = Vec::with_capacity(systems.len());
     for system in systems {
         versions.push(format!("{}: {}", system.name, system.version().await?));
     }
     let disk = machine::file_system(&options.data)?;
     if disk == "tmpfs" || disk == "ramfs" {
-        say("*** the data directory is in memory: syncing costs nothing there; see --data ***");
+        log("*** the data directory is in memory: syncs cost nothing there; see --data ***");
     }
-    Ok(Setting {
+    Ok(Conditions {
         machine: machine::describe(),
         versions,
         disk,
@@ -117,7 +117,7 @@ async fn one_turn(
         before = size;
         turn.filled.push(memory(&cluster)?);
         let (keys, instances) = (whole(size.keys), whole(size.instances));
-        say(&format!("{title}: {keys} keys and {instances} instances loaded"));
+        log(&format!("{title}: {keys} keys and {instances} instances loaded"));
         for step in steps.iter().filter(|step| step.stage == stage) {
             let plan = Plan {
                 warmup: options.warmup(),
@@ -125,14 +125,14 @@ async fn one_turn(
                 size,
                 rate: step.share.map(|share| share * peak(steps, &turn.samples, step)),
             };
-            take(&mut cluster, &mut turn, (step, plan, options.target), title).await?;
+            measure_step(&mut cluster, &mut turn, (step, plan, options.target), title).await?;
         }
     }
     turn.loaded = memory(&cluster)?;
-    once(&mut cluster, &mut turn, options, title).await?;
-    if cluster.kind().stores() {
+    measure_one_shots(&mut cluster, &mut turn, options, title).await?;
+    if cluster.kind().is_store() {
         let seconds = cluster.restart(system).await?;
-        say(&format!("{title}: up again after {seconds:.1} s"));
+        log(&format!("{title}: restarted after {seconds:.1} s"));
         turn.restart_seconds = Some(seconds);
         sleep(options.settle()).await;
         turn.restarted = memory(&cluster)?;
@@ -142,14 +142,16 @@ async fn one_turn(
     Ok(turn)
 }
 
-/// Takes one measurement, or none if the system cannot do such work or has no peak to go by.
-async fn take(
+/// Measures one step. Records `None` if the system doesn't support the workload or has no peak
+/// rate.
+async fn measure_step(
     cluster: &mut Cluster,
     turn: &mut Turn,
     (step, plan, target): (&Step, Plan, Target),
     title: &str,
 ) -> anyhow::Result<()> {
-    if !cluster.kind().takes(step.row.work) || plan.rate.is_some_and(|rate| rate < RATE_MIN) {
+    if !cluster.kind().supports(step.row.workload) || plan.rate.is_some_and(|rate| rate < RATE_MIN)
+    {
         turn.samples.push(None);
         return Ok(());
     }
@@ -161,13 +163,13 @@ async fn take(
     let sample = load::drive(step.row, &apis, cluster, plan).await?;
     cluster.check_alive()?;
     turn.leader_changes += u32::from(cluster.leader().await? != leader);
-    say(&format!("{title}: {}: {}", step.title(), report::one_line(&sample)));
+    log(&format!("{title}: {}: {}", step.title(), report::one_line(&sample)));
     turn.samples.push(Some(sample));
     Ok(())
 }
 
-/// Times what happens once, where there is a catalogue.
-async fn once(
+/// Times the burst and the blocking reads, if the system has a catalog.
+async fn measure_one_shots(
     cluster: &mut Cluster,
     turn: &mut Turn,
     options: &Options,
@@ -177,35 +179,39 @@ async fn once(
         return Ok(());
     }
     if options.burst > 0 {
-        let seconds = once::burst(&cluster.apis(), options.burst).await?;
-        say(&format!("{title}: {} services registered after {seconds:.2} s", whole(options.burst)));
+        let seconds = one_shot::burst(&cluster.apis(), options.burst).await?;
+        log(&format!("{title}: {} services registered after {seconds:.2} s", whole(options.burst)));
         turn.burst_seconds = Some(seconds);
     }
     if options.waiters > 0 {
-        let millis = once::wake(&cluster.apis(), options.waiters).await?;
-        say(&format!("{title}: {} reads woken after {millis:.1} ms", whole(options.waiters)));
+        let millis = one_shot::wake(&cluster.apis(), options.waiters).await?;
+        log(&format!(
+            "{title}: {} blocking reads answered after {millis:.1} ms",
+            whole(options.waiters)
+        ));
         turn.wake_millis = Some(millis);
     }
     cluster.check_alive()
 }
 
-/// Memory of each server of a store; of what holds no data, none.
+/// The memory of each server. Empty if the system is no store.
 fn memory(cluster: &Cluster) -> anyhow::Result<Vec<Memory>> {
-    if cluster.kind().stores() { cluster.memory() } else { Ok(Vec::new()) }
+    if cluster.kind().is_store() { cluster.memory() } else { Ok(Vec::new()) }
 }
 
-/// The highest rate so far in the closed rows of the same work and size; zero if none was valid.
+/// The highest rate so far in the closed-loop rows of the same workload and size. Zero if none was
+/// valid.
 fn peak(steps: &[Step], samples: &[Option<Sample>], wanted: &Step) -> f64 {
     let same = |step: &Step| {
         let is_closed = step.row.pace == Pace::Closed && step.stage == wanted.stage;
-        is_closed && step.row.work == wanted.row.work
+        is_closed && step.row.workload == wanted.row.workload
     };
     let before = steps.iter().zip(samples).filter(|(step, _)| same(step));
     let valid = before.filter_map(|(_, sample)| sample.as_ref().filter(|one| one.is_valid()));
     valid.map(|sample| sample.rate).fold(0.0, f64::max)
 }
 
-/// Frees the disk for the next turn; the logs stay.
+/// Deletes the data to free the disk for the next turn. Keeps the logs.
 fn remove_data(dir: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();

@@ -1,85 +1,85 @@
-//! What is measured in a turn, one after another: the same for every system.
+//! The steps of a turn: each row at each data size and load. They are the same for every system.
 
-use crate::figures::{short, whole};
-use crate::rows::{Pace, Row, SERVICE_INSTANCES, Work};
+use crate::figures::{trimmed, whole};
+use crate::rows::{Pace, Row, SERVICE_INSTANCES, Workload};
 
-/// How much a system holds.
+/// The size of the data set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     /// Keys in the data set.
     pub(crate) keys: u32,
-    /// Instances in the catalogue, in services of [`SERVICE_INSTANCES`].
+    /// Instances in the catalog, in services of [`SERVICE_INSTANCES`].
     pub(crate) instances: u32,
 }
 
 /// One measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
-    /// What is asked.
+    /// The row that is measured.
     pub(crate) row: Row,
-    /// The share of its own peak that a system is loaded with; none is the closed loop.
+    /// The load, as a share of the system's peak rate. `None` in the closed loop.
     pub(crate) share: Option<f64>,
-    /// Which of the sizes the data has.
+    /// The index of the data size.
     pub(crate) stage: usize,
-    /// The size as the table says it, if there are several.
+    /// The size as text for the table, if there are several sizes.
     pub(crate) size: Option<String>,
 }
 
 impl Size {
-    /// Services in the catalogue.
+    /// Services in the catalog.
     pub(crate) fn services(self) -> u32 {
         self.instances / SERVICE_INSTANCES
     }
 
-    /// What of it this work depends on.
-    fn of(self, work: Work) -> (u32, &'static str) {
-        match work {
-            Work::Put(_) | Work::Get(_) => (self.keys, "keys"),
-            Work::Srv => (self.instances, "instances in all"),
+    /// The count that this workload depends on, and its unit.
+    fn count_for(self, workload: Workload) -> (u32, &'static str) {
+        match workload {
+            Workload::Put(_) | Workload::Get(_) => (self.keys, "keys"),
+            Workload::Srv => (self.instances, "instances in all"),
         }
     }
 }
 
 impl Step {
-    /// How the table calls it.
+    /// Its name in the table.
     pub(crate) fn title(&self) -> String {
         let size = self.size.iter().map(|size| format!("; {size}"));
         self.without_size() + &size.collect::<String>()
     }
 
-    /// The same, whatever the size.
+    /// Its name without the size.
     pub(crate) fn without_size(&self) -> String {
         let share = self.share.map(|share| format!(" at {} % of the own peak", percent(share)));
         self.row.title.to_owned() + &share.unwrap_or_default()
     }
 
-    /// What the shares of one row have in common: a curve goes through them.
+    /// Its name without the load. Steps with the same name form one curve of the plot.
     pub(crate) fn curve(&self) -> String {
         Self { share: None, ..self.clone() }.title()
     }
 }
 
-/// The stages through which the data grows: a shorter list stays at its last.
+/// The sizes through which the data grows. The shorter list repeats its last number.
 ///
 /// # Panics
-/// If either list is empty; the options see to that.
+/// If a list is empty, which the validation of the options prevents.
 pub(crate) fn sizes(keys: &[u32], instances: &[u32]) -> Vec<Size> {
     let at = |list: &[u32], stage: usize| list[stage.min(list.len() - 1)];
     let stages = 0..keys.len().max(instances.len());
     stages.map(|stage| Size { keys: at(keys, stage), instances: at(instances, stage) }).collect()
 }
 
-/// Every row at each size that it depends on, those of the open loop once for each share.
+/// Lists every row at each size that it depends on. An open-loop row is listed once for each share.
 pub(crate) fn steps(rows: &[Row], shares: &[f64], sizes: &[Size]) -> Vec<Step> {
     let mut steps = Vec::new();
     for (stage, size) in sizes.iter().enumerate() {
         let before = stage.checked_sub(1).map(|before| sizes[before]);
         for row in rows {
-            let (count, what) = size.of(row.work);
-            if before.is_some_and(|before| before.of(row.work).0 == count) {
-                continue; // what it depends on did not grow
+            let (count, what) = size.count_for(row.workload);
+            if before.is_some_and(|before| before.count_for(row.workload).0 == count) {
+                continue; // The data that this row depends on did not grow.
             }
-            let grows = sizes.iter().any(|other| other.of(row.work).0 != count);
+            let grows = sizes.iter().any(|other| other.count_for(row.workload).0 != count);
             let size = grows.then(|| format!("{} {what}", whole(count)));
             let step = Step { row: *row, share: None, stage, size };
             match row.pace {
@@ -94,14 +94,9 @@ pub(crate) fn steps(rows: &[Row], shares: &[f64], sizes: &[Size]) -> Vec<Step> {
     steps
 }
 
-/// A share in per cent, without needless digits.
+/// Formats a share as a percentage, without trailing zeros.
 fn percent(share: f64) -> String {
-    let text = short(share * 100.0);
-    if text.contains('.') {
-        text.trim_end_matches('0').trim_end_matches('.').to_owned()
-    } else {
-        text
-    }
+    trimmed(share * 100.0)
 }
 
 #[cfg(test)]
@@ -153,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_written_short() {
+    fn percentages_have_no_trailing_zeros() {
         assert_eq!([0.5, 1.0, 3.0, 0.025, 0.001].map(percent), ["50", "100", "300", "2.5", "0.1"]);
     }
 }

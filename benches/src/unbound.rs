@@ -1,7 +1,7 @@
-//! unbound with the services as local data: what a name server can do that looks nothing up.
+//! Configures unbound with the services as local data.
 //!
-//! It is the ceiling of the DNS row alone, a single server with one thread.
-//! Source: unbound.conf(5).
+//! A name server with static records shows the upper bound for the DNS row. It runs as one server
+//! with one thread. Source: unbound.conf(5).
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -20,7 +20,8 @@ pub(crate) fn arguments(ip: Ipv4Addr, data: &Path, instances: u32) -> anyhow::Re
     Ok(vec!["-d".to_owned(), "-c".to_owned(), file.display().to_string()])
 }
 
-/// One thread, no rights to drop, nothing but our zone; times to live of zero, as the others have.
+/// The configuration: one thread, no change of user, and only the zone `consul`. Records have a TTL
+/// of zero, as in the other systems.
 fn configuration(ip: Ipv4Addr, instances: u32) -> String {
     let mut out = format!(
         "server:\n  num-threads: 1\n  interface: {ip}@{DNS_PORT}\n  access-control: 127.0.0.0/8 \

@@ -1,4 +1,4 @@
-//! One worker of the load generator: its connections, whatever they speak.
+//! One worker of the load generator, with its connections over HTTP, gRPC or DNS.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,25 +6,26 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::cluster::{Kind, dns_of};
-use crate::dns::{Answer, Asker};
+use crate::dns::{Answer, DnsClient};
+use crate::generator::{Generator, Prepared};
 use crate::grpc;
 use crate::http;
-use crate::source::{Prepared, Source};
 
 /// Longest wait for one answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks its servers in turn, one request at a time.
+/// Sends requests to its servers in turn, one at a time.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    source: Source,
-    lanes: Vec<Lane>,
+    generator: Generator,
+    endpoints: Vec<Endpoint>,
     next: usize,
 }
 
-/// A way to one server: opened before the first request, and again by the one after a failure.
+/// The connection to one server. It is opened before the first request, and reopened after a
+/// failure.
 #[derive(Debug)]
-enum Lane {
+enum Endpoint {
     Http {
         api: SocketAddr,
         prepared: Prepared,
@@ -38,66 +39,68 @@ enum Lane {
     },
     Dns {
         api: SocketAddr,
-        open: Option<Asker>,
+        open: Option<DnsClient>,
     },
-    /// No server at all: an answer after this time, for tests of the loops.
+    /// A fake server that answers after this time, for tests of the loops.
     #[cfg(test)]
     Slow(Duration),
 }
 
 impl Worker {
-    /// A worker that puts the questions of `source` to the servers behind `apis`.
-    pub(crate) fn new(kind: Kind, mut source: Source, apis: Vec<SocketAddr>) -> Self {
-        let lanes = apis.into_iter().map(|api| Lane::new(kind, &mut source, api)).collect();
-        Self { source, lanes, next: 0 }
+    /// A worker that sends the requests of `generator` to the servers at `apis`.
+    pub(crate) fn new(kind: Kind, mut generator: Generator, apis: Vec<SocketAddr>) -> Self {
+        let endpoints =
+            apis.into_iter().map(|api| Endpoint::new(kind, &mut generator, api)).collect();
+        Self { generator, endpoints, next: 0 }
     }
 
-    /// A worker whose every answer takes `time`.
+    /// A worker whose requests each take `time`.
     #[cfg(test)]
     pub(crate) fn slow(time: Duration) -> Self {
-        let source = Source::new(crate::rows::Work::Srv, crate::steps::Size::default(), 0);
-        Self { source, lanes: vec![Lane::Slow(time)], next: 0 }
+        let generator =
+            Generator::new(crate::rows::Workload::Srv, crate::steps::Size::default(), 0);
+        Self { generator, endpoints: vec![Endpoint::Slow(time)], next: 0 }
     }
 
-    /// Opens all connections. One that fails is tried again, and told, by its first request.
+    /// Opens all connections. If one fails, its first request retries and reports the error.
     pub(crate) async fn connect(mut self) -> Self {
-        for lane in &mut self.lanes {
-            let opened = timeout(PATIENCE, lane.open()).await;
+        for endpoint in &mut self.endpoints {
+            let opened = timeout(TIMEOUT, endpoint.open()).await;
             drop(opened);
         }
         self
     }
 
-    /// Asks the next server once. The error says what was wrong in few words.
-    pub(crate) async fn ask(&mut self) -> Result<Answer, String> {
-        let lanes = self.lanes.len();
-        let lane = &mut self.lanes[self.next];
-        self.next = (self.next + 1) % lanes;
-        let answer = timeout(PATIENCE, lane.ask(&mut self.source)).await;
+    /// Sends one request to the next server. The error is a short text for the report.
+    pub(crate) async fn send(&mut self) -> Result<Answer, String> {
+        let count = self.endpoints.len();
+        let endpoint = &mut self.endpoints[self.next];
+        self.next = (self.next + 1) % count;
+        let answer = timeout(TIMEOUT, endpoint.send(&mut self.generator)).await;
         let answer = answer.unwrap_or_else(|_| Err("no answer within 10 s".to_owned()));
         if answer.is_err() {
-            lane.close(); // its state is unknown
+            endpoint.close(); // The state of the connection is unknown.
         }
         answer
     }
 }
 
-impl Lane {
-    fn new(kind: Kind, source: &mut Source, api: SocketAddr) -> Self {
-        if source.asks_dns() {
+impl Endpoint {
+    fn new(kind: Kind, generator: &mut Generator, api: SocketAddr) -> Self {
+        if generator.is_dns() {
             return Self::Dns { api: dns_of(api), open: None };
         }
-        let prepared = source.prepare(kind, api);
+        let prepared = generator.prepare(kind, api);
         match kind {
             Kind::Consul | Kind::Unbound => Self::Http { api, prepared, open: None },
             Kind::Etcd => {
-                let head = grpc::Head::new(api, source.method());
+                let head = grpc::Head::new(api, generator.method());
                 Self::Grpc { api, prepared, head, open: None }
             }
         }
     }
 
-    /// Opens the connection if it is not.
+    /// Opens the connection unless it is open.
     async fn open(&mut self) -> std::io::Result<()> {
         match self {
             Self::Http { api, open: open @ None, .. } => {
@@ -106,7 +109,7 @@ impl Lane {
             Self::Grpc { api, open: open @ None, .. } => {
                 *open = Some(Box::new(grpc::Connection::open(*api).await?));
             }
-            Self::Dns { api, open: open @ None } => *open = Some(Asker::open(*api).await?),
+            Self::Dns { api, open: open @ None } => *open = Some(DnsClient::open(*api).await?),
             Self::Http { .. } | Self::Grpc { .. } | Self::Dns { .. } => {}
             #[cfg(test)]
             Self::Slow(_) => {}
@@ -114,29 +117,29 @@ impl Lane {
         Ok(())
     }
 
-    async fn ask(&mut self, source: &mut Source) -> Result<Answer, String> {
-        let told = |error: std::io::Error| error.to_string();
-        self.open().await.map_err(told)?;
+    async fn send(&mut self, generator: &mut Generator) -> Result<Answer, String> {
+        let to_text = |error: std::io::Error| error.to_string();
+        self.open().await.map_err(to_text)?;
         match self {
             Self::Http { prepared, open, .. } => {
-                source.vary(prepared);
+                generator.vary(prepared);
                 let connection = open.as_mut().expect("just opened");
-                let response = connection.exchange(&prepared.bytes).await.map_err(told)?;
-                source.judge_http(&response).map(Answer::of)
+                let response = connection.exchange(&prepared.bytes).await.map_err(to_text)?;
+                generator.validate_http(&response).map(Answer::without_records)
             }
             Self::Grpc { prepared, head, open, .. } => {
-                source.vary(prepared);
+                generator.vary(prepared);
                 let connection = open.as_mut().expect("just opened");
-                let answer = connection.call(head, &prepared.bytes).await.map_err(told)?;
-                source.judge_grpc(&answer).map(Answer::of)
+                let answer = connection.call(head, &prepared.bytes).await.map_err(to_text)?;
+                generator.validate_grpc(&answer).map(Answer::without_records)
             }
             Self::Dns { open, .. } => {
-                open.as_mut().expect("just opened").ask(source.service()).await
+                open.as_mut().expect("just opened").send(generator.service()).await
             }
             #[cfg(test)]
             Self::Slow(time) => {
                 tokio::time::sleep(*time).await;
-                Ok(Answer::of(4))
+                Ok(Answer::without_records(4))
             }
         }
     }
@@ -152,9 +155,13 @@ impl Lane {
     }
 }
 
-/// The servers that one worker asks, in turn. Usually one; but a worker that is alone would meet
-/// the leader by luck, so with fewer workers than servers each has a connection to all of them.
-pub(crate) fn lanes(apis: &[SocketAddr], number: usize, connections: usize) -> Vec<SocketAddr> {
+/// The servers that one worker uses, usually one. With fewer workers than servers, each worker uses
+/// all of them in turn; otherwise the result would depend on whether it gets the leader.
+pub(crate) fn servers_of(
+    apis: &[SocketAddr],
+    number: usize,
+    connections: usize,
+) -> Vec<SocketAddr> {
     if connections < apis.len() { apis.to_vec() } else { vec![apis[number % apis.len()]] }
 }
 
@@ -164,28 +171,28 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_is_opened_once_and_again_after_a_failure() {
-        use crate::rows::{Reads, Work};
+        use crate::rows::{Consistency, Workload};
         use crate::steps::Size;
         let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let api = listener.local_addr().unwrap();
         let size = Size { keys: 1, instances: 10 };
-        let source = Source::new(Work::Get(Reads::Default), size, 0);
-        let mut worker = Worker::new(Kind::Consul, source, vec![api]).connect().await;
+        let generator = Generator::new(Workload::Get(Consistency::Default), size, 0);
+        let mut worker = Worker::new(Kind::Consul, generator, vec![api]).connect().await;
         let server = async {
             drop(listener.accept().await.unwrap());
             drop(listener.accept().await.unwrap());
         };
         let client = async {
-            assert!(worker.ask().await.is_err(), "the server hangs up");
-            assert!(worker.ask().await.is_err(), "and again");
+            assert!(worker.send().await.is_err(), "the server hangs up");
+            assert!(worker.send().await.is_err(), "and again");
         };
         tokio::join!(server, client);
     }
 
     #[test]
-    fn one_worker_alone_asks_all_servers_in_turn() {
+    fn single_worker_uses_all_servers() {
         let apis = [1, 2, 3].map(|last| SocketAddr::from(([127, 0, 0, last], 1)));
-        assert_eq!(lanes(&apis, 0, 1), apis);
-        assert_eq!(lanes(&apis, 4, 64), [apis[1]]);
+        assert_eq!(servers_of(&apis, 0, 1), apis);
+        assert_eq!(servers_of(&apis, 4, 64), [apis[1]]);
     }
 }

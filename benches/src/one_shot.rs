@@ -1,5 +1,5 @@
-//! What happens once and is timed as a whole: a burst of registrations, and one change that many
-//! wait for.
+//! Events that are timed as a whole: a burst of registrations, and a change that wakes many
+//! blocking reads.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,30 +10,30 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::dns_of;
 use crate::data::wait_for_dns;
+use crate::deadline::with_timeout;
 use crate::figures::spread;
 use crate::http::{Connection, request};
-use crate::patience::patiently;
 use crate::rows::service;
 
-/// Agents that register, each with a node and a connection of its own.
+/// Simulated agents of a burst. Each has its own node and connection.
 const AGENTS: u32 = 50;
-/// The first service of a burst: the data set's own have lower numbers.
+/// Number of the first service of a burst. The services of the data set have lower numbers.
 const BURST_FIRST: u32 = 900_000;
 /// Most services of a burst: a service's number has six digits.
 pub(crate) const BURST_MAX: u32 = 1_000_000 - BURST_FIRST;
-/// The service that is waited for.
+/// Number of the service that the blocking reads watch.
 const AWAITED: u32 = BURST_FIRST - 1;
-/// Most reads that wait: each is a connection of this program and of a server.
+/// Most blocking reads. Each needs a connection.
 pub(crate) const WAITERS_MAX: u32 = 10_000;
-/// Changes that are waited for, one after another; their median counts.
+/// How many changes are timed. The result is their median.
 const CHANGES: u16 = 5;
-/// Time for every question to reach its server and to wait there before the change.
-const ALL_ASKED: Duration = Duration::from_secs(1);
+/// Pause before a change, so that every blocking read has reached its server.
+const WAITER_SETUP: Duration = Duration::from_secs(1);
 /// Longest time from a change to the last answer.
-const WAKE_PATIENCE: Duration = Duration::from_secs(30);
+const WAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Seconds from the first of `services` registrations until every server's DNS has the last of
-/// each agent, and so all.
+/// Registers `services` services. Returns the seconds until every server's DNS has the last service
+/// of each agent, and so all of them.
 pub(crate) async fn burst(apis: &[SocketAddr], services: u32) -> anyhow::Result<f64> {
     let begin = Instant::now();
     let mut agents = JoinSet::new();
@@ -46,7 +46,7 @@ pub(crate) async fn burst(apis: &[SocketAddr], services: u32) -> anyhow::Result<
     Ok(begin.elapsed().as_secs_f64())
 }
 
-/// One agent's share of a burst, one after the other.
+/// Registers one agent's part of a burst, one service after another.
 async fn register(apis: Vec<SocketAddr>, agent: u32, services: u32) -> anyhow::Result<()> {
     let api = apis[agent as usize % apis.len()];
     let mut connection = Connection::open(api).await?;
@@ -72,7 +72,7 @@ fn registration(agent: u32, number: u32, port: u16) -> String {
 
 async fn put(connection: &mut Connection, api: SocketAddr, body: &str) -> anyhow::Result<()> {
     let registration = request("PUT", "/v1/catalog/register", api, body.as_bytes());
-    patiently(async {
+    with_timeout(async {
         let response = connection.exchange(&registration).await?;
         let text = String::from_utf8_lossy(response.body);
         anyhow::ensure!(response.status == 200, "{api}: status {}: {text}", response.status);
@@ -81,11 +81,11 @@ async fn put(connection: &mut Connection, api: SocketAddr, body: &str) -> anyhow
     .await
 }
 
-/// Milliseconds from a change of a service until the last of `waiters` blocking reads of it is
-/// answered: the median of some changes.
+/// Returns the milliseconds from a change of a service until the last of `waiters` blocking reads
+/// has its response, as the median of several changes.
 pub(crate) async fn wake(apis: &[SocketAddr], waiters: u32) -> anyhow::Result<f64> {
-    let mut own = Connection::open(apis[0]).await?;
-    put(&mut own, apis[0], &registration(0, AWAITED, 1)).await?;
+    let mut writer = Connection::open(apis[0]).await?;
+    put(&mut writer, apis[0], &registration(0, AWAITED, 1)).await?;
     let mut all = Vec::new();
     for api in apis.iter().cycle().take(waiters as usize) {
         let mut waiter = Waiter { connection: Connection::open(*api).await?, api: *api, index: 0 };
@@ -95,11 +95,11 @@ pub(crate) async fn wake(apis: &[SocketAddr], waiters: u32) -> anyhow::Result<f6
     let mut times = Vec::new();
     for change in 2..2 + CHANGES {
         let mut waiting: JoinSet<_> = all.drain(..).map(Waiter::wait).collect();
-        sleep(ALL_ASKED).await;
+        sleep(WAITER_SETUP).await;
         let begin = Instant::now();
-        put(&mut own, apis[0], &registration(0, AWAITED, change)).await?;
+        put(&mut writer, apis[0], &registration(0, AWAITED, change)).await?;
         let mut last = begin;
-        while let Some(woken) = timeout(WAKE_PATIENCE, waiting.join_next()).await? {
+        while let Some(woken) = timeout(WAKE_TIMEOUT, waiting.join_next()).await? {
             let (waiter, at) = woken.context("a waiter failed")??;
             anyhow::ensure!(at > begin, "{}: answered before the change", waiter.api);
             last = last.max(at);
@@ -110,17 +110,17 @@ pub(crate) async fn wake(apis: &[SocketAddr], waiters: u32) -> anyhow::Result<f6
     Ok(spread(times).context("no change")?.median)
 }
 
-/// Reads one service again and again, each time waiting for its next change.
+/// A client that watches one service with blocking reads.
 #[derive(Debug)]
 struct Waiter {
     connection: Connection,
     api: SocketAddr,
-    /// What it has seen.
+    /// The index of the last response.
     index: u64,
 }
 
 impl Waiter {
-    /// Waits for the next change and returns when its answer was here.
+    /// Waits for the next change, and returns the time at which the response arrived.
     async fn wait(mut self) -> anyhow::Result<(Self, Instant)> {
         let seen = self.index;
         self.read().await?;
@@ -129,7 +129,8 @@ impl Waiter {
         Ok((self, at))
     }
 
-    /// Source: Consul HTTP API, Blocking Queries. The index 0 does not wait.
+    /// Sends one blocking read. With the index 0 it returns at once. Source: Consul HTTP API,
+    /// Blocking Queries.
     async fn read(&mut self) -> anyhow::Result<()> {
         let (service, index) = (service(AWAITED), self.index);
         let path = format!("/v1/health/service/{service}?index={index}&wait=60s");
