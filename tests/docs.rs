@@ -44,3 +44,8 @@ fn the_table_of_metrics_is_current() {
 fn the_page_of_endpoints_is_current() {
     is_current("http-api.md", &endpoints());
 }
+
+#[test]
+fn the_page_of_commands_is_current() {
+    is_current("commands.md", &portolan::cli::reference());
+}

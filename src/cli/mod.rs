@@ -36,6 +36,7 @@ mod network;
 mod operator;
 mod path;
 mod recover;
+mod reference;
 mod rtt;
 mod run;
 mod semaphore;
@@ -55,4 +56,5 @@ mod fake_agent;
 #[cfg(test)]
 mod wrong_address;
 
+pub use reference::reference;
 pub use run::run;

@@ -1,0 +1,100 @@
+//! Generates the reference of all commands, `docs/commands.md`, from clap's table of commands.
+
+use clap::{Arg, Command, CommandFactory as _};
+
+use super::run::Cli;
+
+/// The heading in the help texts of the flags that most commands share. The reference lists these
+/// flags once.
+const SHARED_HEADING: &str = "HTTP API options";
+
+/// Returns the reference of all commands as Markdown, without a title.
+pub fn reference() -> String {
+    let mut root = Cli::command();
+    root.build();
+    let mut parts = vec![overview(&root)];
+    let mut shared = Vec::new();
+    for command in visible_subcommands(&root) {
+        describe(command, command.get_name(), &mut parts, &mut shared);
+    }
+    parts.push(format!("## {SHARED_HEADING}"));
+    parts.push(table(&shared));
+    format!("\n{}\n", parts.join("\n\n"))
+}
+
+/// A table with a link to each top-level command.
+fn overview(root: &Command) -> String {
+    let rows = visible_subcommands(root).map(|command| {
+        let name = command.get_name();
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let first_sentence = about.split(". ").next().unwrap_or_default();
+        format!("\n| [`{name}`](#{name}) | {} |", cell(first_sentence))
+    });
+    format!("| command | purpose |\n|---|---|{}", rows.collect::<String>())
+}
+
+/// Appends the sections of a command and its subcommands to `parts`, and their shared flags to `shared`.
+/// `path` is the command as a user types it, such as `kv get`.
+fn describe<'a>(
+    command: &'a Command,
+    path: &str,
+    parts: &mut Vec<String>,
+    shared: &mut Vec<&'a Arg>,
+) {
+    parts.push(format!("{} {path}", if path.contains(' ') { "###" } else { "##" }));
+    if let Some(about) = command.get_long_about().or(command.get_about()) {
+        parts.push(format!("{}.", about.to_string().trim_end_matches('.')));
+    }
+    if command.has_subcommands() {
+        for sub in visible_subcommands(command) {
+            describe(sub, &format!("{path} {}", sub.get_name()), parts, shared);
+        }
+        return;
+    }
+    let usage = command.clone().render_usage().to_string();
+    parts.push(format!("```\n{}\n```", usage.trim_start_matches("Usage: ")));
+    let (common, own): (Vec<_>, Vec<_>) = command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set() && (!arg.is_positional() || arg.get_help().is_some()))
+        .partition(|arg| arg.get_help_heading() == Some(SHARED_HEADING));
+    if !own.is_empty() {
+        parts.push(table(&own));
+    }
+    if !common.is_empty() {
+        parts.push(format!("It takes the [{SHARED_HEADING}](#http-api-options)."));
+    }
+    for arg in common {
+        if !shared.iter().any(|known| known.get_long() == arg.get_long()) {
+            shared.push(arg);
+        }
+    }
+}
+
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|sub| !sub.is_hide_set())
+}
+
+/// A table of flags and arguments.
+fn table(args: &[&Arg]) -> String {
+    let rows: Vec<_> = args.iter().map(|arg| row(arg)).collect();
+    format!("| option | default | meaning |\n|---|---|---|\n{}", rows.join("\n"))
+}
+
+fn row(arg: &Arg) -> String {
+    let value = arg.get_value_names().and_then(<[_]>::first).map_or("value", |name| name.as_str());
+    let takes_value = arg.get_action().takes_values();
+    let name = match arg.get_long() {
+        Some(long) if takes_value => format!("-{long}=<{value}>"),
+        Some(long) => format!("-{long}"),
+        None => value.to_owned(),
+    };
+    let default = arg.get_default_values().first().filter(|text| takes_value && !text.is_empty());
+    let default = default.map(|text| format!("`{}`", text.display())).unwrap_or_default();
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    format!("| `{}` | {default} | {} |", cell(&name), cell(&help))
+}
+
+/// Makes a text fit into a cell of a Markdown table.
+fn cell(text: &str) -> String {
+    text.replace('|', "\\|").replace('\n', " ")
+}
