@@ -30,7 +30,8 @@ run: setup ## one server with temporary data on loopback: HTTP 8500, DNS 8600
 test: setup ## everything that CI runs
 	.ci/test
 
-lint: setup ## formatting, clippy and documentation, changing nothing
+lint: setup ## shellcheck, formatting, clippy and documentation, changing nothing
+	.ci/shellcheck
 	.ci/dependencies
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
@@ -86,12 +87,11 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	tests/hosts/services target/release/portolan
 	tests/hosts/options target/release/portolan
 	tests/hosts/check target/release/portolan
-	tests/hosts/attach target/release/portolan
-	tests/hosts/guards target/release/portolan
 	tests/hosts/recipes target/release/portolan
 	tests/hosts/cni target/release/portolan
 	tests/hosts/tunnel target/release/portolan
 	.ci/peers
+	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all docker_hosts::
 	STEPS=100 tests/hosts/parity target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture

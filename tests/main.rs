@@ -26,6 +26,8 @@ mod differential;
 #[cfg(test)]
 mod docker;
 #[cfg(test)]
+mod docker_hosts;
+#[cfg(test)]
 mod docs;
 #[cfg(test)]
 mod encryption;

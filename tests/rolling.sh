@@ -23,7 +23,7 @@ shift 2
 mkdir -p "$folder"
 
 servers() { # the names, oldest first
-    ls "$folder" | sort -V
+    find "$folder/" -mindepth 1 -maxdepth 1 -name 'n*' -printf '%f\n' | sort -V
 }
 
 address() { cat "$folder/$1/address"; }
