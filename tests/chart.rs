@@ -1,5 +1,5 @@
-//! The values of the Helm chart may hold the options of the program and no others. `make docs`
-//! writes that part of the chart's schema.
+//! Checks that the Helm chart's schema allows exactly the program's options. `make docs` generates
+//! that part of the schema.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ fn the_schema_of_the_chart_is_current() {
     assert!(is_current, "charts/portolan/values.schema.json is stale: run `make docs`");
 }
 
-/// The sections of a key, and its name. A dot before a digit belongs to the name, as in
+/// Splits a key into its sections and its name. A dot before a digit belongs to the name, as in
 /// `telemetry.disable_compat_1.9`.
 fn split_key(key: &str) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
@@ -59,7 +59,7 @@ fn options_schema() -> Value {
 fn option_schema(option: &Setting) -> Value {
     let duration = json!({"type": "string", "pattern": "^(0|([0-9.]+(ns|us|ms|s|m|h))+)$"});
     let mut schema = match option.kind {
-        // Only the values that switch the option off.
+        // A refused option allows only the values that switch it off.
         _ if option.support == Support::Refused => json!({"enum": [false, "", -1]}),
         Kind::Text => json!({"type": "string"}),
         Kind::Switch => json!({"type": "boolean"}),

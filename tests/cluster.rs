@@ -1,4 +1,5 @@
-//! Three servers: what one is told all know, through the death, the pause and the stop of any.
+//! Tests of three servers: writes are visible on all of them, also when any one is killed, paused
+//! or stopped.
 
 use std::time::Duration;
 
@@ -7,38 +8,41 @@ use hickory_proto::rr::RecordType;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Cluster, Http, Over, alone, ask, beside_few, is_consul, rest, setting, skip, until, within,
+    Cluster, Http, Transport, alone, back_off, beside_few, dns_query, is_consul, setting, skip,
+    until, within,
 };
 
-/// A registration must be answered by DNS everywhere this soon after it was acknowledged.
+/// All servers must resolve a registration in DNS within this time after its acknowledgement.
 const SEEN_LIMIT: Duration = Duration::from_millis(100);
-/// After the leader died, the next write must be acknowledged this soon, at the median.
+/// The limit for the median time from killing the leader to the next acknowledged write.
 const FAILOVER_LIMIT: Duration = Duration::from_millis(1500);
-/// After the leader was told to stop, the next write must be acknowledged this soon.
+/// The limit for the time from the leader's SIGTERM to the next acknowledged write.
 const HANDOVER_LIMIT: Duration = Duration::from_secs(1);
-/// How long anything that is not measured may take.
+/// The timeout of steps that are not measured.
 const LIMIT: Duration = Duration::from_mins(1);
-/// How often the leader is killed, if `PORTOLAN_FAILOVER_ROUNDS` says nothing else.
+/// How often the leader is killed, unless `PORTOLAN_FAILOVER_ROUNDS` is set.
 const FAILOVER_ROUNDS: usize = 7;
 
-/// Waits until every server at `places` answers SRV for `service` with `instances` instances;
-/// gives the longest time that one of them took.
-async fn answered_by(
+/// Waits until each server in `indexes` returns `instances` SRV records for `service`. Returns the
+/// time that the slowest one took.
+async fn wait_for_srv(
     cluster: &Cluster,
-    places: &[usize],
+    indexes: &[usize],
     service: &str,
     instances: usize,
 ) -> Duration {
     let name = format!("_{service}._tcp.service.consul.");
-    let waits = places.iter().map(|place| {
-        let address = cluster.servers[*place].address();
+    let waits = indexes.iter().map(|index| {
+        let address = cluster.servers[*index].address();
         let name = name.clone();
         async move {
-            let look = || async {
-                let answer = ask(address, &name, RecordType::SRV, Over::Udp).await?;
+            let probe = || async {
+                let answer = dns_query(address, &name, RecordType::SRV, Transport::Udp).await?;
                 (answer.answers().len() == instances).then_some(())
             };
-            until(&format!("{address} answers {instances} of {name}"), LIMIT, look).await.1
+            until(&format!("{address} returns {instances} records for {name}"), LIMIT, probe)
+                .await
+                .1
         }
     });
     join_all(waits).await.into_iter().max().expect("at least one server was asked")
@@ -57,7 +61,7 @@ async fn first_acknowledged(servers: &[Http], key: &str) {
             loop {
                 match http.try_put(&format!("/v1/kv/{key}"), "x").await {
                     Ok(reply) if reply.text() == "true" => return,
-                    _ => rest().await,
+                    _ => back_off().await,
                 }
             }
         })
@@ -66,10 +70,11 @@ async fn first_acknowledged(servers: &[Http], key: &str) {
     assert!(done.is_ok(), "no write is acknowledged within {LIMIT:?}");
 }
 
-/// A container is registered on one node and found on the others; its check decides for how long.
+/// A service that is registered on one node is resolved on the others, for as long as its check
+/// passes.
 #[tokio::test]
 async fn a_registration_is_found_everywhere() {
-    let _turn = alone().await;
+    let _permit = alone().await;
     let cluster = Cluster::start().await;
     let agent = cluster.servers[0].http();
     let mut times = Vec::new();
@@ -77,37 +82,37 @@ async fn a_registration_is_found_everywhere() {
         let service = format!(
             r#"{{"Name":"web{nth}","Port":80,"Check":{{"TTL":"60s","Status":"passing"}}}}"#
         );
-        agent.done("/v1/agent/service/register", &service).await;
-        times.push(answered_by(&cluster, &[1, 2], &format!("web{nth}"), 1).await);
+        agent.put_ok("/v1/agent/service/register", &service).await;
+        times.push(wait_for_srv(&cluster, &[1, 2], &format!("web{nth}"), 1).await);
     }
     println!("registered on one, answered by the other two after {times:?}");
     assert!(is_consul() || times.iter().max() <= Some(&SEEN_LIMIT), "{times:?}");
 
     let service = r#"{"Name":"short","Port":80,"Check":{"TTL":"1500ms","Status":"passing"}}"#;
-    agent.done("/v1/agent/service/register", service).await;
-    answered_by(&cluster, &[1, 2], "short", 1).await;
-    let gone = answered_by(&cluster, &[0, 1, 2], "short", 0).await;
+    agent.put_ok("/v1/agent/service/register", service).await;
+    wait_for_srv(&cluster, &[1, 2], "short", 1).await;
+    let gone = wait_for_srv(&cluster, &[0, 1, 2], "short", 0).await;
     println!("gone {gone:?} after it was seen, with a TTL of 1.5 s");
-    agent.done("/v1/agent/check/pass/service:short", "").await;
-    let back = answered_by(&cluster, &[1, 2], "short", 1).await;
+    agent.put_ok("/v1/agent/check/pass/service:short", "").await;
+    let back = wait_for_srv(&cluster, &[1, 2], "short", 1).await;
     println!("back {back:?} after it passed");
     assert!(is_consul() || back <= SEEN_LIMIT, "{back:?}");
-    agent.done("/v1/agent/service/deregister/short", "").await;
-    answered_by(&cluster, &[0, 1, 2], "short", 0).await;
+    agent.put_ok("/v1/agent/service/deregister/short", "").await;
+    wait_for_srv(&cluster, &[0, 1, 2], "short", 0).await;
 }
 
-/// Whoever is asked: a write is acknowledged, and from then on every server reads it.
+/// Once any server has acknowledged a write, every server reads it.
 #[tokio::test]
 async fn every_server_reads_the_last_write() {
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
-    let servers = cluster.https();
-    // Consul's default reads lean on a lease; ours need no word to be linearizable.
+    let servers = cluster.http_clients();
+    // Consul's default reads rely on a leader lease. Ours are linearizable without a parameter.
     let reads = if is_consul() { ["?consistent"; 2] } else { ["", "?consistent"] };
     for nth in 0..60_usize {
         let value = format!("value {nth}");
         let writer = &servers[nth % servers.len()];
-        assert_eq!(writer.done("/v1/kv/last", &value).await, true);
+        assert_eq!(writer.put_ok("/v1/kv/last", &value).await, true);
         let read = format!("/v1/kv/last{}", reads[nth % 2]);
         let seen = join_all(servers.iter().map(|server| server.get(&read))).await;
         for reply in seen {
@@ -122,18 +127,18 @@ fn encoded(text: &str) -> String {
     base64::engine::general_purpose::STANDARD.encode(text)
 }
 
-/// Kill -9 of the leader, again and again: how long until the next write is acknowledged.
+/// Kills the leader repeatedly, and measures the time until the next write is acknowledged.
 #[tokio::test]
 async fn a_dead_leader_is_replaced() {
-    let _turn = alone().await;
+    let _permit = alone().await;
     let mut cluster = Cluster::start().await;
     let rounds = setting("PORTOLAN_FAILOVER_ROUNDS").and_then(|text| text.parse().ok());
     let mut times = Vec::new();
     for round in 0..rounds.unwrap_or(FAILOVER_ROUNDS) {
-        cluster.settled().await;
+        cluster.wait_for_voters().await;
         let leader = cluster.leader().await;
         let key = format!("failover/{round}");
-        cluster.servers[leader].http().done(&format!("/v1/kv/{key}"), "before").await;
+        cluster.servers[leader].http().put_ok(&format!("/v1/kv/{key}"), "before").await;
         let others: Vec<Http> =
             cluster.followers().await.iter().map(|at| cluster.servers[*at].http()).collect();
         cluster.servers[leader].kill().await;
@@ -141,27 +146,29 @@ async fn a_dead_leader_is_replaced() {
         first_acknowledged(&others, &format!("{key}/after")).await;
         times.push(killed.elapsed());
         let kept = others[0].get(&format!("/v1/kv/{key}?raw")).await;
-        assert_eq!(kept.text(), "before", "what the dead leader acknowledged is kept");
+        assert_eq!(kept.text(), "before", "a write that the dead leader acknowledged is kept");
         cluster.servers[leader].start();
-        cluster.servers[leader].serving().await;
+        cluster.servers[leader].wait_until_ready().await;
     }
-    let middle = median(times.clone());
-    println!("kill -9 of the leader to the next acknowledged write: {times:?}, median {middle:?}");
-    assert!(is_consul() || middle < FAILOVER_LIMIT, "{times:?}");
+    let median_time = median(times.clone());
+    println!(
+        "kill -9 of the leader to the next acknowledged write: {times:?}, median {median_time:?}"
+    );
+    assert!(is_consul() || median_time < FAILOVER_LIMIT, "{times:?}");
 }
 
-/// A session outlives the leader that made it, and still ends when nobody renews it.
+/// A session survives the leader that created it, and still expires when it isn't renewed.
 #[tokio::test]
 async fn a_session_outlives_the_leader() {
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await[0];
     let http = cluster.servers[follower].http();
     let body = r#"{"TTL":"10s","LockDelay":"0s","NodeChecks":[]}"#;
-    let id = http.done("/v1/session/create", body).await["ID"].as_str().map(str::to_owned);
-    let id = id.expect("an id");
-    assert_eq!(http.done(&format!("/v1/kv/held?acquire={id}"), "mine").await, true);
+    let id = http.put_ok("/v1/session/create", body).await["ID"].as_str().map(str::to_owned);
+    let id = id.expect("the response has an id");
+    assert_eq!(http.put_ok(&format!("/v1/kv/held?acquire={id}"), "mine").await, true);
     cluster.servers[leader].kill().await;
     first_acknowledged(std::slice::from_ref(&http), "after").await;
     assert_eq!(http.get("/v1/kv/held").await.json()[0]["Session"], id.as_str());
@@ -179,61 +186,61 @@ async fn a_session_outlives_the_leader() {
     assert!(http.get("/v1/kv/held").await.json()[0].get("Session").is_none());
 }
 
-/// A snapshot saved from one server and restored through another is what all have then.
+/// A snapshot that is saved from one server and restored through another replaces the state on all.
 #[tokio::test]
-async fn a_snapshot_goes_round() {
-    let _turn = beside_few().await;
+async fn a_restored_snapshot_reaches_all_servers() {
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
-    let servers = cluster.https();
-    servers[0].done("/v1/kv/kept", "then").await;
+    let servers = cluster.http_clients();
+    servers[0].put_ok("/v1/kv/kept", "then").await;
     let saved = servers[1].get("/v1/snapshot").await;
     assert_eq!(saved.status, 200, "{}", saved.text());
-    servers[2].done("/v1/kv/kept", "later").await;
-    servers[2].done("/v1/kv/late", "later").await;
-    let client = base::http_client::builder().build().expect("a client");
+    servers[2].put_ok("/v1/kv/kept", "later").await;
+    servers[2].put_ok("/v1/kv/late", "later").await;
+    let client = base::http_client::builder().build().expect("the HTTP client can be built");
     let url = format!("http://{}/v1/snapshot", servers[2].address());
-    let restored = client.put(url).body(saved.body).send().await.expect("an answer");
+    let restored = client.put(url).body(saved.body).send().await.expect("the server responds");
     assert_eq!(restored.status().as_u16(), 200);
     for server in &servers {
         assert_eq!(server.get("/v1/kv/kept?raw&consistent").await.text(), "then");
         assert_eq!(server.get("/v1/kv/late?consistent").await.status, 404);
     }
-    servers[0].done("/v1/kv/afterwards", "x").await;
+    servers[0].put_ok("/v1/kv/afterwards", "x").await;
     if !is_consul() {
-        println!("the servers agree: {}", cluster.agreed(LIMIT).await);
+        println!("the servers agree: {}", cluster.wait_for_same_state(LIMIT).await);
     }
 }
 
-/// A leader that is told to stop hands over before it goes.
+/// A leader that receives SIGTERM transfers its leadership before it exits.
 #[tokio::test]
 async fn a_leader_hands_over() {
-    let _turn = alone().await;
+    let _permit = alone().await;
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let others: Vec<Http> =
         cluster.followers().await.iter().map(|at| cluster.servers[*at].http()).collect();
     cluster.servers[leader].terminate();
-    let told = Instant::now();
-    // The next new leader, not the last write of the old one, is what is measured.
+    let signalled = Instant::now();
+    // Wait for the new leader first, so that a last write of the old leader isn't measured.
     let name = format!("{}:8300", cluster.servers[leader].address());
-    let look = || async {
+    let probe = || async {
         let reply = others[0].try_get("/v1/status/leader").await.ok()?;
         let now = reply.json().as_str()?.to_owned();
         (!now.is_empty() && now != name).then_some(())
     };
-    until("another server leads", LIMIT, look).await;
+    until("another server is the leader", LIMIT, probe).await;
     first_acknowledged(&others, "handed/over").await;
-    let took = told.elapsed();
-    let status = cluster.servers[leader].stopped().await;
+    let took = signalled.elapsed();
+    let status = cluster.servers[leader].wait_for_exit().await;
     println!("SIGTERM of the leader to the next leader's first write: {took:?}, {status}");
     assert!(is_consul() || took < HANDOVER_LIMIT, "{took:?}");
     assert!(is_consul() || status.success(), "{status}");
 }
 
-/// A server that was away longer than the log reaches back comes back by a snapshot.
+/// A server that missed more entries than the log retains catches up by snapshot.
 #[tokio::test]
-async fn a_server_that_was_away_catches_up() {
-    let _turn = beside_few().await;
+async fn a_lagging_server_catches_up_by_snapshot() {
+    let _permit = beside_few().await;
     let often = |pause| {
         format!(
             "raft_snapshot_threshold = 64 raft_trailing_logs = 16 raft_snapshot_interval = {pause:?}"
@@ -241,19 +248,19 @@ async fn a_server_that_was_away_catches_up() {
     };
     let often = often(if is_consul() { "1s" } else { "1ms" });
     let mut cluster = Cluster::start_with(&[&often]).await;
-    let away = cluster.followers().await[0];
+    let lagging = cluster.followers().await[0];
     let leader = cluster.leader().await;
     let http = cluster.servers[leader].http();
-    cluster.servers[away].kill().await;
+    cluster.servers[lagging].kill().await;
     for batch in 0..40 {
         let writes = (0..25).map(|nth| {
             let http = &http;
-            async move { http.done(&format!("/v1/kv/away/{batch}/{nth}"), "x").await }
+            async move { http.put_ok(&format!("/v1/kv/away/{batch}/{nth}"), "x").await }
         });
         join_all(writes).await;
     }
-    cluster.servers[away].start();
-    let late = cluster.servers[away].http();
+    cluster.servers[lagging].start();
+    let late = cluster.servers[lagging].http();
     let caught_up = || async {
         let reply = late.try_get("/v1/kv/away/?keys&stale").await.ok()?;
         let keys = (reply.status == 200).then(|| reply.json())?;
@@ -261,25 +268,25 @@ async fn a_server_that_was_away_catches_up() {
     };
     let ((), took) = until("the server has all keys", LIMIT, caught_up).await;
     println!("a server that missed 1000 writes had them {took:?} after its start");
-    cluster.servers[away].serving().await;
+    cluster.servers[lagging].wait_until_ready().await;
     if !is_consul() {
-        println!("the servers agree: {}", cluster.agreed(LIMIT).await);
+        println!("the servers agree: {}", cluster.wait_for_same_state(LIMIT).await);
     }
 }
 
-/// A paused leader is replaced, and when it goes on it takes nothing back.
+/// A paused leader is replaced. After it resumes, it serves no stale reads.
 #[tokio::test]
-async fn a_paused_leader_takes_nothing_back() {
-    let _turn = beside_few().await;
+async fn a_paused_leader_serves_no_stale_reads() {
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let others: Vec<Http> =
         cluster.followers().await.iter().map(|at| cluster.servers[*at].http()).collect();
-    others[0].done("/v1/kv/paused", "before").await;
+    others[0].put_ok("/v1/kv/paused", "before").await;
     cluster.servers[leader].pause();
     first_acknowledged(&others, "another/key").await;
-    assert_eq!(others[1].done("/v1/kv/paused", "after").await, true);
-    cluster.servers[leader].go_on();
+    assert_eq!(others[1].put_ok("/v1/kv/paused", "after").await, true);
+    cluster.servers[leader].resume();
     let woken = cluster.servers[leader].http();
     let mode = if is_consul() { "&consistent" } else { "" };
     let read = || async {
@@ -287,18 +294,19 @@ async fn a_paused_leader_takes_nothing_back() {
         (reply.status == 200).then(|| reply.text())
     };
     let (text, _) = until("the old leader answers again", LIMIT, read).await;
-    assert_eq!(text, "after", "a leader that was replaced answered out of its old state");
+    assert_eq!(text, "after", "the replaced leader served a stale read");
 }
 
-/// The same log gives the same state: hashes of all three, after writes of every kind.
+/// The same log gives the same state: after writes of every kind, all three servers have the same
+/// hash.
 #[tokio::test]
 async fn replicas_agree() {
     if is_consul() {
-        return skip("replicas_agree", "the real Consul has no hash of its state");
+        return skip("replicas_agree", "the real Consul exposes no hash of its state");
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
-    let servers = cluster.https();
+    let servers = cluster.http_clients();
     let writes = (0..120_usize).map(|nth| {
         let http = &servers[nth % 3];
         async move {
@@ -307,17 +315,18 @@ async fn replicas_agree() {
                 "Check":{{"CheckID":"c","Name":"c","Status":"passing"}}}}"#,
                 nth % 7
             );
-            http.done("/v1/catalog/register", &node).await;
-            let session = http.done("/v1/session/create", r#"{"NodeChecks":[],"TTL":"60s"}"#).await;
-            let id = session["ID"].as_str().expect("an id").to_owned();
-            http.done(&format!("/v1/kv/lock/{}?acquire={id}", nth % 11), "x").await;
-            http.done(&format!("/v1/kv/key/{nth}?flags={nth}"), "x").await;
+            http.put_ok("/v1/catalog/register", &node).await;
+            let session =
+                http.put_ok("/v1/session/create", r#"{"NodeChecks":[],"TTL":"60s"}"#).await;
+            let id = session["ID"].as_str().expect("the response has an id").to_owned();
+            http.put_ok(&format!("/v1/kv/lock/{}?acquire={id}", nth % 11), "x").await;
+            http.put_ok(&format!("/v1/kv/key/{nth}?flags={nth}"), "x").await;
             if nth % 5 == 0 {
-                http.done(&format!("/v1/session/destroy/{id}"), "").await;
+                http.put_ok(&format!("/v1/session/destroy/{id}"), "").await;
             }
         }
     });
     join_all(writes).await;
-    let state = within(LIMIT, || async { Some(cluster.agreed(LIMIT).await) }).await;
+    let state = within(LIMIT, || async { Some(cluster.wait_for_same_state(LIMIT).await) }).await;
     println!("the servers agree: {state:?}");
 }

@@ -1,4 +1,5 @@
-//! Containers register themselves: an agent follows a simulated Docker Engine.
+//! Tests the automatic registration of containers, with an agent that watches a simulated Docker
+//! Engine.
 
 use std::time::Duration;
 
@@ -6,24 +7,24 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    Agent, Container, Engine, Http, Shape, alone, beside_few, beside_others, free_address,
-    is_consul, say, setting, until,
+    Agent, Container, Engine, Http, Role, alone, beside_few, beside_others, free_address,
+    is_consul, print_uncaptured, setting, until,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// How soon a container must be found after its start, and be gone after its end.
-const AT_ONCE: Duration = Duration::from_millis(200);
+/// How soon a container must be registered after its start, and deregistered after its end.
+const IMMEDIATE_LIMIT: Duration = Duration::from_millis(200);
 
-/// The option that switches it on.
+/// The option that enables the registration.
 const REGISTER: &str = "docker { register = true }";
 
-/// A server that follows this Engine and keeps its data.
+/// Starts a server with a data folder that watches this Engine.
 async fn server(engine: &Engine) -> Agent {
-    let shape = Shape::Server { expect: 1, join: Vec::new() };
-    let agent = Agent::new("h1", free_address(), &shape, &[REGISTER]);
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let agent = Agent::new("h1", free_address(), &role, &[REGISTER]);
     let mut agent = agent.with_variable("DOCKER_HOST", engine.address());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let log = || async { agent.log().contains("following the Docker Engine").then_some(()) };
     until("the agent follows the Engine", LIMIT, log).await;
     agent
@@ -47,8 +48,8 @@ async fn ports(http: &Http, service: &str) -> Vec<u64> {
 }
 
 async fn until_ports(http: &Http, service: &str, want: &[u64]) -> Duration {
-    let look = || async { (ports(http, service).await == want).then_some(()) };
-    until(&format!("{service} has the ports {want:?}"), LIMIT, look).await.1
+    let probe = || async { (ports(http, service).await == want).then_some(()) };
+    until(&format!("{service} has the ports {want:?}"), LIMIT, probe).await.1
 }
 
 #[tokio::test]
@@ -56,41 +57,50 @@ async fn a_container_is_a_service_while_it_runs() {
     if is_consul() {
         return;
     }
-    let _turn = alone().await;
+    let _permit = alone().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
     let web = container("web-1", 32768, &["SERVICE_NAME=web", "SERVICE_TAGS=a,b"]);
     engine.put(&web, "start");
-    assert!(until_ports(&http, "web", &[32768]).await < AT_ONCE, "found late");
+    assert!(
+        until_ports(&http, "web", &[32768]).await < IMMEDIATE_LIMIT,
+        "the container was registered too late"
+    );
     let service = &http.get("/v1/catalog/service/web").await.json()[0];
     assert_eq!(service["ServiceTags"], json!(["a", "b"]));
     assert_eq!(service["ServiceID"], "docker:web-1:80");
 
-    // After a restart, the container has another port of the host.
+    // After a restart, the container has a different host port.
     engine.end(&web);
-    assert!(until_ports(&http, "web", &[]).await < AT_ONCE, "gone late");
+    assert!(
+        until_ports(&http, "web", &[]).await < IMMEDIATE_LIMIT,
+        "the container was deregistered too late"
+    );
     engine.put(&Container { ports: vec![(80, 32769)], ..web.clone() }, "start");
     until_ports(&http, "web", &[32769]).await;
 
-    // The result of Docker's health check is that of the service.
-    let sick = Container { health: Some("starting"), ..container("db", 5432, &[]) };
-    engine.put(&sick, "start");
+    // The service has the status of Docker's health check.
+    let starting = Container { health: Some("starting"), ..container("db", 5432, &[]) };
+    engine.put(&starting, "start");
     let known =
         || async { (http.get("/v1/catalog/service/app").await.text() != "[]").then_some(()) };
     until("a starting container is registered", LIMIT, known).await;
     assert_eq!(ports(&http, "app").await, Vec::<u64>::new());
-    let healthy = Container { health: Some("healthy"), ..sick };
+    let healthy = Container { health: Some("healthy"), ..starting };
     engine.put(&healthy, "health_status: healthy");
-    assert!(until_ports(&http, "app", &[5432]).await < AT_ONCE, "healthy late");
+    assert!(
+        until_ports(&http, "app", &[5432]).await < IMMEDIATE_LIMIT,
+        "the health status was updated too late"
+    );
 }
 
 #[tokio::test]
-async fn a_killed_agent_comes_back_without_a_gap() {
+async fn a_restarted_agent_reconciles_containers_without_a_gap() {
     if is_consul() {
         return;
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let engine = Engine::start();
     let mut server = server(&engine).await;
     let http = server.http();
@@ -107,17 +117,17 @@ async fn a_killed_agent_comes_back_without_a_gap() {
     let index = |reply: Value| reply[0]["Service"]["ModifyIndex"].as_u64();
     let before = index(http.get("/v1/health/service/a").await.json());
     server.kill().await;
-    engine.end(&ends); // nobody hears this event
+    engine.end(&ends); // the agent misses this event
     server.start();
-    server.serving().await;
+    server.wait_until_ready().await;
     until_ports(&http, "b", &[]).await;
     for (name, port) in [("a", 1), ("c", 3)] {
-        assert_eq!(ports(&http, name).await, [port], "{name} is neither gone nor doubled");
+        assert_eq!(ports(&http, name).await, [port], "{name} is registered exactly once");
     }
     assert_eq!(
         index(http.get("/v1/health/service/a").await.json()),
         before,
-        "it was never changed"
+        "the service was not rewritten"
     );
 }
 
@@ -126,7 +136,7 @@ async fn a_container_stays_in_maintenance_when_it_restarts() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -134,15 +144,15 @@ async fn a_container_stays_in_maintenance_when_it_restarts() {
     engine.put(&web, "start");
     until_ports(&http, "web", &[1]).await;
     let maintenance = "/v1/agent/service/maintenance/docker:web-1:80";
-    http.done(&format!("{maintenance}?enable=true&reason=disk"), "").await;
+    http.put_ok(&format!("{maintenance}?enable=true&reason=disk"), "").await;
     until_ports(&http, "web", &[]).await;
 
     let registered = async |wanted: bool| {
-        let look = || async {
+        let probe = || async {
             let services = http.get("/v1/catalog/service/web").await.json();
             (services.as_array().is_some_and(Vec::is_empty) != wanted).then_some(())
         };
-        until(&format!("registered: {wanted}"), LIMIT, look).await;
+        until(&format!("registered: {wanted}"), LIMIT, probe).await;
     };
     engine.end(&web);
     registered(false).await;
@@ -152,8 +162,8 @@ async fn a_container_stays_in_maintenance_when_it_restarts() {
     assert_eq!(checks[0]["Notes"], "disk", "{checks}");
     assert_eq!(ports(&http, "web").await, Vec::<u64>::new());
 
-    // After the mode was ended, the next restart does not begin it again.
-    http.done(&format!("{maintenance}?enable=false"), "").await;
+    // Once maintenance is disabled, the next restart does not enable it again.
+    http.put_ok(&format!("{maintenance}?enable=false"), "").await;
     until_ports(&http, "web", &[1]).await;
     engine.end(&web);
     registered(false).await;
@@ -167,7 +177,7 @@ async fn a_container_keeps_its_id_until_it_ends() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -180,16 +190,19 @@ async fn a_container_keeps_its_id_until_it_ends() {
     until("the clash is logged", LIMIT, log).await;
     assert_eq!(ports(&http, "web").await, [1]);
     engine.end(&first);
-    assert!(until_ports(&http, "web", &[2]).await < Duration::from_secs(5), "taken over late");
+    assert!(
+        until_ports(&http, "web", &[2]).await < Duration::from_secs(5),
+        "the id was taken over too late"
+    );
 }
 
-/// Containers may go on without their Engine.
+/// Containers can keep running while their Engine is down.
 #[tokio::test]
 async fn without_an_engine_a_container_is_gone_when_its_process_ends() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -199,9 +212,9 @@ async fn without_an_engine_a_container_is_gone_when_its_process_ends() {
     until_ports(&http, "web", &[1]).await;
     drop(engine);
     let log = || async { server.log().contains("cannot follow the Docker").then_some(()) };
-    until("the Engine is missed", LIMIT, log).await;
+    until("the loss of the Engine is logged", LIMIT, log).await;
     assert_eq!(ports(&http, "web").await, [1]);
-    child.kill().await.expect("it runs");
+    child.kill().await.expect("the process is running");
     until_ports(&http, "web", &[]).await;
 }
 
@@ -210,34 +223,34 @@ async fn services_of_registrator_are_taken_over() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
-    let shape = Shape::Server { expect: 1, join: Vec::new() };
-    let agent = Agent::new("h1", free_address(), &shape, &[]);
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let agent = Agent::new("h1", free_address(), &role, &[]);
     let mut agent = agent.with_variable("DOCKER_HOST", engine.address());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("a name");
     let left = json!({"ID": format!("{}:web:80", host.trim()), "Name": "app", "Port": 1});
-    agent.http().done("/v1/agent/service/register", &left.to_string()).await;
+    agent.http().put_ok("/v1/agent/service/register", &left.to_string()).await;
     agent.terminate();
-    assert!(agent.stopped().await.success());
+    assert!(agent.wait_for_exit().await.success());
     let mut agent = agent.with_fragment(r#"docker { register = true naming = "registrator" }"#);
     engine.put(&container("web", 2, &[]), "start");
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     until_ports(&agent.http(), "app", &[2]).await;
 }
 
-/// With `PORTOLAN_CONTAINERS`, twelve hosts start this many together. They must be known within ten
-/// seconds, although all hosts and Engines share this machine. `make containers` does this with
-/// 5,000 and the release program.
+/// With `PORTOLAN_CONTAINERS`, twelve hosts start that many containers together. All must be
+/// registered within ten seconds, although all hosts and Engines share this machine. `make
+/// containers` does this with 5,000 and the release program.
 #[tokio::test]
 async fn five_hundred_containers_start_at_once() {
     if is_consul() {
         return;
     }
-    let _turn = alone().await;
+    let _permit = alone().await;
     let wanted = setting("PORTOLAN_CONTAINERS").map(|text| text.parse().expect("a number"));
     let (count, hosts, limit) = match wanted {
         Some(count) => (count, 12, Duration::from_secs(10)),
@@ -247,28 +260,28 @@ async fn five_hundred_containers_start_at_once() {
     let server = server(&engines[0]).await;
     let mut agents = Vec::new();
     for (number, engine) in engines.iter().enumerate().skip(1) {
-        let shape = Shape::Client { join: vec![server.address()] };
-        let agent = Agent::new(&format!("a{number}"), free_address(), &shape, &[REGISTER]);
+        let role = Role::Client { join: vec![server.address()] };
+        let agent = Agent::new(&format!("a{number}"), free_address(), &role, &[REGISTER]);
         let mut agent = agent.with_variable("DOCKER_HOST", engine.address());
         agent.start();
         agents.push(agent);
     }
     for agent in &mut agents {
-        agent.serving().await;
+        agent.wait_until_ready().await;
     }
     let http = server.http();
     let began = Instant::now();
     for number in 0..count {
         let name = format!("c{number}");
-        let port = 10_000 + u16::try_from(number).expect("a small number");
+        let port = 10_000 + u16::try_from(number).expect("the number fits the type");
         engines[number % hosts].put(&container(&name, port, &["SERVICE_NAME=many"]), "start");
     }
-    let look = || async {
+    let probe = || async {
         sleep(Duration::from_millis(100)).await; // the list is long, and costs the agents time
         (ports(&http, "many").await.len() == count).then_some(())
     };
-    until("all containers are registered", limit, look).await;
-    say(&format!("{count} containers on {hosts} hosts after {:?}", began.elapsed()));
+    until("all containers are registered", limit, probe).await;
+    print_uncaptured(&format!("{count} containers on {hosts} hosts after {:?}", began.elapsed()));
 }
 
 #[tokio::test]
@@ -276,15 +289,15 @@ async fn containers_are_forgotten_when_the_option_is_off() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
     let mut server = server(&engine).await;
     engine.put(&container("web", 1, &["SERVICE_NAME=web"]), "start");
     until_ports(&server.http(), "web", &[1]).await;
     server.terminate();
-    assert!(server.stopped().await.success());
+    assert!(server.wait_for_exit().await.success());
     let mut server = server.with_fragment("docker { register = false }");
     server.start();
-    server.serving().await;
+    server.wait_until_ready().await;
     until_ports(&server.http(), "web", &[]).await;
 }

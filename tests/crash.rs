@@ -1,14 +1,14 @@
-//! Kill -9 under a writing load, round after round: what was acknowledged is there, what was
-//! surely refused is not, and nothing is that nobody wrote.
+//! Kills servers with SIGKILL under a write load, round after round. Afterwards every acknowledged
+//! write must exist, and no refused or unwritten key may.
 //!
-//! | variable | means |
+//! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_CRASH_ROUNDS` | how many rounds (30) |
-//! | `PORTOLAN_CRASH_SEED` | which servers die when; printed by every run |
+//! | `PORTOLAN_CRASH_ROUNDS` | the number of rounds (30) |
+//! | `PORTOLAN_CRASH_SEED` | the seed that selects the killed servers; every run prints it |
 //!
-//! In every third round all three servers are killed at the same moment: only then does an
-//! acknowledged write depend on what has reached the disk. In the tree that `.ci/planted` makes,
-//! `PORTOLAN_PLANTED=B01 cargo test --test all crash` must fail: that bug acknowledges too early.
+//! Every third round kills all three servers at once, because only then does an acknowledged write
+//! depend on what has reached the disk. In the tree that `.ci/planted` makes, `PORTOLAN_PLANTED=B01
+//! cargo test --test all crash` must fail: that bug acknowledges too early.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Cluster, Http, Outcome, alone, decoded, is_consul, rest, setting, until, write,
+    Cluster, Http, Outcome, alone, back_off, decoded, is_consul, setting, until, write,
 };
 
 const ROUNDS: usize = 30;
@@ -31,44 +31,45 @@ const COUNTERS: usize = 3;
 /// Acknowledged writes before a kill, and again before the dead server is started.
 const WRITES_BEFORE: u64 = 150;
 const WRITES_AFTER: u64 = 50;
-/// Every so many rounds all servers are killed at once.
+/// All servers are killed at once in every round of this many.
 const ALL_EVERY: usize = 3;
 /// A request that takes longer has an unknown outcome.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// One attempt to raise a counter.
-struct Raise {
+/// One attempt to increment a counter.
+struct Increment {
     counter: usize,
     to: u64,
-    mark: String,
+    tag: String,
     outcome: Outcome,
 }
 
-/// What all writers know.
+/// The history that all writers share.
 #[derive(Default)]
-struct Ledger {
+struct History {
     round: AtomicUsize,
     acknowledged: AtomicU64,
     stop: AtomicBool,
-    /// (writer, round): outcomes of its writes, in order; the key is (writer, round, place).
+    /// The outcomes of the writes of each (writer, round), in order. The position is part of the
+    /// key.
     unique: Mutex<BTreeMap<(usize, usize), Vec<Outcome>>>,
-    raises: Mutex<Vec<Raise>>,
+    increments: Mutex<Vec<Increment>>,
 }
 
-impl Ledger {
-    /// Notes that a write is about to be sent; gives its place.
-    fn open(&self, writer: usize, round: usize) -> usize {
+impl History {
+    /// Records that a write is about to be sent, and returns its position.
+    fn begin_write(&self, writer: usize, round: usize) -> usize {
         let mut unique = self.unique.lock();
         let row = unique.entry((writer, round)).or_default();
         row.push(Outcome::Unknown);
         row.len() - 1
     }
 
-    /// Notes what became of a write.
-    fn close(&self, (writer, round, place): (usize, usize, usize), outcome: Outcome) {
+    /// Records the outcome of a write.
+    fn finish_write(&self, (writer, round, position): (usize, usize, usize), outcome: Outcome) {
         let mut unique = self.unique.lock();
-        unique.get_mut(&(writer, round)).expect("it was opened")[place] = outcome;
+        unique.get_mut(&(writer, round)).expect("the write was recorded")[position] = outcome;
     }
 
     fn count(&self, outcome: Outcome) {
@@ -77,58 +78,58 @@ impl Ledger {
         }
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 }
 
-/// Writes keys that nobody else writes, each once, until told to stop.
-async fn write_unique(ledger: Arc<Ledger>, writer: usize, servers: Vec<Http>) {
+/// Writes unique keys, each once, until the test stops.
+async fn write_unique(history: Arc<History>, writer: usize, servers: Vec<Http>) {
     let mut at = writer;
-    while ledger.goes_on() {
-        let round = ledger.round.load(Ordering::Relaxed);
-        let place = ledger.open(writer, round);
-        let (path, body) = unique_write(writer, round, place);
+    while history.is_running() {
+        let round = history.round.load(Ordering::Relaxed);
+        let position = history.begin_write(writer, round);
+        let (path, body) = unique_write(writer, round, position);
         let outcome = write(&servers[at % servers.len()], &path, &body).await;
-        ledger.close((writer, round, place), outcome);
-        ledger.count(outcome);
+        history.finish_write((writer, round, position), outcome);
+        history.count(outcome);
         if outcome != Outcome::Acknowledged {
             at += 1;
-            rest().await;
+            back_off().await;
         }
     }
 }
 
-fn unique_write(writer: usize, round: usize, place: usize) -> (String, String) {
-    let key = format!("/v1/kv/crash/{writer}/{round}/{place}");
-    (key, format!("written by {writer} in round {round} as number {place}"))
+fn unique_write(writer: usize, round: usize, position: usize) -> (String, String) {
+    let key = format!("/v1/kv/crash/{writer}/{round}/{position}");
+    (key, format!("written by {writer} in round {round} as number {position}"))
 }
 
-/// Raises counters by compare-and-swap, until told to stop.
-async fn raise_counters(ledger: Arc<Ledger>, writer: usize, servers: Vec<Http>) {
+/// Increments counters by compare-and-swap until the test stops.
+async fn increment_counters(history: Arc<History>, writer: usize, servers: Vec<Http>) {
     let mut nth = 0_usize;
     let mut at = writer;
-    while ledger.goes_on() {
+    while history.is_running() {
         nth += 1;
         let counter = (writer + nth) % COUNTERS;
         let http = &servers[at % servers.len()];
         let Some((count, index)) = read_counter(http, counter).await else {
             at += 1;
-            rest().await;
+            back_off().await;
             continue;
         };
-        let (to, mark) = (count + 1, format!("{writer}-{nth}"));
+        let (to, tag) = (count + 1, format!("{writer}-{nth}"));
         let path = format!("/v1/kv/count/{counter}?cas={index}");
-        let outcome = write(http, &path, &format!("{to} {mark}")).await;
-        ledger.raises.lock().push(Raise { counter, to, mark, outcome });
-        ledger.count(outcome);
+        let outcome = write(http, &path, &format!("{to} {tag}")).await;
+        history.increments.lock().push(Increment { counter, to, tag, outcome });
+        history.count(outcome);
         if outcome == Outcome::Unknown {
             at += 1;
         }
     }
 }
 
-/// A counter's value and index; zero and zero before it exists.
+/// Returns a counter's value and index, which are both zero before it exists.
 async fn read_counter(http: &Http, counter: usize) -> Option<(u64, u64)> {
     let reply = http.try_get(&format!("/v1/kv/count/{counter}")).await.ok()?;
     match reply.status {
@@ -142,17 +143,17 @@ async fn read_counter(http: &Http, counter: usize) -> Option<(u64, u64)> {
     }
 }
 
-/// What stands in a counter: its count, and the mark of who raised it there.
+/// Parses a counter: its count, and the tag of the increment that wrote it.
 fn counter_parts(entry: &Value) -> (u64, String) {
     let text = decoded(entry);
-    let (count, mark) = text.split_once(' ').expect("a count and a mark");
-    (count.parse().expect("a count"), mark.to_owned())
+    let (count, tag) = text.split_once(' ').expect("a counter has a count and a tag");
+    (count.parse().expect("a count"), tag.to_owned())
 }
 
-/// A small generator, so that a run can be repeated from its seed.
-struct Dice(u64);
+/// A small xorshift generator, so that a run can be repeated from its seed.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn from_setting() -> Self {
         let given = setting("PORTOLAN_CRASH_SEED").and_then(|text| text.parse().ok());
         let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
@@ -163,156 +164,169 @@ impl Dice {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % bound as u64).expect("below a usize")
+        usize::try_from(self.0 % bound as u64).expect("the value is below a usize bound")
     }
 }
 
-/// Waits until so many more writes have been acknowledged.
-async fn writes_go_on(ledger: &Ledger, more: u64) {
-    let from = ledger.acknowledged.load(Ordering::Relaxed);
+/// Waits until `more` further writes were acknowledged.
+async fn wait_for_writes(history: &History, more: u64) {
+    let from = history.acknowledged.load(Ordering::Relaxed);
     let enough =
-        || async { (ledger.acknowledged.load(Ordering::Relaxed) >= from + more).then_some(()) };
+        || async { (history.acknowledged.load(Ordering::Relaxed) >= from + more).then_some(()) };
     until(&format!("{more} more writes are acknowledged"), LIMIT, enough).await;
 }
 
-async fn round(cluster: &mut Cluster, ledger: &Ledger, dice: &mut Dice) {
-    writes_go_on(ledger, WRITES_BEFORE).await;
-    if ledger.round.load(Ordering::Relaxed) % ALL_EVERY == ALL_EVERY - 1 {
+async fn round(cluster: &mut Cluster, history: &History, rng: &mut Rng) {
+    wait_for_writes(history, WRITES_BEFORE).await;
+    if history.round.load(Ordering::Relaxed) % ALL_EVERY == ALL_EVERY - 1 {
         join_all(cluster.servers.iter_mut().map(crate::harness::Agent::kill)).await;
         for server in &mut cluster.servers {
             server.start();
         }
     } else {
-        let unlucky = dice.below(cluster.servers.len());
-        cluster.servers[unlucky].kill().await;
-        writes_go_on(ledger, WRITES_AFTER).await;
-        cluster.servers[unlucky].start();
+        let victim = rng.below(cluster.servers.len());
+        cluster.servers[victim].kill().await;
+        wait_for_writes(history, WRITES_AFTER).await;
+        cluster.servers[victim].start();
     }
-    writes_go_on(ledger, 1).await;
-    ledger.round.fetch_add(1, Ordering::Relaxed);
+    wait_for_writes(history, 1).await;
+    history.round.fetch_add(1, Ordering::Relaxed);
 }
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost() {
-    let _turn = alone().await;
+    let _permit = alone().await;
     let rounds = setting("PORTOLAN_CRASH_ROUNDS").and_then(|text| text.parse().ok());
     let rounds: usize = rounds.unwrap_or(ROUNDS);
-    let mut dice = Dice::from_setting();
-    println!("crash: PORTOLAN_CRASH_SEED={}", dice.0);
+    let mut rng = Rng::from_setting();
+    println!("crash: PORTOLAN_CRASH_SEED={}", rng.0);
     let mut cluster = Cluster::start().await;
-    let ledger = Arc::new(Ledger::default());
+    let history = Arc::new(History::default());
     let servers = || {
-        let clients = cluster.https();
+        let clients = cluster.http_clients();
         clients.iter().map(|http| Http::with_limit(http.address(), REQUEST_LIMIT)).collect()
     };
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        writers.spawn(write_unique(Arc::clone(&ledger), writer, servers()));
+        writers.spawn(write_unique(Arc::clone(&history), writer, servers()));
     }
     for writer in 0..COUNTERS {
-        writers.spawn(raise_counters(Arc::clone(&ledger), writer, servers()));
+        writers.spawn(increment_counters(Arc::clone(&history), writer, servers()));
     }
     let began = Instant::now();
     for _ in 0..rounds {
-        round(&mut cluster, &ledger, &mut dice).await;
+        round(&mut cluster, &history, &mut rng).await;
     }
     let took = began.elapsed();
-    ledger.stop.store(true, Ordering::Relaxed);
+    history.stop.store(true, Ordering::Relaxed);
     while let Some(ended) = writers.join_next().await {
         ended.expect("no writer panicked");
     }
     for server in &mut cluster.servers {
-        server.serving().await;
+        server.wait_until_ready().await;
     }
-    cluster.settled().await;
+    cluster.wait_for_voters().await;
     println!("crash: {rounds} rounds in {took:?}");
-    let wrong = judge(&cluster, &ledger).await;
-    assert!(wrong.is_empty(), "{} wrongs, the first:\n{}\n", wrong.len(), shown(&wrong));
+    let violations = verify(&cluster, &history).await;
+    assert!(
+        violations.is_empty(),
+        "{} violations, starting with:\n{}\n",
+        violations.len(),
+        first_lines(&violations)
+    );
     if !is_consul() {
-        println!("crash: the replicas agree: {}", cluster.agreed(LIMIT).await);
+        println!("crash: the replicas agree: {}", cluster.wait_for_same_state(LIMIT).await);
     }
 }
 
-fn shown(wrong: &[String]) -> String {
-    wrong.iter().take(20).cloned().collect::<Vec<_>>().join("\n")
+fn first_lines(violations: &[String]) -> String {
+    violations.iter().take(20).cloned().collect::<Vec<_>>().join("\n")
 }
 
-/// Compares what is there with what the writers know; gives every contradiction.
-async fn judge(cluster: &Cluster, ledger: &Ledger) -> Vec<String> {
+/// Checks the store against the history, and returns all violations.
+async fn verify(cluster: &Cluster, history: &History) -> Vec<String> {
     let http = cluster.servers[cluster.leader().await].http();
-    let unique = std::mem::take(&mut *ledger.unique.lock());
-    let mut wrong = Vec::new();
+    let unique = std::mem::take(&mut *history.unique.lock());
+    let mut violations = Vec::new();
     let mut counts = [0_usize; 3];
     let mut found_all = 0;
     for ((writer, round), outcomes) in &unique {
         let reply = http.get(&format!("/v1/kv/crash/{writer}/{round}/?recurse&consistent")).await;
-        let there = if reply.status == 404 { Value::Array(Vec::new()) } else { reply.json() };
-        let there: BTreeMap<String, String> = there
+        let stored = if reply.status == 404 { Value::Array(Vec::new()) } else { reply.json() };
+        let stored: BTreeMap<String, String> = stored
             .as_array()
-            .expect("a list")
+            .expect("the value is an array")
             .iter()
             .map(|entry| (entry["Key"].as_str().expect("a key").to_owned(), decoded(entry)))
             .collect();
-        found_all += there.len();
-        for (place, outcome) in outcomes.iter().enumerate() {
+        found_all += stored.len();
+        for (position, outcome) in outcomes.iter().enumerate() {
             counts[*outcome as usize] += 1;
-            let (path, body) = unique_write(*writer, *round, place);
+            let (path, body) = unique_write(*writer, *round, position);
             let key = path.trim_start_matches("/v1/kv/");
-            match (outcome, there.get(key)) {
+            match (outcome, stored.get(key)) {
                 (Outcome::Acknowledged, None) => {
-                    wrong.push(format!("{key} was acknowledged and is lost"));
+                    violations.push(format!("{key} was acknowledged and is lost"));
                 }
                 (Outcome::Refused, Some(_)) => {
-                    wrong.push(format!("{key} was refused and is there"));
+                    violations.push(format!("{key} was refused but exists"));
                 }
-                (_, Some(value)) if *value != body => wrong.push(format!("{key} holds {value:?}")),
+                (_, Some(value)) if *value != body => {
+                    violations.push(format!("{key} holds {value:?}"));
+                }
                 _ => {}
             }
         }
-        if there.len() > outcomes.len() {
-            wrong.push(format!("crash/{writer}/{round}/ holds more than was written"));
+        if stored.len() > outcomes.len() {
+            violations.push(format!("crash/{writer}/{round}/ has more keys than were written"));
         }
     }
     let keys = http.get("/v1/kv/crash/?keys&consistent").await.json();
     if keys.as_array().map(Vec::len) != Some(found_all) {
-        wrong.push("there are keys that nobody wrote".to_owned());
+        violations.push("there are keys that were never written".to_owned());
     }
     let [acknowledged, refused, unknown] = counts;
     println!(
-        "crash: keys: {acknowledged} acknowledged, {refused} refused, {unknown} unknown, {found_all} there"
+        "crash: keys: {acknowledged} acknowledged, {refused} refused, {unknown} \
+         unknown, {found_all} stored"
     );
-    let raises = std::mem::take(&mut *ledger.raises.lock());
-    judge_counters(&http, &raises, &mut wrong).await;
-    wrong
+    let increments = std::mem::take(&mut *history.increments.lock());
+    verify_counters(&http, &increments, &mut violations).await;
+    violations
 }
 
-/// Every value of a counter came from one raise; none that was acknowledged is missing.
-async fn judge_counters(http: &Http, raises: &[Raise], wrong: &mut Vec<String>) {
+/// Checks that each value of a counter came from exactly one increment, and that no acknowledged
+/// increment is lost.
+async fn verify_counters(http: &Http, increments: &[Increment], violations: &mut Vec<String>) {
     for counter in 0..COUNTERS {
         let reply = http.get(&format!("/v1/kv/count/{counter}?consistent")).await.json();
-        let (last, mark) = counter_parts(&reply[0]);
-        let own = || raises.iter().filter(move |raise| raise.counter == counter);
+        let (last, tag) = counter_parts(&reply[0]);
+        let own = || increments.iter().filter(move |increment| increment.counter == counter);
         let mut acknowledged = BTreeSet::new();
-        for raise in own().filter(|raise| raise.outcome == Outcome::Acknowledged) {
-            if !acknowledged.insert(raise.to) {
-                wrong.push(format!("counter {counter} was raised to {} twice", raise.to));
+        for increment in own().filter(|increment| increment.outcome == Outcome::Acknowledged) {
+            if !acknowledged.insert(increment.to) {
+                violations
+                    .push(format!("counter {counter} was incremented to {} twice", increment.to));
             }
-            if raise.to > last {
-                wrong.push(format!("counter {counter} lost its raise to {}", raise.to));
+            if increment.to > last {
+                violations
+                    .push(format!("counter {counter} lost its increment to {}", increment.to));
             }
         }
-        let maybe: BTreeSet<u64> =
-            own().filter(|raise| raise.outcome == Outcome::Unknown).map(|raise| raise.to).collect();
-        for to in (1..=last).filter(|to| !acknowledged.contains(to) && !maybe.contains(to)) {
-            wrong.push(format!("nobody raised counter {counter} to {to}"));
+        let possible: BTreeSet<u64> = own()
+            .filter(|increment| increment.outcome == Outcome::Unknown)
+            .map(|increment| increment.to)
+            .collect();
+        for to in (1..=last).filter(|to| !acknowledged.contains(to) && !possible.contains(to)) {
+            violations.push(format!("counter {counter} passed {to} without an increment"));
         }
-        let by = own().find(|raise| raise.to == last && raise.mark == mark);
-        if by.is_none_or(|raise| raise.outcome == Outcome::Refused) {
-            wrong.push(format!(
-                "counter {counter} holds {last} by {mark}, which nobody got through"
+        let by = own().find(|increment| increment.to == last && increment.tag == tag);
+        if by.is_none_or(|increment| increment.outcome == Outcome::Refused) {
+            violations.push(format!(
+                "counter {counter} is {last} with tag {tag}, but no such increment succeeded"
             ));
         }
-        let outcome = |wanted| own().filter(|raise| raise.outcome == wanted).count();
+        let outcome = |wanted| own().filter(|increment| increment.outcome == wanted).count();
         println!(
             "crash: counter {counter} at {last}: {} acknowledged, {} refused, {} unknown",
             acknowledged.len(),

@@ -1,7 +1,7 @@
-//! Docker's own overlay network with our servers as its store, and the leader killed midway.
+//! Runs Docker's own overlay network with our servers as its store, and kills the leader midway.
 //!
-//! Needs root, `tests/peers/get --clients`, and a kernel with network namespaces; says loudly
-//! that it was skipped where one of them is missing.
+//! It needs root, `tests/peers/get --clients`, and a kernel with network namespaces. Without one of
+//! them it is reported as skipped.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -21,14 +21,14 @@ const SERVERS: [Ipv4Addr; 3] =
 const BETWEEN_LIMIT: Duration = Duration::from_mins(3);
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers/docker-overlay");
 
-/// The bridge and the two hosts; taken away when dropped.
+/// The bridge and the two hosts. Dropping this removes them.
 struct Hosts {
     folder: TempDir,
 }
 
 impl Hosts {
-    /// Makes them, or says why that cannot be done here.
-    async fn make() -> Result<Self, String> {
+    /// Creates the hosts, or returns why that is impossible here.
+    async fn create() -> Result<Self, String> {
         let wanted = [peers().join("usr/sbin/dockerd"), peers().join("usr/bin/docker")];
         if let Some(missing) = wanted.iter().find(|path| !path.exists()) {
             return Err(format!("no {} (tests/peers/get --clients)", missing.display()));
@@ -39,13 +39,13 @@ impl Hosts {
             return Err("not root, or no containerd, runc, busybox or ip here".to_owned());
         }
         let hosts = Self { folder: TempDir::new().expect("a temporary folder") };
-        let made = hosts.script(&["net"], "").await;
-        if made.status.success() { Ok(hosts) } else { Err(said(&made)) }
+        let created = hosts.script(&["net"], "").await;
+        if created.status.success() { Ok(hosts) } else { Err(output_text(&created)) }
     }
 
-    async fn script(&self, words: &[&str], between: &str) -> Output {
+    async fn script(&self, args: &[&str], between: &str) -> Output {
         let mut command = Command::new(SCRIPT);
-        command.args(words).env("DIR", self.folder.path()).env("BETWEEN", between);
+        command.args(args).env("DIR", self.folder.path()).env("BETWEEN", between);
         command.stdin(Stdio::null()).output().await.expect("the script starts")
     }
 }
@@ -58,40 +58,41 @@ impl Drop for Hosts {
     }
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
     format!("{}\n{}", text(&output.stdout), text(&output.stderr))
 }
 
 #[tokio::test]
-async fn containers_meet_over_the_overlay() {
-    let _turn = alone().await;
-    let hosts = match Hosts::make().await {
+async fn containers_connect_over_the_overlay() {
+    let _permit = alone().await;
+    let hosts = match Hosts::create().await {
         Ok(hosts) => hosts,
-        Err(why) => return skip("containers_meet_over_the_overlay", &why),
+        Err(why) => return skip("containers_connect_over_the_overlay", &why),
     };
     let _cluster = Cluster::start_at(&SERVERS, &[]).await;
-    let met = hosts.script(&[&format!("consul://{}:8500", SERVERS[0])], "").await;
-    assert!(met.status.success(), "{}", said(&met));
-    println!("{}", said(&met));
+    let result = hosts.script(&[&format!("consul://{}:8500", SERVERS[0])], "").await;
+    assert!(result.status.success(), "{}", output_text(&result));
+    println!("{}", output_text(&result));
 }
 
 #[tokio::test]
-async fn containers_meet_though_the_leader_dies() {
-    let _turn = alone().await;
-    let hosts = match Hosts::make().await {
+async fn containers_connect_although_the_leader_is_killed() {
+    let _permit = alone().await;
+    let hosts = match Hosts::create().await {
         Ok(hosts) => hosts,
-        Err(why) => return skip("containers_meet_though_the_leader_dies", &why),
+        Err(why) => return skip("containers_connect_although_the_leader_is_killed", &why),
     };
     let mut cluster = Cluster::start_at(&SERVERS, &[]).await;
-    // An engine takes one address, so it gets that of a server that will live.
+    // An engine accepts only one address, so it gets a follower, which is not killed.
     let store = cluster.followers().await[0];
     let store = format!("consul://{}:8500", cluster.servers[store].address());
-    let (reached, go_on) = (hosts.folder.path().join("reached"), hosts.folder.path().join("go-on"));
+    let (reached, resume) =
+        (hosts.folder.path().join("reached"), hosts.folder.path().join("go-on"));
     let between = format!(
         "touch {}; for _ in $(seq 600); do [ -e {1} ] && exit; sleep 0.1; done; exit 1",
         reached.display(),
-        go_on.display()
+        resume.display()
     );
     let killing = async {
         until("the first container runs", BETWEEN_LIMIT, || exists(&reached)).await;
@@ -99,17 +100,17 @@ async fn containers_meet_though_the_leader_dies() {
         assert!(!store.contains(&cluster.servers[leader].address().to_string()));
         cluster.servers[leader].kill().await;
         if is_consul() {
-            // Its followers turn requests away until they have a new leader; ours hold them.
+            // Consul's followers reject requests until there is a new leader, while ours hold them.
             cluster.leader().await;
         }
-        std::fs::write(&go_on, "").expect("a file");
+        std::fs::write(&resume, "").expect("the file is created");
     };
-    let words = [store.as_str()];
-    let (met, ()) = tokio::join!(hosts.script(&words, &between), killing);
-    assert!(met.status.success(), "{}", said(&met));
-    println!("{}", said(&met));
+    let args = [store.as_str()];
+    let (result, ()) = tokio::join!(hosts.script(&args, &between), killing);
+    assert!(result.status.success(), "{}", output_text(&result));
+    println!("{}", output_text(&result));
 }
 
 async fn exists(path: &Path) -> Option<()> {
-    tokio::fs::try_exists(path).await.is_ok_and(|there| there).then_some(())
+    tokio::fs::try_exists(path).await.is_ok_and(|exists| exists).then_some(())
 }

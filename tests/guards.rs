@@ -1,5 +1,6 @@
-//! What images, web pages and health checks must not do with the agent, and what it reports about
-//! checks and Docker. `tests/hosts/guards` has the cases that need a real Docker Engine.
+//! Tests the guards against container images, web pages and health checks that misuse the agent,
+//! and what the agent reports about checks and Docker. `tests/docker_hosts/guards.rs` has the cases
+//! that need a real Docker Engine.
 
 use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,16 +14,16 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::harness::{
-    Agent, Container, Engine, Http, Shape, beside_others, command, free_address, is_consul, until,
+    Agent, Container, Engine, Http, Role, beside_others, command, free_address, is_consul, until,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-async fn follower(engine: &Engine) -> Agent {
-    let agent = Agent::new("h1", free_address(), &Shape::Dev, &["docker { register = true }"]);
+async fn docker_agent(engine: &Engine) -> Agent {
+    let agent = Agent::new("h1", free_address(), &Role::Dev, &["docker { register = true }"]);
     let mut agent = agent.with_variable("DOCKER_HOST", engine.address());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     until_logged(&agent, "following the Docker Engine").await;
     agent
 }
@@ -33,15 +34,15 @@ async fn until_logged(agent: &Agent, text: &str) {
 
 /// Waits until the output of a check contains `text`, and returns its status.
 async fn until_output(http: &Http, check: &str, text: &str) -> String {
-    let look = || async {
+    let probe = || async {
         let found = &http.get("/v1/agent/checks").await.json()[check];
         found["Output"].as_str()?.contains(text).then(|| found["Status"].to_string())
     };
-    until(&format!("{check} says {text}"), LIMIT, look).await.0.replace('"', "")
+    until(&format!("the output of {check} contains {text}"), LIMIT, probe).await.0.replace('"', "")
 }
 
-async fn run(agent: &Agent, words: &[&str]) -> (i32, String) {
-    command(words, &[("CONSUL_HTTP_ADDR", &agent.http().address().to_string())]).await
+async fn run(agent: &Agent, args: &[&str]) -> (i32, String) {
+    command(args, &[("CONSUL_HTTP_ADDR", &agent.http().address().to_string())]).await
 }
 
 #[tokio::test]
@@ -49,9 +50,9 @@ async fn the_check_of_a_container_reaches_only_this_container() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
-    let agent = follower(&engine).await;
+    let agent = docker_agent(&engine).await;
     let (http, api) = (agent.http(), agent.http().address());
     // The container redirects each request to its query.
     let listener = TcpListener::bind((agent.address(), 0)).await.unwrap();
@@ -83,9 +84,9 @@ async fn the_check_of_a_container_reaches_only_this_container() {
     }
     assert_eq!(http.get("/v1/kv/a").await.status, 404);
 
-    // The id that a container chooses doesn't make its check replace that of somebody else.
+    // A container can't replace the check of another service by choosing its id.
     let db = json!({"Name": "db", "Checks": [{"TTL": "1h"}, {"TTL": "1h"}]});
-    http.done("/v1/agent/service/register", &db.to_string()).await;
+    http.put_ok("/v1/agent/service/register", &db.to_string()).await;
     let variables = ["SERVICE_ID=db:1", "SERVICE_CHECK_TCP=1"].map(str::to_owned).into();
     let (name, ports) = ("twin".to_owned(), vec![(80, port)]);
     engine.put(&Container { name, variables, ports, ..Container::default() }, "start");
@@ -94,11 +95,11 @@ async fn the_check_of_a_container_reaches_only_this_container() {
 }
 
 #[tokio::test]
-async fn a_web_page_does_not_use_the_api() {
+async fn a_web_page_cannot_use_the_api() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let settings = r#"http_config { allowed_hosts = ["ui.test"]
         response_headers { "access-control-allow-origin" = "https://app.test" } }"#;
     let agent = Agent::dev_with(&[settings]).await;
@@ -136,13 +137,13 @@ async fn a_web_page_does_not_use_the_api() {
 }
 
 #[tokio::test]
-async fn the_agent_does_not_lend_its_rights_to_attach() {
+async fn attach_is_refused_for_checks_watches_and_proxies() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let engine = Engine::start();
-    let agent = follower(&engine).await;
+    let agent = docker_agent(&engine).await;
     let http = agent.http();
     let url = format!("http://{}/v1/internal/network-attach/web", http.address());
     let body = r#"{"Network": "shop"}"#;
@@ -156,7 +157,7 @@ async fn the_agent_does_not_lend_its_rights_to_attach() {
 
     let refusal = "a health check, a watch or a proxy may not attach";
     let check = json!({"Name": "c", "HTTP": url, "Method": "PUT", "Body": body, "Interval": "1s"});
-    http.done("/v1/agent/check/register", &check.to_string()).await;
+    http.put_ok("/v1/agent/check/register", &check.to_string()).await;
     until_output(&http, "c", refusal).await;
 
     let at = free_address();
@@ -164,7 +165,7 @@ async fn the_agent_does_not_lend_its_rights_to_attach() {
         r#"watches = [{{ type = "nodes" handler_type = "http" http_handler_config {{
             path = "http://{at}:8500/v1/internal/network-attach/web" method = "PUT" }} }}]"#
     );
-    let mut watching = Agent::new("h2", at, &Shape::Dev, &[&watch]);
+    let mut watching = Agent::new("h2", at, &Role::Dev, &[&watch]);
     watching.start();
     until_logged(&watching, "Failed to invoke http watch handler").await;
     let failed = watching.logged("Failed to invoke http watch handler").remove(0);
@@ -172,11 +173,11 @@ async fn the_agent_does_not_lend_its_rights_to_attach() {
 }
 
 #[tokio::test]
-async fn only_its_owner_reads_a_snapshot() {
+async fn a_saved_snapshot_is_readable_only_by_its_owner() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
@@ -191,16 +192,16 @@ async fn a_failing_check_is_logged_once_and_without_its_output() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let url = format!("http://{}:1/?token=secret", agent.address());
     let never = json!({"Name": "never", "HTTP": url, "Interval": "1s"});
-    http.done("/v1/agent/check/register", &never.to_string()).await;
+    http.put_ok("/v1/agent/check/register", &never.to_string()).await;
     until_logged(&agent, "a check fails").await;
-    http.done("/v1/agent/check/register", r#"{"Name": "disk", "TTL": "1h"}"#).await;
+    http.put_ok("/v1/agent/check/register", r#"{"Name": "disk", "TTL": "1h"}"#).await;
     for result in ["pass", "fail", "fail", "pass", "pass"] {
-        http.done(&format!("/v1/agent/check/{result}/disk?note=secret"), "").await;
+        http.put_ok(&format!("/v1/agent/check/{result}/disk?note=secret"), "").await;
     }
     until_logged(&agent, "a check passes again").await;
     let (fails, passes) = (agent.logged("a check fails"), agent.logged("a check passes again"));

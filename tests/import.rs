@@ -1,5 +1,5 @@
-//! A real Consul's snapshot brought into a running cluster, and read back over HTTP: what ours
-//! shows afterwards is compared, field by field, with what the real one shows.
+//! Imports a snapshot of the real Consul into a running cluster. Then compares our HTTP responses
+//! with the real Consul's, field by field.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::harness::{
-    Agent, Cluster, Http, Shape, beside_few, free_address, is_consul, program, skip, until,
+    Agent, Cluster, Http, Role, beside_few, free_address, is_consul, program, skip, until,
 };
 use crate::real_clients::peers;
 
 const COMMAND_LIMIT: Duration = Duration::from_mins(1);
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// What is compared once the snapshot is in. Not the node that an agent lived on: its id is left
-/// behind, so that an agent of this cluster may take the name.
-const SHOWN: &[&str] = &[
+/// The paths that are compared after the import. Nodes that had an agent are not among them: the
+/// import drops their id, so that an agent of this cluster can take over the name.
+const COMPARED_PATHS: &[&str] = &[
     "/v1/kv/?recurse",
     "/v1/kv/a/bin",
     "/v1/session/list",
@@ -34,7 +34,7 @@ const SHOWN: &[&str] = &[
     "/v1/query",
 ];
 
-/// What the real one is filled with.
+/// Fills the real Consul with data of every kind.
 async fn fill(http: &Http) {
     for body in [
         r#"{"Node":"e1","ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Address":"10.0.0.1",
@@ -57,15 +57,15 @@ async fn fill(http: &Http) {
         r#"{"Node":"e3","Address":"10.0.0.3","Service":{"ID":"nat","Service":"web","Port":1,
         "Connect":{"Native":true}}}"#,
     ] {
-        http.done("/v1/catalog/register", body).await;
+        http.put_ok("/v1/catalog/register", body).await;
     }
     let own = r#"{"ID":"a1","Name":"aweb","Port":90,"Tags":["v1"],"Check":{"TTL":"30s"}}"#;
-    http.done("/v1/agent/service/register", own).await;
+    http.put_ok("/v1/agent/service/register", own).await;
     let session = r#"{"Name":"s1","TTL":"3600s","LockDelay":"5s","Behavior":"delete"}"#;
-    let holder = http.done("/v1/session/create", session).await;
-    let holder = holder["ID"].as_str().expect("an id");
+    let holder = http.put_ok("/v1/session/create", session).await;
+    let holder = holder["ID"].as_str().expect("the response has an id");
     let bound = r#"{"Node":"e1","NodeChecks":["c1"],"ServiceChecks":[{"ID":"c2"}]}"#;
-    let bound = http.done("/v1/session/create", bound).await;
+    let bound = http.put_ok("/v1/session/create", bound).await;
     let big = "x".repeat(300_000);
     for (path, value) in [
         ("/v1/kv/a/b?flags=42", "hello"),
@@ -75,7 +75,7 @@ async fn fill(http: &Http) {
         ("/v1/kv/gone", "x"),
         (&format!("/v1/kv/lock?acquire={holder}&flags=7"), "me"),
     ] {
-        assert_eq!(http.done(path, value).await, true, "{path}");
+        assert_eq!(http.put_ok(path, value).await, true, "{path}");
     }
     for (method, path, body) in [
         ("DELETE", "/v1/kv/gone", String::new()),
@@ -106,19 +106,19 @@ fn query(bound: &Value) -> String {
     .to_string()
 }
 
-/// Runs a command at a server: exit code, output, errors.
-async fn run(program: &Path, at: SocketAddr, words: &[&str], file: &Path) -> (i32, String, String) {
+/// Runs a command against a server, and returns its exit code, stdout and stderr.
+async fn run(program: &Path, at: SocketAddr, args: &[&str], file: &Path) -> (i32, String, String) {
     let mut command = Command::new(program);
-    command.args(words).arg(format!("-http-addr={at}")).arg(file).stdin(Stdio::null());
+    command.args(args).arg(format!("-http-addr={at}")).arg(file).stdin(Stdio::null());
     let ended = tokio::time::timeout(COMMAND_LIMIT, command.output()).await;
-    let output = ended.expect("it ends").expect("it starts");
+    let output = ended.expect("the command ends in time").expect("the command starts");
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim_end().to_owned();
     (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
 }
 
-/// The first place where `ours` lacks or changes something that `real` has. Nothing, empty and
-/// absent are the same, and ours may have further fields.
-fn differs(at: &str, real: &Value, ours: &Value) -> Option<String> {
+/// Returns the first location where `ours` lacks or changes a value of `real`. Null, empty and
+/// absent count as equal, and `ours` may have extra fields.
+fn first_difference(at: &str, real: &Value, ours: &Value) -> Option<String> {
     let none = |value: &Value| match value {
         Value::Null => true,
         Value::Array(items) => items.is_empty(),
@@ -127,27 +127,29 @@ fn differs(at: &str, real: &Value, ours: &Value) -> Option<String> {
     };
     match (real, ours) {
         _ if none(real) && none(ours) => None,
-        (Value::Object(fields), Value::Object(_)) => fields
-            .iter()
-            .find_map(|(name, value)| differs(&format!("{at}/{name}"), value, &ours[name])),
+        (Value::Object(fields), Value::Object(_)) => fields.iter().find_map(|(name, value)| {
+            first_difference(&format!("{at}/{name}"), value, &ours[name])
+        }),
         (Value::Array(items), Value::Array(others)) if items.len() == others.len() => {
             let mut pairs = items.iter().zip(others).enumerate();
-            pairs.find_map(|(nth, (one, other))| differs(&format!("{at}/{nth}"), one, other))
+            pairs.find_map(|(nth, (one, other))| {
+                first_difference(&format!("{at}/{nth}"), one, other)
+            })
         }
         _ if real == ours => None,
         _ => Some(format!("{at}: real {real}, ours {ours}")),
     }
 }
 
-/// An answer in an order that does not depend on who gives it.
-async fn shown(http: &Http, path: &str) -> Value {
+/// Returns a response with its items sorted, so that both programs have the same order.
+async fn sorted_response(http: &Http, path: &str) -> Value {
     let reply = http.get(path).await;
     assert_eq!(reply.status, 200, "{path} at {}: {}", http.address(), reply.text());
     let mut body = reply.json();
     if let Value::Array(items) = &mut body {
         items.sort_by_key(|item| {
-            let places = ["/Key", "/ID", "/ServiceID", "/Service/ID"];
-            let known = places.iter().filter_map(|place| item.pointer(place)?.as_str());
+            let locations = ["/Key", "/ID", "/ServiceID", "/Service/ID"];
+            let known = locations.iter().filter_map(|location| item.pointer(location)?.as_str());
             let check = item["CheckID"].as_str().unwrap_or_default();
             format!("{check} {}", known.max().unwrap_or_default())
         });
@@ -156,43 +158,47 @@ async fn shown(http: &Http, path: &str) -> Value {
 }
 
 async fn compare(real: &Http, ours: &Http) {
-    let mut wrong = Vec::new();
-    for path in SHOWN {
-        let (theirs, own) = (shown(real, path).await, shown(ours, path).await);
-        wrong.extend(differs(path, &theirs, &own));
+    let mut mismatches = Vec::new();
+    for path in COMPARED_PATHS {
+        let (theirs, own) = (sorted_response(real, path).await, sorted_response(ours, path).await);
+        mismatches.extend(first_difference(path, &theirs, &own));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
-/// Ours takes all of it, over its own command line and over the real one's; what is damaged
-/// changes nothing.
+/// The whole snapshot is imported, through our command line and through Consul's. A damaged
+/// snapshot changes nothing.
 #[tokio::test]
 async fn a_real_consuls_snapshot_is_imported() {
     let real_program: PathBuf = peers().join("usr/bin/consul");
     if !real_program.exists() || is_consul() {
-        let why = format!("no {} (tests/peers/get), or under test itself", real_program.display());
+        let why = format!(
+            "{} is missing (tests/peers/get), or is itself under test",
+            real_program.display()
+        );
         return skip("a_real_consuls_snapshot_is_imported", &why);
     }
-    let _turn = beside_few().await;
-    // The name of one of ours: who moves to us on the same hosts keeps their names.
-    let old = Agent::new("c2", free_address(), &Shape::Dev, &[]);
+    let _permit = beside_few().await;
+    // Consul gets the name of one of our servers, because users who migrate on the same hosts keep
+    // their names.
+    let old = Agent::new("c2", free_address(), &Role::Dev, &[]);
     let mut old = old.with_program(real_program.clone());
     old.start();
-    old.serving().await;
+    old.wait_until_ready().await;
     let real = old.http();
     fill(&real).await;
     let snapshot = real.get("/v1/snapshot").await;
     assert_eq!(snapshot.status, 200, "{}", snapshot.text());
     let folder = TempDir::new().expect("a temporary folder");
     let file = folder.path().join("real.tgz");
-    std::fs::write(&file, &snapshot.body).expect("a file");
+    std::fs::write(&file, &snapshot.body).expect("the file is created");
 
     let cluster = Cluster::start().await;
-    let servers = cluster.https();
-    servers[0].done("/v1/kv/before", "x").await;
+    let servers = cluster.http_clients();
+    servers[0].put_ok("/v1/kv/before", "x").await;
     let cut = folder.path().join("cut.tgz");
     let half = snapshot.body.get(..snapshot.body.len() / 2).expect("a half");
-    std::fs::write(&cut, half).expect("a file");
+    std::fs::write(&cut, half).expect("the file is created");
     let at = servers[1].address();
     let (code, out, err) = run(&program(), at, &["snapshot", "import"], &cut).await;
     assert_eq!((code, out.as_str()), (1, ""), "{err}");
@@ -205,18 +211,26 @@ async fn a_real_consuls_snapshot_is_imported() {
     for left in ["1 config entry", "1 CA root", "1 instance of \"consul\""] {
         assert!(err.contains(left), "{left}: {err}");
     }
-    assert_eq!(servers[2].get("/v1/kv/before").await.status, 404, "a restore replaces all");
+    assert_eq!(
+        servers[2].get("/v1/kv/before").await.status,
+        404,
+        "a restore replaces the whole state"
+    );
     compare(&real, &servers[2]).await;
-    let took = || async {
+    let taken_over = || async {
         let node = servers[0].get("/v1/catalog/node/c2").await.json();
         let ours = node["Node"]["ID"].as_str().is_some_and(|id| !id.is_empty());
         (ours && node["Services"]["consul"].is_object()).then_some(())
     };
-    until("our server takes the name of the old one", LIMIT, took).await;
+    until("our server takes the name of the old one", LIMIT, taken_over).await;
 
-    servers[0].done("/v1/kv/before", "x").await;
+    servers[0].put_ok("/v1/kv/before", "x").await;
     let (code, out, err) = run(&real_program, at, &["snapshot", "restore"], &file).await;
     assert_eq!((code, out.as_str()), (0, "Restored snapshot"), "{err}");
-    assert_eq!(servers[0].get("/v1/kv/before").await.status, 404, "a restore replaces all");
+    assert_eq!(
+        servers[0].get("/v1/kv/before").await.status,
+        404,
+        "a restore replaces the whole state"
+    );
     compare(&real, &servers[0]).await;
 }

@@ -1,4 +1,4 @@
-//! How an agent starts, reloads and stops, as service managers see it.
+//! Tests how an agent starts, reloads and stops, as a service manager sees it.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use tempfile::TempDir;
 use tokio::net::UnixDatagram;
 use tokio::time::{Instant, timeout};
 
-use crate::harness::{Agent, Shape, beside_others, free_address, is_consul, until};
+use crate::harness::{Agent, Role, beside_others, free_address, is_consul, until};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The socket at which systemd receives the reports of a service.
+/// A stand-in for systemd's notification socket.
 struct Manager {
     socket: UnixDatagram,
     folder: TempDir,
@@ -27,7 +27,7 @@ impl Manager {
         self.folder.path().join("notify").display().to_string()
     }
 
-    /// Waits for a report that has this line.
+    /// Waits for a notification that contains this line.
     async fn receives(&self, line: &str) {
         let mut buffer = [0; 4096];
         let wait = async {
@@ -39,20 +39,20 @@ impl Manager {
                 }
             }
         };
-        timeout(LIMIT, wait).await.unwrap_or_else(|_| panic!("no report with {line}"));
+        timeout(LIMIT, wait).await.unwrap_or_else(|_| panic!("no notification contains {line}"));
     }
 }
 
 #[tokio::test]
-async fn systemd_gets_a_report_of_each_change() {
+async fn systemd_is_notified_of_each_state_change() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let manager = Manager::new();
     // This agent finds no server, and is ready nevertheless: its clients get clear errors.
-    let shape = Shape::Client { join: vec![free_address()] };
-    let agent = Agent::new("h1", free_address(), &shape, &[]);
+    let role = Role::Client { join: vec![free_address()] };
+    let agent = Agent::new("h1", free_address(), &role, &[]);
     let agent = agent.with_variable("NOTIFY_SOCKET", manager.path());
     let mut agent = agent.with_variable("WATCHDOG_USEC", "200000".to_owned());
     agent.start();
@@ -64,21 +64,21 @@ async fn systemd_gets_a_report_of_each_change() {
     manager.receives("READY=1").await;
     agent.terminate();
     manager.receives("STOPPING=1").await;
-    assert!(agent.stopped().await.success());
+    assert!(agent.wait_for_exit().await.success());
 }
 
-/// After it has left, a server answers for a while, because others still ask it.
+/// After leaving, a server serves for the drain time, because others still send it requests.
 #[tokio::test]
-async fn a_reload_does_not_end_the_last_requests() {
+async fn a_reload_does_not_cut_the_drain_time_short() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let drain = r#"performance { leave_drain_time = "3s" } leave_on_terminate = true"#;
-    let shape = Shape::Server { expect: 1, join: Vec::new() };
-    let mut agent = Agent::new("n1", free_address(), &shape, &[drain]);
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let mut agent = Agent::new("n1", free_address(), &role, &[drain]);
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let http = agent.http();
     agent.terminate();
     let left = || async { agent.log().contains("serving the last requests").then_some(()) };
@@ -88,6 +88,6 @@ async fn a_reload_does_not_end_the_last_requests() {
     let reply = http.put("/v1/agent/reload", "").await;
     assert!(reply.took < Duration::from_secs(1), "the request waited for {:?}", reply.took);
     assert_eq!(reply.status, 500, "{}", reply.text());
-    assert!(agent.stopped().await.success());
+    assert!(agent.wait_for_exit().await.success());
     assert!(began.elapsed() > Duration::from_secs(2), "stopped after {:?}", began.elapsed());
 }

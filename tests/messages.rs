@@ -1,18 +1,18 @@
-//! What commands and logs say about common mistakes.
+//! Tests the messages with which commands and logs explain common mistakes.
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Shape, beside_others, command, free_address, is_consul, until};
+use crate::harness::{Agent, Role, beside_others, command, free_address, is_consul, until};
 
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// Repeats a command at an agent until it prints this text. Returns its exit code and its output.
-async fn until_printed(agent: &Agent, word: &str, text: &str) -> (i32, String) {
+async fn until_printed(agent: &Agent, subcommand: &str, text: &str) -> (i32, String) {
     let address = format!("-http-addr={}:8500", agent.address());
-    let look = || async {
-        Some(command(&[word, &address], &[]).await).filter(|(_, out)| out.contains(text))
+    let probe = || async {
+        Some(command(&[subcommand, &address], &[]).await).filter(|(_, out)| out.contains(text))
     };
-    until(&format!("{word} prints {text:?}"), LIMIT, look).await.0
+    until(&format!("{subcommand} prints {text:?}"), LIMIT, probe).await.0
 }
 
 #[tokio::test]
@@ -20,12 +20,12 @@ async fn status_says_why_an_agent_has_not_joined() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let server = Agent::dev().await;
     let (first, own) = (server.address(), free_address());
-    // Servers often have their own address in the list too, and that one answers.
-    let shape = Shape::Server { expect: 3, join: vec![own, first] };
-    let mut agent = Agent::new("h2", own, &shape, &[r#"datacenter = "east""#]);
+    // A server's join list often includes its own address, and that one responds.
+    let role = Role::Server { expect: 3, join: vec![own, first] };
+    let mut agent = Agent::new("h2", own, &role, &[r#"datacenter = "east""#]);
     agent.start();
     let why = "the cluster is in datacenter \"dc1\", the joining agent in \"east\". Set \
                datacenter = \"dc1\" in that agent's configuration";
@@ -36,7 +36,7 @@ async fn status_says_why_an_agent_has_not_joined() {
     assert_eq!(until_printed(&server, "status", &refused).await.0, 1);
 
     agent.kill().await;
-    let mut agent = Agent::new("h2", own, &Shape::Client { join: vec![first] }, &[]);
+    let mut agent = Agent::new("h2", own, &Role::Client { join: vec![first] }, &[]);
     agent.start();
     for each in [&agent, &server] {
         until_printed(each, "status", "All is well").await;
@@ -48,12 +48,12 @@ async fn status_has_advice_for_a_wrong_key() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let server = Agent::dev_with(&[r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==""#]).await;
     for (address, is_key) in [(server.address(), true), (free_address(), false)] {
-        let shape = Shape::Client { join: vec![address] };
+        let role = Role::Client { join: vec![address] };
         let key = r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==""#;
-        let mut agent = Agent::new("h2", free_address(), &shape, &[key]);
+        let mut agent = Agent::new("h2", free_address(), &role, &[key]);
         agent.start();
         let (code, out) = until_printed(&agent, "status", "has not joined").await;
         assert_eq!((code, out.contains("the key of the cluster")), (2, is_key), "{out}");
@@ -65,14 +65,14 @@ async fn reload_names_the_options_that_it_does_not_apply() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let file = tempfile::Builder::new().suffix(".hcl").tempfile().unwrap();
     let at_start = r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==" bootstrap = true"#;
     std::fs::write(&file, at_start).unwrap();
-    let shape = Shape::Joining { join: Vec::new() };
-    let mut agent = Agent::new("h1", free_address(), &shape, &[]).with_file(file.path());
+    let role = Role::Joining { join: Vec::new() };
+    let mut agent = Agent::new("h1", free_address(), &role, &[]).with_file(file.path());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let changed = r#"encrypt = "AAECAwQFBgcICQoLDA0ODw==" log_level = "warn" domain = "x"
         ports { dns = 8653 } autopilot { min_quorum = 3 }"#;
     let advice = "The keys of a cluster change only with \"portolan keyring\": encrypt\n\
@@ -94,12 +94,12 @@ async fn a_member_that_was_replaced_under_its_name_is_listed_once() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let server = Agent::dev().await;
-    let shape = Shape::Client { join: vec![server.address()] };
-    let [mut old, mut new] = ["h2", "H2"].map(|name| Agent::new(name, free_address(), &shape, &[]));
+    let role = Role::Client { join: vec![server.address()] };
+    let [mut old, mut new] = ["h2", "H2"].map(|name| Agent::new(name, free_address(), &role, &[]));
     old.start();
-    old.serving().await;
+    old.wait_until_ready().await;
     old.kill().await;
     until_printed(&server, "members", "failed").await;
     new.start();
@@ -113,7 +113,7 @@ async fn a_sidecar_in_a_request_is_warned_about() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     for (connect, warns) in [
         (r#""Connect": {"SidecarService": {}}"#, true),
@@ -132,7 +132,7 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let address = format!("{}:8500", agent.address());
     let stopped = format!("members -http-addr={}:8500", free_address());
@@ -160,8 +160,8 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
         ("network create shop --subnet 10.5.0.0/16", "Created network shop with 10.5.0.0/16"),
         ("health", "portolan network check"),
     ] {
-        let words: Vec<_> = line.split(' ').collect();
-        let (_, out) = command(&words, &[("CONSUL_HTTP_ADDR", &address)]).await;
+        let args: Vec<_> = line.split(' ').collect();
+        let (_, out) = command(&args, &[("CONSUL_HTTP_ADDR", &address)]).await;
         assert!(out.contains(expected), "{line}: {out}");
     }
 }
@@ -171,13 +171,13 @@ async fn status_says_at_once_why_a_new_check_fails() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let closed = free_address();
     let config = format!(
         r#"ports {{ https = 8501 }}
         service {{ name = "web" check {{ tcp = "{closed}:1" interval = "1s" }} }}"#
     );
-    let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[&config]);
+    let mut agent = Agent::new("n1", free_address(), &Role::Dev, &[&config]);
     agent.start();
     // Until the agent listens, the command itself reports a refused connection.
     until_printed(&agent, "status", "service web on n1").await;
@@ -191,11 +191,11 @@ async fn a_check_of_an_unknown_service_is_named_with_its_file() {
     if is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let config = r#"check { name = "c" ttl = "5s" service_id = "nope" }"#;
-    let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[config]);
+    let mut agent = Agent::new("n1", free_address(), &Role::Dev, &[config]);
     agent.start();
-    agent.stopped().await;
+    agent.wait_for_exit().await;
     let error = agent.logged("unknown service \"nope\"").pop().expect("an error");
     assert!(error.contains("definition \"c\" in "), "{error}");
 }

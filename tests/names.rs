@@ -1,4 +1,5 @@
-//! Commands change what they name and nothing else, and refuse what they cannot read.
+//! Tests that commands change exactly the names that they are given, and refuse input that they
+//! can't parse.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt as _;
@@ -13,7 +14,8 @@ use tokio::task::JoinSet;
 use crate::harness::{Agent, Http, beside_others, program, skip};
 use crate::real_clients::{Cli, peers};
 
-/// Keys that a URL library or a server changes unless they are escaped, and those that they become.
+/// Keys that a URL library or a server would normalize unless they are escaped, and the keys that
+/// they would turn into.
 const KEYS: &[&str] = &[
     "cfg/db",
     "cfg//db",
@@ -45,13 +47,14 @@ fn ours(server: &Agent) -> Cli<'_> {
     Cli { program: program(), server }
 }
 
-/// A key as it is typed: the command line drops the first of its leading slashes, as Consul's does.
+/// Returns a key as it must be typed. The command line drops one leading slash, as Consul's does.
 fn typed(key: &str) -> String {
     if key.starts_with('/') { format!("/{key}") } else { key.to_owned() }
 }
 
-/// Whether servers take the key in a path: not with a blank that cannot be told from others.
-fn fits_a_path(key: &str) -> bool {
+/// Whether servers accept the key in a path. They refuse a no-break space, which looks like a
+/// normal one.
+fn is_valid_in_path(key: &str) -> bool {
     !key.contains('\u{a0}')
 }
 
@@ -61,7 +64,7 @@ async fn keys(http: &Http) -> Vec<String> {
     if reply.status == 404 {
         return Vec::new();
     }
-    serde_json::from_value(reply.json()).expect("a list of texts")
+    serde_json::from_value(reply.json()).expect("the body is a list of strings")
 }
 
 fn sorted(keys: &[&str]) -> Vec<String> {
@@ -72,7 +75,7 @@ fn sorted(keys: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn each_key_is_written_read_and_deleted_by_its_own_name() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     http.send("DELETE", "/v1/kv/?recurse", &[], "").await.expect("the store can be emptied");
@@ -88,26 +91,26 @@ async fn each_key_is_written_read_and_deleted_by_its_own_name() {
     assert_eq!(exported.parse::<Value>().unwrap(), import.parse::<Value>().unwrap());
 
     let mut left: Vec<&str> = KEYS.to_vec();
-    for key in KEYS.iter().filter(|key| !key.starts_with('/') && fits_a_path(key)) {
+    for key in KEYS.iter().filter(|key| !key.starts_with('/') && is_valid_in_path(key)) {
         cli.ok(&["kv", "put", key, &format!("of {key}.")]).await;
     }
-    for key in KEYS.iter().filter(|key| fits_a_path(key)) {
+    for key in KEYS.iter().filter(|key| is_valid_in_path(key)) {
         let value = if key.starts_with('/') { "x".to_owned() } else { format!("of {key}.") };
         assert_eq!(cli.ok(&["kv", "get", &typed(key)]).await, value, "{key:?}");
     }
     let shown = cli.ok(&["watch", "-type=key", "-key=cfg//db"]).await;
     assert_eq!(shown.parse::<Value>().unwrap()["Key"], "cfg//db");
-    for key in KEYS.iter().filter(|key| fits_a_path(key)) {
+    for key in KEYS.iter().filter(|key| is_valid_in_path(key)) {
         cli.ok(&["kv", "delete", &typed(key)]).await;
         left.retain(|other| other != key);
         assert_eq!(keys(&http).await, sorted(&left), "after {key:?}");
     }
 }
 
-/// A script builds the prefix from a variable that is empty.
+/// This happens when a script builds the prefix from an empty variable.
 #[tokio::test]
-async fn a_prefix_with_a_hole_deletes_nothing_else() {
-    let _turn = beside_others().await;
+async fn a_prefix_with_an_empty_segment_deletes_nothing_else() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     http.send("DELETE", "/v1/kv/?recurse", &[], "").await.expect("the store can be emptied");
@@ -131,14 +134,14 @@ async fn a_prefix_with_a_hole_deletes_nothing_else() {
 
 #[tokio::test]
 async fn services_and_events_are_named_exactly() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     let neighbours = ["8", "dock", "dock/7", "dock/8"];
     let strange = ["dock//7", "dock/../8", "dock/./8", "dock ", "dock/", ".", "..", "/8", "8%2F"];
     for id in neighbours.iter().chain(&strange) {
         let service = json!({"ID": id, "Name": "web//x"});
-        http.done("/v1/agent/service/register", &service.to_string()).await;
+        http.put_ok("/v1/agent/service/register", &service.to_string()).await;
     }
     for id in strange {
         let flag = format!("-service={id}");
@@ -154,7 +157,7 @@ async fn services_and_events_are_named_exactly() {
         cli.ok(&["maint", "-disable", &flag]).await;
         cli.ok(&["services", "deregister", &format!("-id={id}")]).await;
         let left = http.get("/v1/agent/services").await.json();
-        assert!(left.get(id).is_none(), "{id:?} is still there");
+        assert!(left.get(id).is_none(), "{id:?} still exists");
     }
     let left = http.get("/v1/agent/services").await.json();
     assert_eq!(left.as_object().unwrap().keys().collect::<Vec<_>>(), neighbours);
@@ -166,12 +169,12 @@ async fn services_and_events_are_named_exactly() {
     cli.ok(&["event", "-name=a/../b", "x"]).await;
     let events = http.get("/v1/event/list").await.json();
     assert_eq!(events[0]["Name"], "a/../b");
-    // Two who want the same lock must come to the same key, also where one is Consul's program.
-    let told = cli.ok(&["lock", "-verbose", "a//b/../c", "true"]).await;
-    assert!(told.starts_with("Setting up lock at path: a/c/.lock\n"), "{told}");
+    // Two clients of the same lock must use the same key, even if one of them is Consul's CLI.
+    let output = cli.ok(&["lock", "-verbose", "a//b/../c", "true"]).await;
+    assert!(output.starts_with("Setting up lock at path: a/c/.lock\n"), "{output}");
 }
 
-/// A server of Consul removes parts of a name even where they are escaped, and redirects.
+/// A Consul server normalizes names even if they are escaped, and redirects to the result.
 #[tokio::test]
 async fn a_server_that_changes_names_is_not_written_to() {
     let consul = peers().join("usr/bin/consul");
@@ -179,13 +182,13 @@ async fn a_server_that_changes_names_is_not_written_to() {
         let test = "a_server_that_changes_names_is_not_written_to";
         return skip(test, "real Consul not fetched (tests/peers/get)");
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev_of(consul, &[]).await;
     let (cli, http) = (ours(&agent), agent.http());
     for key in ["cfg/db", "b", "serving"] {
         cli.ok(&["kv", "put", key, "precious"]).await;
     }
-    http.done("/v1/agent/service/register", r#"{"ID": "dock/7", "Name": "web"}"#).await;
+    http.put_ok("/v1/agent/service/register", r#"{"ID": "dock/7", "Name": "web"}"#).await;
     for (line, name) in [
         (&["kv", "put", "cfg//db", "new"][..], "cfg//db"),
         (&["kv", "import", r#"[{"key": "a/../b", "value": "eA=="}]"#], "a/../b"),
@@ -203,7 +206,8 @@ async fn a_server_that_changes_names_is_not_written_to() {
     assert!(http.get("/v1/agent/services").await.json().get("dock/7").is_some());
 }
 
-/// Files of an agent whose duration lacks its unit: name, text, and the key that the error names.
+/// Agent configuration files with a duration that has no unit: the file name, its text, and the key
+/// that the error names.
 const AGENT_FILES: [(&str, &str, &str); 6] = [
     ("h.hcl", "reconnect_timeout = 72", "reconnect_timeout"),
     ("i.hcl", "dns_config { service_ttl { web = 10 } }", "dns_config.service_ttl[web]"),
@@ -222,10 +226,10 @@ const AGENT_FILES: [(&str, &str, &str); 6] = [
     ("m.hcl", "check { name = \"x\" ttl = 30 }", "check.ttl"),
 ];
 
-/// A number is a duration in Go's JSON alone, and there it counts nanoseconds.
+/// Only the JSON API accepts a number as a duration, as Go does, and there it means nanoseconds.
 #[tokio::test]
 async fn a_duration_without_a_unit_is_refused() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     let folder = TempDir::new().expect("a temporary folder");
@@ -258,13 +262,14 @@ async fn a_duration_without_a_unit_is_refused() {
         ),
     ];
     let base = folder.path().join("base.hcl");
-    std::fs::write(&base, "data_dir = \"/nowhere\"\nnode_name = \"n\"").expect("a file");
-    let base = base.to_str().expect("a plain path");
+    std::fs::write(&base, "data_dir = \"/nowhere\"\nnode_name = \"n\"")
+        .expect("the file is created");
+    let base = base.to_str().expect("the path is UTF-8");
     let of_agents = AGENT_FILES.map(|(name, text, key)| (name, text.to_owned(), key));
     for (at, (name, text, key)) in of_services.iter().chain(&of_agents).enumerate() {
         let file = folder.path().join(name);
-        std::fs::write(&file, text).expect("a file");
-        let file = file.to_str().expect("a plain path");
+        std::fs::write(&file, text).expect("the file is created");
+        let file = file.to_str().expect("the path is UTF-8");
         let mut lines = vec![vec!["validate", base, file]];
         if at < of_services.len() {
             lines.push(vec!["services", "register", file]);
@@ -279,11 +284,11 @@ async fn a_duration_without_a_unit_is_refused() {
     }
     assert_eq!(http.get("/v1/agent/services").await.text(), "{}");
     let service = r#"{"Name": "web", "Check": {"TTL": 1800000000000}}"#;
-    http.done("/v1/agent/service/register", service).await;
+    http.put_ok("/v1/agent/service/register", service).await;
 }
 
-/// Passes requests below `/consul` on to an agent, as a reverse proxy does; others get a page. It ends
-/// with the set.
+/// Starts a reverse proxy that forwards requests below `/consul` to an agent, and serves an HTML
+/// 404 page for others. It stops when the returned set is dropped.
 async fn proxy(agent: SocketAddr) -> (SocketAddr, JoinSet<()>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
     let address = listener.local_addr().expect("an address");
@@ -305,7 +310,7 @@ async fn proxy(agent: SocketAddr) -> (SocketAddr, JoinSet<()>) {
     let mut serving = JoinSet::new();
     serving.spawn(async move {
         while let Ok((caller, _)) = listener.accept().await {
-            // A caller that went away has its answer already.
+            // An error only means that the client has disconnected.
             drop(serve(caller).await);
         }
     });
@@ -313,8 +318,8 @@ async fn proxy(agent: SocketAddr) -> (SocketAddr, JoinSet<()>) {
 }
 
 #[tokio::test]
-async fn an_address_with_a_path_is_that_of_a_proxy_or_an_error() {
-    let _turn = beside_others().await;
+async fn an_address_with_a_path_works_only_through_a_proxy() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let cli = ours(&agent);
     cli.ok(&["kv", "put", "a", "x"]).await;
@@ -322,7 +327,7 @@ async fn an_address_with_a_path_is_that_of_a_proxy_or_an_error() {
     let (proxy, _serving) = proxy(address).await;
     let folder = TempDir::new().expect("a temporary folder");
     let backup = folder.path().join("backup.tgz");
-    let backup = backup.to_str().expect("a plain path");
+    let backup = backup.to_str().expect("the path is UTF-8");
     let lines = [
         &["kv", "export"][..],
         &["kv", "get", "a"],
@@ -339,32 +344,32 @@ async fn an_address_with_a_path_is_that_of_a_proxy_or_an_error() {
     ];
     let at = |url: &str, line: &[&str]| {
         let subcommand = usize::from(["kv", "catalog", "session", "snapshot"].contains(&line[0]));
-        let mut words: Vec<String> = line.iter().map(|&word| word.to_owned()).collect();
-        words.insert(subcommand + 1, format!("-http-addr={url}"));
-        words
+        let mut args: Vec<String> = line.iter().map(|&word| word.to_owned()).collect();
+        args.insert(subcommand + 1, format!("-http-addr={url}"));
+        args
     };
     for url in [format!("http://{address}/v1"), format!("{address}/ui"), format!("http://{proxy}")]
     {
         for line in lines {
-            let words = at(&url, line);
-            let told = cli.fails(&words.iter().map(String::as_str).collect::<Vec<_>>()).await;
-            assert!(!told.contains("No key exists"), "{url} {line:?}: {told}");
+            let args = at(&url, line);
+            let output = cli.fails(&args.iter().map(String::as_str).collect::<Vec<_>>()).await;
+            assert!(!output.contains("No key exists"), "{url} {line:?}: {output}");
         }
         assert!(!folder.path().join("backup.tgz").exists());
     }
     assert_eq!(cli.ok(&["kv", "get", "a"]).await, "x");
     for url in [format!("http://{proxy}/consul"), format!("{proxy}/consul/")] {
         for line in lines {
-            let words = at(&url, line);
-            cli.ok(&words.iter().map(String::as_str).collect::<Vec<_>>()).await;
+            let args = at(&url, line);
+            cli.ok(&args.iter().map(String::as_str).collect::<Vec<_>>()).await;
         }
-        let words = at(&url, &["kv", "get", "none"]);
-        let told = cli.fails(&words.iter().map(String::as_str).collect::<Vec<_>>()).await;
-        assert_eq!(told, "Error! No key exists at: none");
+        let args = at(&url, &["kv", "get", "none"]);
+        let output = cli.fails(&args.iter().map(String::as_str).collect::<Vec<_>>()).await;
+        assert_eq!(output, "Error! No key exists at: none");
     }
 }
 
-/// Read as text, different names that are not UTF-8 would all become the same key.
+/// A lossy conversion would turn different names that are not UTF-8 into the same key.
 #[tokio::test]
 async fn an_argument_that_is_not_utf_8_is_refused() {
     let key = std::ffi::OsStr::from_bytes(b"caf\xe9");

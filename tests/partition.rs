@@ -1,10 +1,10 @@
-//! Five servers in network namespaces, and cuts between them: both ways and one way.
+//! Tests five servers in network namespaces under symmetric and one-way partitions.
 //!
-//! | variable | means |
+//! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_PARTITION_ROUNDS` | how often every fault is made; not set: the usual ones, once |
+//! | `PORTOLAN_PARTITION_ROUNDS` | how often each fault is injected; by default only some, once |
 //!
-//! `make partition` makes every fault three times, against the release program.
+//! `make partition` injects every fault three times, against the release program.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,127 +13,128 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    Cluster, Http, Network, alone, is_consul, on_network, rest, setting, skip, surely_refused,
-    until, within,
+    Cluster, Http, Network, alone, back_off, is_consul, is_definite_refusal, on_network, setting,
+    skip, until, within,
 };
 
-/// After a fault every server of the majority must acknowledge a new write this soon.
+/// After a fault, every server of the majority must acknowledge a new write within this time.
 const RESUMED_LIMIT: Duration = Duration::from_secs(3);
-/// A write that takes longer is given up and sent anew.
+/// A write that takes longer is abandoned and retried.
 const ATTEMPT: Duration = Duration::from_millis(500);
-/// By when a server that was cut off must know it, and refuse.
+/// An isolated server must refuse writes within this time.
 const REFUSED_LIMIT: Duration = Duration::from_secs(30);
-/// How long a server waits for a leader before it refuses; 7 s if nothing else is said.
-const PATIENCE: &str = r#"performance { rpc_hold_timeout = "1s" }"#;
-/// Who was cleaned up while it was cut off, and came back, gets its vote again after this.
+/// How long a server waits for a leader before it refuses a request. The default is 7 s.
+const HOLD_TIMEOUT: &str = r#"performance { rpc_hold_timeout = "1s" }"#;
+/// A server that was removed while it was isolated becomes a voter again this soon after its
+/// return.
 const STABLE: &str = r#"autopilot { server_stabilization_time = "500ms" }"#;
-/// Clients of each server that was cut off.
+/// The number of clients of each isolated server.
 const CLIENTS: usize = 6;
-/// Between the first writes of two of them.
+/// The delay between the first writes of two such clients.
 const STAGGER: Duration = Duration::from_millis(40);
-/// How long the cluster is watched after a cut was mended: longer than any election takes.
-const CALM: Duration = Duration::from_secs(5);
+/// How long the cluster is watched after a partition has healed. It is longer than any election.
+const STABLE_PERIOD: Duration = Duration::from_secs(5);
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// Who is who when a fault is made.
+/// The roles of the servers when a fault is injected.
 struct Roles {
     leader: usize,
     followers: Vec<usize>,
     others: Vec<usize>,
 }
 
-/// What is cut, and what must come of it.
+/// A partition and its expected effects.
 struct Fault {
     name: &'static str,
-    /// Whether `make test` makes it too.
-    usual: bool,
+    /// Whether `make test` injects it too.
+    is_default: bool,
     cut: fn(&Network, &Roles),
-    /// Who cannot take part any more.
-    away: fn(&Roles) -> Vec<usize>,
-    /// How many elections there may be.
+    /// Returns the servers that lose contact with the majority.
+    isolated: fn(&Roles) -> Vec<usize>,
+    /// The maximum number of elections.
     elections: u64,
 }
 
 const FAULTS: &[Fault] = &[
     Fault {
-        name: "the leader alone",
-        usual: true,
+        name: "the leader is isolated",
+        is_default: true,
         cut: |network, roles| network.isolate(&[roles.leader]),
-        away: |roles| vec![roles.leader],
+        isolated: |roles| vec![roles.leader],
         elections: 1,
     },
     Fault {
-        name: "the leader with one follower",
-        usual: false,
+        name: "the leader and one follower are isolated",
+        is_default: false,
         cut: |network, roles| network.isolate(&[roles.leader, roles.followers[0]]),
-        away: |roles| vec![roles.leader, roles.followers[0]],
+        isolated: |roles| vec![roles.leader, roles.followers[0]],
         elections: 1,
     },
     Fault {
-        name: "a follower alone",
-        usual: false,
+        name: "a follower is isolated",
+        is_default: false,
         cut: |network, roles| network.isolate(&[roles.followers[0]]),
-        away: |roles| vec![roles.followers[0]],
+        isolated: |roles| vec![roles.followers[0]],
         elections: 0,
     },
     Fault {
-        name: "two followers",
-        usual: false,
+        name: "two followers are isolated",
+        is_default: false,
         cut: |network, roles| network.isolate(&roles.followers[..2]),
-        away: |roles| roles.followers[..2].to_vec(),
+        isolated: |roles| roles.followers[..2].to_vec(),
         elections: 0,
     },
     Fault {
-        name: "the leader hears nobody",
-        usual: true,
+        name: "the leader receives nothing",
+        is_default: true,
         cut: |network, roles| network.cut(&roles.followers, &[roles.leader]),
-        away: |roles| vec![roles.leader],
+        isolated: |roles| vec![roles.leader],
         elections: 1,
     },
     Fault {
-        name: "nobody hears the leader",
-        usual: false,
+        name: "the leader sends nothing",
+        is_default: false,
         cut: |network, roles| network.cut(&[roles.leader], &roles.followers),
-        away: |roles| vec![roles.leader],
+        isolated: |roles| vec![roles.leader],
         elections: 1,
     },
     Fault {
-        name: "a follower hears nobody",
-        usual: false,
+        name: "a follower receives nothing",
+        is_default: false,
         cut: |network, roles| network.cut(&roles.others, &roles.followers[..1]),
-        away: |roles| vec![roles.followers[0]],
+        isolated: |roles| vec![roles.followers[0]],
         elections: 0,
     },
     Fault {
-        name: "nobody hears a follower",
-        usual: true,
+        name: "a follower sends nothing",
+        is_default: true,
         cut: |network, roles| network.cut(&roles.followers[..1], &roles.others),
-        away: |roles| vec![roles.followers[0]],
+        isolated: |roles| vec![roles.followers[0]],
         elections: 0,
     },
     Fault {
-        name: "a follower and the leader hear each other no more, all others do",
-        usual: false,
+        name: "only the link between the leader and a follower is cut",
+        is_default: false,
         cut: |network, roles| {
             network.cut(&[roles.leader], &roles.followers[..1]);
             network.cut(&roles.followers[..1], &[roles.leader]);
         },
-        away: |roles| vec![roles.followers[0]],
+        isolated: |roles| vec![roles.followers[0]],
         elections: 0,
     },
 ];
 
-/// What was seen of a fault.
+/// The measurements of one fault.
 #[derive(Debug)]
-struct Seen {
+struct Measurements {
     elections: u64,
-    /// From the cut to the first new write that every server of the majority acknowledged.
+    /// The time from the cut until every server of the majority has acknowledged a new write.
     resumed: Duration,
     /// How long a write took that was sent to the majority at the moment of the cut.
-    patient: Duration,
-    /// From the cut until the last of those cut off refused a write.
+    pending_write: Duration,
+    /// The time from the cut until the last isolated server refused a write.
     refused: Duration,
-    /// From mending to all servers having the same state.
+    /// The time from healing until all servers had the same state.
     converged: Duration,
 }
 
@@ -144,7 +145,7 @@ async fn roles(cluster: &Cluster) -> Roles {
     Roles { leader, followers, others }
 }
 
-/// Raft's term as a server knows it.
+/// Returns a server's current Raft term.
 async fn term(http: &Http) -> u64 {
     let own = http.get("/v1/agent/self").await.json();
     let term = own["Stats"]["raft"]["term"].as_str().and_then(|text| text.parse().ok());
@@ -160,31 +161,33 @@ fn text(reply: Result<crate::harness::Reply, reqwest::Error>) -> String {
     reply.map_or_else(|error| error.to_string(), |reply| reply.text())
 }
 
-/// Writes new keys until one is acknowledged; how long that took.
-async fn resumed(http: &Http, key: &str) -> Duration {
+/// Writes new keys until one is acknowledged, and returns how long that took.
+async fn time_until_write(http: &Http, key: &str) -> Duration {
     let quick = Http::with_limit(http.address(), ATTEMPT);
     let began = Instant::now();
     let mut nth = 0;
     while text(quick.try_put(&format!("/v1/kv/{key}/{nth}"), "x").await) != "true" {
-        assert!(began.elapsed() < LIMIT, "{} takes no write", http.address());
+        assert!(began.elapsed() < LIMIT, "{} accepts no write", http.address());
         nth += 1;
-        rest().await;
+        back_off().await;
     }
     began.elapsed()
 }
 
-/// Writes new keys until one is surely refused; how long that took, and the keys refused so.
-async fn refused(http: &Http, key: &str) -> (Duration, Vec<String>) {
+/// Writes new keys until they are definitely refused. Returns how long that took, and the refused
+/// keys.
+async fn time_until_refusal(http: &Http, key: &str) -> (Duration, Vec<String>) {
     let began = Instant::now();
     let mut keys = Vec::new();
     let mut nth = 0;
-    // Twice in a row: the first may have been underway as the server lost the others.
+    // Two refusals in a row are required, because the first write may have been in flight when the
+    // server lost contact.
     while keys.len() < 2 {
         let path = format!("/v1/kv/{key}/{nth}");
         let reply = http.put(&path, "x").await;
-        assert_ne!(reply.text(), "true", "{}: a minority took a write", http.address());
+        assert_ne!(reply.text(), "true", "{}: a minority accepted a write", http.address());
         assert_eq!(reply.status, 500, "{}", reply.text());
-        if surely_refused(&reply.text()) {
+        if is_definite_refusal(&reply.text()) {
             keys.push(path);
         } else {
             keys.clear();
@@ -195,20 +198,25 @@ async fn refused(http: &Http, key: &str) -> (Duration, Vec<String>) {
     (began.elapsed(), keys)
 }
 
-/// Makes one fault, judges what comes of it, mends it, and judges again.
-async fn endure(network: &Network, cluster: &Cluster, fault: &Fault, round: usize) -> Seen {
+/// Injects one fault and checks its effects, then heals it and checks again.
+async fn run_fault(
+    network: &Network,
+    cluster: &Cluster,
+    fault: &Fault,
+    round: usize,
+) -> Measurements {
     let roles = roles(cluster).await;
-    let away = (fault.away)(&roles);
-    let https = cluster.https();
+    let isolated = (fault.isolated)(&roles);
+    let servers = cluster.http_clients();
     let side = |inside: bool| -> Vec<Http> {
-        let on = |at: &usize| away.contains(at) == inside;
-        (0..https.len()).filter(on).map(|at| https[at].clone()).collect()
+        let on = |at: &usize| isolated.contains(at) == inside;
+        (0..servers.len()).filter(on).map(|at| servers[at].clone()).collect()
     };
     let (minority, majority) = (side(true), side(false));
     let base = format!("cut/{round}/{}", fault.name.replace([' ', ','], "-"));
-    https[0].done(&format!("/v1/kv/{base}/before"), "before").await;
-    cluster.agreed(LIMIT).await;
-    let term_before = newest_term(&https).await;
+    servers[0].put_ok(&format!("/v1/kv/{base}/before"), "before").await;
+    cluster.wait_for_same_state(LIMIT).await;
+    let term_before = newest_term(&servers).await;
 
     (fault.cut)(network, &roles);
     let resumes = async {
@@ -216,10 +224,10 @@ async fn endure(network: &Network, cluster: &Cluster, fault: &Fault, round: usiz
         let tries = majority
             .iter()
             .enumerate()
-            .map(|(nth, http)| async move { resumed(http, &key(nth)).await });
+            .map(|(nth, http)| async move { time_until_write(http, &key(nth)).await });
         join_all(tries).await.into_iter().max().expect("a majority")
     };
-    let patience = async {
+    let pending = async {
         let reply = majority[0].put(&format!("/v1/kv/{base}/patient"), "x").await;
         assert!(reply.status == 200 || reply.status == 500, "{}", reply.text());
         reply.took
@@ -228,35 +236,36 @@ async fn endure(network: &Network, cluster: &Cluster, fault: &Fault, round: usiz
     let refusals = join_all(clients.enumerate().map(|(nth, (http, client))| {
         let key = format!("{base}/minority/{nth}");
         async move {
-            // One after another: else a leader would take all their first writes as one.
+            // The clients start one after another, or the leader would batch all their first
+            // writes.
             sleep(STAGGER * u32::try_from(client).expect("few clients")).await;
-            refused(http, &key).await
+            time_until_refusal(http, &key).await
         }
     }));
-    let (resumed, patient, refusals) = tokio::join!(resumes, patience, refusals);
+    let (resumed, pending_write, refusals) = tokio::join!(resumes, pending, refusals);
     for http in &minority {
         let stale = http.get(&format!("/v1/kv/{base}/before?stale&raw")).await;
         assert_eq!((stale.status, stale.text().as_str()), (200, "before"), "a stale read");
     }
     let elections = newest_term(&majority).await - term_before;
-    let led_by = leader_of(&majority).await;
+    let current_leader = leader_of(&majority).await;
 
     network.heal();
-    let mended = Instant::now();
-    calm(&majority, &led_by, term_before + elections).await;
-    cluster.agreed(LIMIT).await;
-    let converged = mended.elapsed().saturating_sub(CALM);
-    assert_eq!(newest_term(&https).await, term_before + elections, "{}", fault.name);
-    assert_eq!(leader_of(&https).await, led_by, "{}", fault.name);
+    let healed = Instant::now();
+    assert_stable(&majority, &current_leader, term_before + elections).await;
+    cluster.wait_for_same_state(LIMIT).await;
+    let converged = healed.elapsed().saturating_sub(STABLE_PERIOD);
+    assert_eq!(newest_term(&servers).await, term_before + elections, "{}", fault.name);
+    assert_eq!(leader_of(&servers).await, current_leader, "{}", fault.name);
     for key in refusals.iter().flat_map(|(_, keys)| keys) {
-        let found = https[roles.leader].get(&format!("{key}?consistent")).await;
-        assert_eq!(found.status, 404, "{key} was refused and is there");
+        let found = servers[roles.leader].get(&format!("{key}?consistent")).await;
+        assert_eq!(found.status, 404, "{key} was refused but exists");
     }
     let refused = refusals.iter().map(|(took, _)| *took).max().unwrap_or_default();
-    Seen { elections, resumed, patient, refused, converged }
+    Measurements { elections, resumed, pending_write, refused, converged }
 }
 
-/// The leader that all of these name.
+/// Waits until these servers agree on a leader, and returns it.
 async fn leader_of(servers: &[Http]) -> String {
     let named = || async {
         let names = join_all(servers.iter().map(|http| http.get("/v1/status/leader"))).await;
@@ -264,83 +273,88 @@ async fn leader_of(servers: &[Http]) -> String {
         let one = names.first().filter(|name| names.len() == 1 && name.len() > 2);
         one.cloned()
     };
-    until("all name the same leader", LIMIT, named).await.0
+    until("all servers report the same leader", LIMIT, named).await.0
 }
 
-/// Watches the majority for a while: it keeps its leader, and its term.
-async fn calm(majority: &[Http], leader: &str, term_now: u64) {
+/// Checks for a while that the majority keeps its leader and its term.
+async fn assert_stable(majority: &[Http], leader: &str, term_now: u64) {
     let disturbed = || async {
         let term = newest_term(majority).await;
-        let led_by = leader_of(majority).await;
-        (term != term_now || led_by != leader).then_some((term, led_by))
+        let current_leader = leader_of(majority).await;
+        (term != term_now || current_leader != leader).then_some((term, current_leader))
     };
-    if let Some((term, led_by)) = within(CALM, disturbed).await {
-        panic!("{leader} led in term {term_now} and was unseated: {led_by} in term {term}");
+    if let Some((term, current_leader)) = within(STABLE_PERIOD, disturbed).await {
+        panic!(
+            "the leader {leader} of term {term_now} was replaced by {current_leader} in term {term}"
+        );
     }
 }
 
-/// One election at most for each fault, a majority that writes on, a minority that answers stale
-/// reads and says that it wrote nothing, and no unrest when it comes back. Takes about a minute.
+/// Each fault causes at most one election. The majority keeps accepting writes. The minority serves
+/// stale reads, reports its writes as not applied, and causes no election when it returns. The test
+/// takes about a minute.
 #[test]
-fn a_majority_goes_on_and_keeps_its_leader() {
-    let name = "a_majority_goes_on_and_keeps_its_leader";
+fn a_majority_stays_available_and_keeps_its_leader() {
+    let name = "a_majority_stays_available_and_keeps_its_leader";
     if is_consul() {
-        return skip(name, "the real Consul has no hash of its state");
+        return skip(name, "the real Consul exposes no hash of its state");
     }
     let rounds: Option<usize> = setting("PORTOLAN_PARTITION_ROUNDS")
         .map(|text| text.parse().expect("PORTOLAN_PARTITION_ROUNDS is a number"));
     on_network(name, 5, move |network| async move {
-        let _turn = alone().await;
-        let cluster = Cluster::start_on(network.hosts(), &[PATIENCE, STABLE]).await;
-        let mut seen = Vec::new();
+        let _permit = alone().await;
+        let cluster = Cluster::start_on(network.hosts(), &[HOLD_TIMEOUT, STABLE]).await;
+        let mut measurements = Vec::new();
         for round in 0..rounds.unwrap_or(1) {
-            for fault in FAULTS.iter().filter(|fault| fault.usual || rounds.is_some()) {
-                // A server that was away long enough was taken out meanwhile, as in Consul.
-                cluster.settled().await;
-                let of_fault = endure(&network, &cluster, fault, round).await;
-                println!("partition: {}: {of_fault:?}", fault.name);
-                assert!(of_fault.elections <= fault.elections, "{}: {of_fault:?}", fault.name);
-                assert!(of_fault.resumed <= RESUMED_LIMIT, "{}: {of_fault:?}", fault.name);
-                seen.push(of_fault);
+            for fault in FAULTS.iter().filter(|fault| fault.is_default || rounds.is_some()) {
+                // A server that was isolated long enough has been removed meanwhile, as in Consul.
+                cluster.wait_for_voters().await;
+                let measured = run_fault(&network, &cluster, fault, round).await;
+                println!("partition: {}: {measured:?}", fault.name);
+                assert!(measured.elections <= fault.elections, "{}: {measured:?}", fault.name);
+                assert!(measured.resumed <= RESUMED_LIMIT, "{}: {measured:?}", fault.name);
+                measurements.push(measured);
             }
         }
-        summary(&seen);
+        summary(&measurements);
     });
 }
 
-fn summary(seen: &[Seen]) {
-    let slowest = |of: fn(&Seen) -> Duration| seen.iter().map(of).max().unwrap_or_default();
+fn summary(measurements: &[Measurements]) {
+    let slowest =
+        |of: fn(&Measurements) -> Duration| measurements.iter().map(of).max().unwrap_or_default();
     println!(
-        "partition: {} faults, {} elections; at the most {:?} until writes went on, {:?} for a \
-         write that waited, {:?} until the minority refused, {:?} until all were the same",
-        seen.len(),
-        seen.iter().map(|seen| seen.elections).sum::<u64>(),
-        slowest(|seen| seen.resumed),
-        slowest(|seen| seen.patient),
-        slowest(|seen| seen.refused),
-        slowest(|seen| seen.converged),
+        "partition: {} faults, {} elections; at most {:?} until writes resumed, {:?} \
+         for a write that waited, {:?} until the minority refused, {:?} until all \
+         converged",
+        measurements.len(),
+        measurements.iter().map(|measurements| measurements.elections).sum::<u64>(),
+        slowest(|measurements| measurements.resumed),
+        slowest(|measurements| measurements.pending_write),
+        slowest(|measurements| measurements.refused),
+        slowest(|measurements| measurements.converged),
     );
 }
 
-/// A cut loses what is sent one way, and what is sent the other way arrives: else the faults above
-/// would be others than they say.
+/// Checks the harness: a cut drops packets in one direction only. Otherwise the faults above would
+/// not be what their names say.
 #[test]
 fn a_cut_is_silent_and_goes_one_way() {
     let name = "a_cut_is_silent_and_goes_one_way";
     on_network(name, 2, |network| async move {
-        let [one, two] = network.hosts() else { panic!("two hosts") };
+        let [one, two] = network.hosts() else { panic!("the network must have two hosts") };
         let (first, second) = (one.socket(), two.socket());
         let sent = |from: &std::net::UdpSocket, to: &std::net::UdpSocket| {
             let to_address = to.local_addr().expect("an address");
-            from.send_to(b"word", to_address).expect("a cut says nothing to who sends");
+            from.send_to(b"word", to_address).expect("a cut gives the sender no error");
             to.recv_from(&mut [0; 16]).is_ok()
         };
         assert!(sent(&first, &second) && sent(&second, &first), "before");
         network.cut(&[0], &[1]);
-        assert!(!sent(&first, &second), "what was cut arrives");
-        assert!(sent(&second, &first), "what was not cut does not arrive");
+        assert!(!sent(&first, &second), "a packet crossed the cut");
+        assert!(sent(&second, &first), "the opposite direction was cut too");
         network.isolate(&[0]);
-        assert!(!sent(&first, &second) && !sent(&second, &first), "both ways");
+        assert!(!sent(&first, &second) && !sent(&second, &first), "isolation cuts both directions");
         network.heal();
         assert!(sent(&first, &second) && sent(&second, &first), "mended");
     });

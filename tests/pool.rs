@@ -1,9 +1,9 @@
-//! Twenty hosts without a server, half of which die at the same moment: how soon the catalog says
-//! so, and that it says it of nobody else.
+//! Kills half of twenty client agents at once. The catalog must mark them as critical in time, and
+//! no other node.
 //!
-//! | variable | means |
+//! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_POOL_AGENTS` | how many there are (20) |
+//! | `PORTOLAN_POOL_AGENTS` | the number of client agents (20) |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,19 +12,19 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Agent, Cluster, Http, Shape, alone, free_address, is_consul, setting, until, within,
+    Agent, Cluster, Http, Role, alone, free_address, is_consul, setting, until, within,
 };
 
 const AGENTS: usize = 20;
-/// By when the catalog must say so of all that died.
+/// The catalog must mark all dead agents within this time.
 const SEEN_LIMIT: Duration = Duration::from_secs(10);
-/// As above for the real Consul, with its own timers.
+/// The same limit for the real Consul, which has slower timers.
 const SEEN_LIMIT_CONSUL: Duration = Duration::from_mins(1);
-/// How long the living are watched after that.
-const CALM: Duration = Duration::from_secs(10);
+/// How long the surviving agents are watched after that.
+const STABLE_PERIOD: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// What failure detection says of each node, in the catalog that this server has.
+/// Returns the status of each node's `serfHealth` check in this server's catalog.
 async fn health(http: &Http) -> Option<BTreeMap<String, String>> {
     let reply = http.try_get("/v1/health/state/any?stale").await.ok()?;
     let checks = (reply.status == 200).then(|| reply.json())?;
@@ -35,8 +35,8 @@ async fn health(http: &Http) -> Option<BTreeMap<String, String>> {
     serf.map(row).collect()
 }
 
-/// Watches one server's catalog for `limit`, or until it has told that all of `dead` are critical;
-/// when it told so of each. Panics if it says of any other that it does not live.
+/// Watches one server's catalog until all of `dead` are critical, or for at most `limit`. Returns
+/// when each became critical. Panics if any other node stops passing.
 async fn watch(
     http: &Http,
     dead: &BTreeSet<String>,
@@ -50,35 +50,38 @@ async fn watch(
             if dead.contains(node) && status == "critical" {
                 seen.entry(node.clone()).or_insert_with(|| began.elapsed());
             } else {
-                panic!("{node} lives and is {status}, {:?} after the others died", began.elapsed());
+                panic!(
+                    "{node} is alive but {status}, {:?} after the others were killed",
+                    began.elapsed()
+                );
             }
         }
-        crate::harness::rest().await;
+        crate::harness::back_off().await;
     }
     seen
 }
 
-/// Takes about half a minute.
+/// The test takes about half a minute.
 #[tokio::test(flavor = "multi_thread")]
 async fn half_of_twenty_agents_die_at_once() {
-    let _turn = alone().await;
+    let _permit = alone().await;
     let count: usize = setting("PORTOLAN_POOL_AGENTS")
         .map_or(AGENTS, |text| text.parse().expect("a number of agents"));
     let cluster = Cluster::start().await;
-    let shape = Shape::Client { join: cluster.addresses() };
+    let role = Role::Client { join: cluster.addresses() };
     let mut agents: Vec<Agent> =
-        (0..count).map(|nth| Agent::new(&format!("a{nth}"), free_address(), &shape, &[])).collect();
+        (0..count).map(|nth| Agent::new(&format!("a{nth}"), free_address(), &role, &[])).collect();
     let began = Instant::now();
     for agent in &mut agents {
         agent.start();
     }
-    let servers = cluster.https();
-    let everybody = || async {
+    let servers = cluster.http_clients();
+    let all_passing = || async {
         let health = health(&servers[0]).await?;
         let passing = health.values().filter(|status| *status == "passing").count();
         (passing == count + servers.len()).then_some(())
     };
-    until("everybody is in the catalog and passes", LIMIT, everybody).await;
+    until("all nodes are in the catalog and passing", LIMIT, all_passing).await;
     println!("pool: {count} agents joined three servers within {:?}", began.elapsed());
 
     let mut dying: Vec<Agent> = Vec::new();
@@ -93,7 +96,7 @@ async fn half_of_twenty_agents_die_at_once() {
     for (server, seen) in cluster.servers.iter().zip(&seen) {
         let (first, last) = (seen.values().min(), seen.values().max());
         println!(
-            "pool: {} told of {} of {} deaths, the first after {first:?}, the last after {last:?}",
+            "pool: {} detected {} of {} failures, the first after {first:?}, the last after {last:?}",
             server.name(),
             seen.len(),
             dead.len()
@@ -101,27 +104,27 @@ async fn half_of_twenty_agents_die_at_once() {
     }
     for seen in &seen {
         let unseen: Vec<_> = dead.iter().filter(|name| !seen.contains_key(*name)).collect();
-        assert!(unseen.is_empty(), "not told of within {limit:?}: {unseen:?}");
+        assert!(unseen.is_empty(), "not detected within {limit:?}: {unseen:?}");
     }
-    stay_alive(&servers, &living, &dead).await;
+    assert_stable(&servers, &living, &dead).await;
 
     for agent in &mut dying {
         agent.start();
     }
-    let ((), took) = until("the dead are back", LIMIT, everybody).await;
+    let ((), took) = until("the killed agents have rejoined", LIMIT, all_passing).await;
     println!("pool: started again, all passed {took:?} later");
 }
 
-/// Watches for a while: the dead stay critical, and the living pass.
-async fn stay_alive(servers: &[Http], living: &[Agent], dead: &BTreeSet<String>) {
+/// Checks for a while that the dead agents stay critical and the others keep passing.
+async fn assert_stable(servers: &[Http], living: &[Agent], dead: &BTreeSet<String>) {
     let changed = || async {
         let health = health(&servers[0]).await?;
         let of = |name: &str| health.get(name).map(String::as_str);
         let failed = living.iter().find(|agent| of(agent.name()) != Some("passing"));
-        let risen = dead.iter().find(|name| of(name) != Some("critical"));
-        failed.map(Agent::name).or(risen.map(String::as_str))
+        let revived = dead.iter().find(|name| of(name) != Some("critical"));
+        failed.map(Agent::name).or(revived.map(String::as_str))
     };
-    if let Some(name) = within(CALM, changed).await {
-        panic!("{name} is told of wrongly");
+    if let Some(name) = within(STABLE_PERIOD, changed).await {
+        panic!("{name} has the wrong status");
     }
 }

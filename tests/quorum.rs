@@ -1,11 +1,11 @@
-//! What a cluster reports without a quorum, and why two servers are as available as one.
+//! Tests what a cluster reports without a quorum, and that two servers are as available as one.
 
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::harness::{
-    Agent, Cluster, Shape, beside_few, command, free_address, is_consul, until, within,
+    Agent, Cluster, Role, beside_few, command, free_address, is_consul, until, within,
 };
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -13,13 +13,13 @@ const QUICK_VOTE: &str = r#"autopilot { server_stabilization_time = "500ms" }"#;
 const SHORT_DRAIN: &str = r#"performance { leave_drain_time = "0s" }"#;
 
 /// Runs a command at an agent. Returns its exit code and its output.
-async fn run(agent: &Agent, word: &str) -> (i32, String) {
-    command(&[word, &format!("-http-addr={}:8500", agent.address())], &[]).await
+async fn run(agent: &Agent, subcommand: &str) -> (i32, String) {
+    command(&[subcommand, &format!("-http-addr={}:8500", agent.address())], &[]).await
 }
 
 async fn until_status(agent: &Agent, text: &str) -> (i32, String) {
-    let look = || async { Some(run(agent, "status").await).filter(|(_, out)| out.contains(text)) };
-    until(&format!("status at {} prints {text:?}", agent.name()), LIMIT, look).await.0
+    let probe = || async { Some(run(agent, "status").await).filter(|(_, out)| out.contains(text)) };
+    until(&format!("status at {} prints {text:?}", agent.name()), LIMIT, probe).await.0
 }
 
 /// The servers in Raft by name. A learner is in brackets.
@@ -34,32 +34,32 @@ async fn servers(agent: &Agent) -> Option<String> {
 }
 
 async fn until_servers(agent: &Agent, want: &str) {
-    let look = || async { servers(agent).await.filter(|found| found == want) };
-    until(&format!("the servers are {want}"), LIMIT, look).await;
+    let probe = || async { servers(agent).await.filter(|found| found == want) };
+    until(&format!("the servers are {want}"), LIMIT, probe).await;
 }
 
 /// Starts a server as `cluster create` does, or, with a member to join, as `cluster join` does.
 async fn host(name: &str, member: Option<&Agent>) -> Agent {
     let join = member.iter().map(|member| member.address()).collect();
-    let shape = Shape::Server { expect: if member.is_some() { 3 } else { 1 }, join };
-    let mut server = Agent::new(name, free_address(), &shape, &[QUICK_VOTE, SHORT_DRAIN]);
+    let role = Role::Server { expect: if member.is_some() { 3 } else { 1 }, join };
+    let mut server = Agent::new(name, free_address(), &role, &[QUICK_VOTE, SHORT_DRAIN]);
     server.start();
-    server.serving().await;
+    server.wait_until_ready().await;
     server
 }
 
 /// The leader keeps one follower, so heartbeats go on between them.
 #[tokio::test]
-async fn nobody_reports_a_leader_that_has_lost_its_quorum() {
+async fn no_agent_reports_a_leader_that_has_lost_its_quorum() {
     if is_consul() {
         return;
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let addresses: Vec<_> = (0..4).map(|_| free_address()).collect();
     let mut cluster = Cluster::start_at(&addresses, &[]).await;
-    let mut agent = Agent::new("a", free_address(), &Shape::Client { join: addresses }, &[]);
+    let mut agent = Agent::new("a", free_address(), &Role::Client { join: addresses }, &[]);
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
     for lost in &followers[1..] {
         cluster.servers[*lost].kill().await;
@@ -104,7 +104,7 @@ async fn the_second_server_gets_its_vote_with_the_third() {
     if is_consul() {
         return;
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let mut second = host("h2", Some(&first)).await;
     assert_eq!(until_status(&second, "only server h1 votes").await.0, 1);
@@ -112,14 +112,14 @@ async fn the_second_server_gets_its_vote_with_the_third() {
     assert_eq!(within(Duration::from_secs(2), changed).await, None);
 
     second.kill().await;
-    assert_eq!(first.http().done("/v1/kv/alone", "yes").await, true);
+    assert_eq!(first.http().put_ok("/v1/kv/alone", "yes").await, true);
     // A restart, as for an upgrade, needs no other server either.
     first.terminate();
-    first.stopped().await;
+    first.wait_for_exit().await;
     first.start();
-    first.serving().await;
+    first.wait_until_ready().await;
     second.start();
-    second.serving().await;
+    second.wait_until_ready().await;
     until_servers(&first, "h1 (h2)").await;
 
     let third = host("h3", Some(&second)).await;
@@ -132,15 +132,15 @@ async fn the_second_server_takes_over_when_the_first_leaves() {
     if is_consul() {
         return;
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let second = host("h2", Some(&first)).await;
-    assert_eq!(first.http().done("/v1/kv/color", "blue").await, true);
+    assert_eq!(first.http().put_ok("/v1/kv/color", "blue").await, true);
     assert_eq!(run(&first, "leave").await.0, 0);
-    first.stopped().await;
+    first.wait_for_exit().await;
     until_servers(&second, "h2").await;
     assert_eq!(second.http().get("/v1/kv/color?raw").await.text(), "blue");
-    assert_eq!(second.http().done("/v1/kv/color", "red").await, true);
+    assert_eq!(second.http().put_ok("/v1/kv/color", "red").await, true);
 }
 
 #[tokio::test]
@@ -148,10 +148,10 @@ async fn the_second_server_is_recovered_when_the_first_is_lost() {
     if is_consul() {
         return;
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let mut second = host("h2", Some(&first)).await;
-    assert_eq!(first.http().done("/v1/kv/color", "blue").await, true);
+    assert_eq!(first.http().put_ok("/v1/kv/color", "blue").await, true);
     assert_eq!(second.http().get("/v1/kv/color?raw").await.text(), "blue");
     first.kill().await;
     until_status(&second, "there is no leader").await;
@@ -160,6 +160,6 @@ async fn the_second_server_is_recovered_when_the_first_is_lost() {
     let (code, out) = command(&["operator", "recover", &folder, "-yes"], &[]).await;
     assert_eq!(code, 0, "{out}");
     second.start();
-    second.serving().await;
+    second.wait_until_ready().await;
     assert_eq!(second.http().get("/v1/kv/color?raw").await.text(), "blue");
 }

@@ -1,4 +1,4 @@
-//! The real Consul 1.8.7 command line as a judge of our API, against each of three servers.
+//! Runs the command line of the real Consul 1.8.7 against each of three servers, to test our API.
 //!
 //! `tests/peers/get` fetches it into `$PEERS` (by default `~/.cache/portolan-peers`).
 
@@ -12,14 +12,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use crate::harness::{
-    Agent, Cluster, Shape, beside_few, free_address, program, setting, skip, until,
+    Agent, Cluster, Role, beside_few, free_address, program, setting, skip, until,
 };
 
 /// How long one command may take.
 const COMMAND_LIMIT: Duration = Duration::from_mins(1);
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Where the fetched peers lie.
+/// Returns the folder of the third-party programs that `tests/peers/get` has fetched.
 pub(crate) fn peers() -> PathBuf {
     let home = || PathBuf::from(setting("HOME").unwrap_or_default());
     setting("PEERS").map_or_else(|| home().join(".cache/portolan-peers"), PathBuf::from)
@@ -31,7 +31,7 @@ pub(crate) struct Cli<'a> {
     pub(crate) server: &'a Agent,
 }
 
-/// What a command printed, and how it ended.
+/// The exit code and output of a command.
 struct Printed {
     code: Option<i32>,
     out: String,
@@ -39,10 +39,10 @@ struct Printed {
 }
 
 impl Cli<'_> {
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command
-            .args(words)
+            .args(args)
             .env("CONSUL_HTTP_ADDR", format!("{}:8500", self.server.address()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -51,39 +51,39 @@ impl Cli<'_> {
         command
     }
 
-    async fn run_with(&self, words: &[&str], input: &str) -> Printed {
-        let mut child = self.command(words).spawn().expect("the real consul starts");
-        let mut stdin = child.stdin.take().expect("a pipe");
-        stdin.write_all(input.as_bytes()).await.expect("it takes its input");
+    async fn run_with(&self, args: &[&str], input: &str) -> Printed {
+        let mut child = self.command(args).spawn().expect("the real consul starts");
+        let mut stdin = child.stdin.take().expect("the stream is piped");
+        stdin.write_all(input.as_bytes()).await.expect("the input is written");
         drop(stdin);
         let ended = tokio::time::timeout(COMMAND_LIMIT, child.wait_with_output()).await;
-        let ended = ended.unwrap_or_else(|_| panic!("{words:?} does not end"));
+        let ended = ended.unwrap_or_else(|_| panic!("{args:?} timed out"));
         let ended = ended.expect("its output can be read");
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim_end().to_owned();
         Printed { code: ended.status.code(), out: text(ended.stdout), err: text(ended.stderr) }
     }
 
-    async fn run(&self, words: &[&str]) -> Printed {
-        self.run_with(words, "").await
+    async fn run(&self, args: &[&str]) -> Printed {
+        self.run_with(args, "").await
     }
 
-    /// Runs a command that must succeed; gives what it printed.
-    pub(crate) async fn ok(&self, words: &[&str]) -> String {
-        let printed = self.run(words).await;
+    /// Runs a command that must succeed, and returns its standard output.
+    pub(crate) async fn ok(&self, args: &[&str]) -> String {
+        let printed = self.run(args).await;
         let Printed { code, out, err } = printed;
-        assert_eq!(code, Some(0), "{words:?} at {}: {out} {err}", self.server.name());
+        assert_eq!(code, Some(0), "{args:?} at {}: {out} {err}", self.server.name());
         out
     }
 
-    /// Runs a command that must fail with exit code 1; gives what it said.
-    pub(crate) async fn fails(&self, words: &[&str]) -> String {
-        let printed = self.run(words).await;
-        assert_eq!(printed.code, Some(1), "{words:?}: {} {}", printed.out, printed.err);
+    /// Runs a command that must fail with exit code 1, and returns all its output.
+    pub(crate) async fn fails(&self, args: &[&str]) -> String {
+        let printed = self.run(args).await;
+        assert_eq!(printed.code, Some(1), "{args:?}: {} {}", printed.out, printed.err);
         format!("{}{}", printed.out, printed.err)
     }
 
-    fn begin(&self, words: &[&str]) -> Child {
-        let mut command = self.command(words);
+    fn spawn(&self, args: &[&str]) -> Child {
+        let mut command = self.command(args);
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().expect("the real consul starts")
     }
@@ -95,7 +95,7 @@ async fn the_real_command_line() {
     if !program.exists() {
         return skip("the_real_command_line", "real Consul CLI not fetched (tests/peers/get)");
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let folder = TempDir::new().expect("a temporary folder");
     for server in &cluster.servers {
@@ -103,7 +103,7 @@ async fn the_real_command_line() {
         keys(&cli).await;
         conditions(&cli).await;
         export_and_import(&cli).await;
-        catalogue(&cli).await;
+        catalog(&cli).await;
         operator(&cli, &cluster).await;
         snapshots(&cli, folder.path()).await;
         watches(&cli, folder.path()).await;
@@ -112,7 +112,7 @@ async fn the_real_command_line() {
     semaphores(&program, &cluster, folder.path()).await;
 }
 
-/// The same program, pointed at an agent without a server.
+/// Runs the same commands against a client agent.
 #[tokio::test]
 async fn the_real_command_line_at_an_agent() {
     let program = peers().join("usr/bin/consul");
@@ -120,17 +120,17 @@ async fn the_real_command_line_at_an_agent() {
         let why = "real Consul CLI not fetched (tests/peers/get)";
         return skip("the_real_command_line_at_an_agent", why);
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let folder = TempDir::new().expect("a temporary folder");
     let join = cluster.servers.iter().map(Agent::address).collect();
-    let mut agent = Agent::new("a1", free_address(), &Shape::Client { join }, &[]);
+    let mut agent = Agent::new("a1", free_address(), &Role::Client { join }, &[]);
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     let cli = Cli { program: program.clone(), server: &agent };
     let members = cli.ok(&["members"]).await;
     assert_eq!(members.lines().count(), 5, "{members}");
-    let own = members.lines().find(|line| line.starts_with("a1")).expect("a line");
+    let own = members.lines().find(|line| line.starts_with("a1")).expect("the output has the line");
     assert!(own.contains(" alive ") && own.contains(" client "), "{own}");
     let info = cli.ok(&["info"]).await;
     assert!(info.contains("known_servers = 3") && info.contains("server = false"), "{info}");
@@ -142,7 +142,7 @@ async fn the_real_command_line_at_an_agent() {
     conditions(&cli).await;
     export_and_import(&cli).await;
     snapshots(&cli, folder.path()).await;
-    agent.http().done("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#).await;
+    agent.http().put_ok("/v1/agent/service/register", r#"{"Name":"web","Port":80}"#).await;
     watches(&cli, folder.path()).await;
     let script = format!("touch {}", folder.path().join("held").display());
     cli.ok(&["lock", "-child-exit-code", "locks/agent", &script]).await;
@@ -197,8 +197,8 @@ async fn conditions(cli: &Cli<'_>) {
     let stale = format!("-modify-index={index}");
     let refused = cli.fails(&["kv", "delete", "-cas", &stale, &key]).await;
     assert!(refused.starts_with(&format!("Error! Did not delete key {key}")), "{refused}");
-    let session = cli.server.http().done("/v1/session/create", r#"{"LockDelay":"0s"}"#).await;
-    let session = format!("-session={}", session["ID"].as_str().expect("an id"));
+    let session = cli.server.http().put_ok("/v1/session/create", r#"{"LockDelay":"0s"}"#).await;
+    let session = format!("-session={}", session["ID"].as_str().expect("the response has an id"));
     let taken = cli.ok(&["kv", "put", "-acquire", &session, &key]).await;
     assert_eq!(taken, format!("Success! Lock acquired on: {key}"));
     let freed = cli.ok(&["kv", "put", "-release", &session, &key]).await;
@@ -221,9 +221,9 @@ async fn export_and_import(cli: &Cli<'_>) {
     assert_eq!(cli.ok(&["kv", "export", &base]).await, exported);
 }
 
-async fn catalogue(cli: &Cli<'_>) {
+async fn catalog(cli: &Cli<'_>) {
     let service = r#"{"Name":"web","Port":80,"Tags":["v1","v2"]}"#;
-    cli.server.http().done("/v1/agent/service/register", service).await;
+    cli.server.http().put_ok("/v1/agent/service/register", service).await;
     let listed = || async {
         let services = cli.ok(&["catalog", "services"]).await;
         (services == "consul\nweb").then_some(())
@@ -247,10 +247,13 @@ async fn operator(cli: &Cli<'_>, cluster: &Cluster) {
     let members = cli.ok(&["members"]).await;
     assert_eq!(members.lines().count(), 4, "{members}");
     for server in &cluster.servers {
-        let line = members.lines().find(|line| line.starts_with(server.name())).expect("a line");
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let line = members
+            .lines()
+            .find(|line| line.starts_with(server.name()))
+            .expect("the output has the line");
+        let args: Vec<&str> = line.split_whitespace().collect();
         assert_eq!(
-            words.get(1..4),
+            args.get(1..4),
             Some(&[&*format!("{}:8301", server.address()), "alive", "server"][..])
         );
     }
@@ -287,62 +290,63 @@ async fn watches(cli: &Cli<'_>, folder: &Path) {
     let (keys, services) =
         (folder.join(format!("{name}.keys")), folder.join(format!("{name}.services")));
     let script = |file: &Path| format!("cat >> {0}; echo >> {0}", file.display());
-    let on_key = cli.begin(&["watch", "-type=key", &format!("-key={key}"), &script(&keys)]);
-    until("the watch has the first value", LIMIT, || has(&keys, "Zmlyc3Q=")).await;
+    let on_key = cli.spawn(&["watch", "-type=key", &format!("-key={key}"), &script(&keys)]);
+    until("the watch has the first value", LIMIT, || file_contains(&keys, "Zmlyc3Q=")).await;
     cli.ok(&["kv", "put", &key, "second"]).await;
     let ((), took) =
-        until("the watch has the second value", LIMIT, || has(&keys, "c2Vjb25k")).await;
-    println!("watch -type=key at {name}: told after {took:?}");
+        until("the watch has the second value", LIMIT, || file_contains(&keys, "c2Vjb25k")).await;
+    println!("watch -type=key at {name}: notified after {took:?}");
     drop(on_key);
     let service = format!("watched-{name}");
     let on_service =
-        cli.begin(&["watch", "-type=service", &format!("-service={service}"), &script(&services)]);
-    until("the watch has begun", LIMIT, || has(&services, "[]")).await;
+        cli.spawn(&["watch", "-type=service", &format!("-service={service}"), &script(&services)]);
+    until("the watch has begun", LIMIT, || file_contains(&services, "[]")).await;
     let registration = format!(r#"{{"Name":"{service}","Port":8181}}"#);
-    cli.server.http().done("/v1/agent/service/register", &registration).await;
-    until("the watch has the instance", LIMIT, || has(&services, "8181")).await;
+    cli.server.http().put_ok("/v1/agent/service/register", &registration).await;
+    until("the watch has the instance", LIMIT, || file_contains(&services, "8181")).await;
     drop(on_service);
-    cli.server.http().done(&format!("/v1/agent/service/deregister/{service}"), "").await;
-    cli.server.http().done("/v1/agent/service/deregister/web", "").await;
+    cli.server.http().put_ok(&format!("/v1/agent/service/deregister/{service}"), "").await;
+    cli.server.http().put_ok("/v1/agent/service/deregister/web", "").await;
     let gone = || async { (cli.ok(&["catalog", "services"]).await == "consul").then_some(()) };
     until("the services are gone", LIMIT, gone).await;
 }
 
-/// Whether a file holds a text by now.
-async fn has(file: &Path, text: &str) -> Option<()> {
+/// Returns `Some` if the file contains the text.
+async fn file_contains(file: &Path, text: &str) -> Option<()> {
     let held = tokio::fs::read_to_string(file).await.ok()?;
     held.contains(text).then_some(())
 }
 
-/// Two holders of a lock at every server, all after the same lock: each adds one to a number in
-/// a file, slowly, and notes if it is not alone.
+/// Two clients at every server compete for one lock. Each slowly increments a number in a file, and
+/// records if another client holds the lock at the same time.
 async fn locks(program: &Path, cluster: &Cluster, folder: &Path) {
     let (number, held, overlap) =
         (folder.join("number"), folder.join("held"), folder.join("overlap"));
-    std::fs::write(&number, "0").expect("a file");
+    std::fs::write(&number, "0").expect("the file is created");
     let script = format!(
         "mkdir {held} || touch {overlap}; n=$(cat {number}); sleep 0.1; echo $((n+1)) > {number}; rmdir {held}",
         held = held.display(),
         overlap = overlap.display(),
         number = number.display()
     );
-    let words = ["lock", "-child-exit-code", "locks/one", &script];
+    let args = ["lock", "-child-exit-code", "locks/one", &script];
     let clis: Vec<Cli<'_>> = cluster
         .servers
         .iter()
         .flat_map(|server| [server, server])
         .map(|server| Cli { program: program.to_owned(), server })
         .collect();
-    join_all(clis.iter().map(|cli| cli.ok(&words))).await;
-    let counted = std::fs::read_to_string(&number).expect("the number");
-    assert!(!overlap.exists(), "two held the lock at once");
+    join_all(clis.iter().map(|cli| cli.ok(&args))).await;
+    let counted = std::fs::read_to_string(&number).expect("the counter file can be read");
+    assert!(!overlap.exists(), "two clients held the lock at once");
     assert_eq!(counted.trim(), clis.len().to_string());
     let left = cluster.servers[0].http().get("/v1/kv/locks/one/.lock").await;
     assert_eq!(left.status, 404, "the lock's key is cleaned up");
 }
 
-/// The real program and ours at every server, all after one of two slots: each leaves a file where
-/// it is at work, and notes how many it finds. The first waits for the second, so two are seen.
+/// The real CLI and ours compete at every server for a semaphore with two slots. Each holder
+/// creates a file and counts the files that it finds. The first holder waits for the second, so
+/// that two holders are always observed.
 async fn semaphores(real: &Path, cluster: &Cluster, folder: &Path) {
     let path = |name: &str| folder.join(name);
     let [held, over, both, ran] = ["slots", "over", "both", "ran"].map(path);
@@ -357,17 +361,17 @@ async fn semaphores(real: &Path, cluster: &Cluster, folder: &Path) {
         both = both.display(),
         ran = ran.display()
     );
-    let words = ["lock", "-child-exit-code", "-n=2", "locks/two", &script];
+    let args = ["lock", "-child-exit-code", "-n=2", "locks/two", &script];
     let clis: Vec<Cli<'_>> = cluster
         .servers
         .iter()
         .flat_map(|server| [(server, real.to_owned()), (server, program())])
         .map(|(server, program)| Cli { program, server })
         .collect();
-    join_all(clis.iter().map(|cli| cli.ok(&words))).await;
-    assert!(!over.exists(), "more than two held a slot at once");
-    assert!(both.exists(), "two never held a slot at once");
-    let ran = std::fs::read_to_string(&ran).expect("who ran");
+    join_all(clis.iter().map(|cli| cli.ok(&args))).await;
+    assert!(!over.exists(), "more than two clients held a slot at once");
+    assert!(both.exists(), "two clients never held slots at once");
+    let ran = std::fs::read_to_string(&ran).expect("the list of finished clients can be read");
     assert_eq!(ran.lines().count(), clis.len());
     let left = cluster.servers[0].http().get("/v1/kv/locks/two/?recurse").await;
     assert_eq!(left.status, 404, "the semaphore's keys are cleaned up: {}", left.text());

@@ -1,4 +1,5 @@
-//! Recovery from a lost quorum: of three servers one is left, and the cluster goes on with it.
+//! Tests the recovery from a lost quorum: one of three servers survives, and the cluster continues
+//! from it.
 
 use std::process::Command;
 use std::time::Duration;
@@ -6,26 +7,26 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::harness::{
-    Agent, Cluster, Shape, beside_others, free_address, is_consul, program, skip, until,
+    Agent, Cluster, Role, beside_others, free_address, is_consul, program, skip, until,
 };
 
-/// Keys that are acknowledged before the disaster.
+/// The number of keys that are written before the servers are lost.
 const KEYS: usize = 300;
-/// How long anything may take.
+/// The timeout of each step.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// `operator recover` on an agent's folder: whether it succeeded, and all that it said.
+/// Runs `operator recover` on an agent's folder, and returns whether it succeeded and its output.
 fn recover(agent: &Agent, flags: &[&str]) -> (bool, String) {
     let dir = format!("-data-dir={}", agent.data_dir().display());
     let mut command = Command::new(program());
     let out = command.args(["operator", "recover", &dir]).args(flags).output();
     let out = out.expect("the program starts");
     let text = [out.stdout, out.stderr].concat();
-    (out.status.success(), String::from_utf8(text).expect("it speaks UTF-8"))
+    (out.status.success(), String::from_utf8(text).expect("the output is UTF-8"))
 }
 
-/// Every key that was acknowledged is there.
-async fn reads_all(agent: &Agent) {
+/// Checks that every acknowledged key exists.
+async fn assert_all_keys(agent: &Agent) {
     let http = agent.http();
     let mut values = Vec::new();
     for at in 0..KEYS {
@@ -38,65 +39,65 @@ async fn reads_all(agent: &Agent) {
 #[tokio::test]
 async fn one_server_of_three_is_left_and_two_new_ones_join() {
     if is_consul() {
-        return skip("recover", "Consul recovers by a file of peers");
+        return skip("recover", "Consul recovers with a peers.json file");
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
     let http = cluster.servers[0].http();
     let writes = (0..KEYS).map(|at| {
         let http = &http;
-        async move { http.done(&format!("/v1/kv/kept/{at}"), &format!("value {at}")).await }
+        async move { http.put_ok(&format!("/v1/kv/kept/{at}"), &format!("value {at}")).await }
     });
     join_all(writes).await;
-    let session = http.done("/v1/session/create", r#"{"TTL": "1h"}"#).await;
+    let session = http.put_ok("/v1/session/create", r#"{"TTL": "1h"}"#).await;
     let id = session["ID"].as_str().expect("a session").to_owned();
-    let locked = http.done(&format!("/v1/kv/locked?acquire={id}"), "x").await;
+    let locked = http.put_ok(&format!("/v1/kv/locked?acquire={id}"), "x").await;
     assert_eq!(locked, true);
-    cluster.agreed(LIMIT).await;
+    cluster.wait_for_same_state(LIMIT).await;
     let mut last = cluster.servers.remove(cluster.followers().await[0]);
 
-    let (done, told) = recover(&last, &["-yes"]);
-    assert!(!done && told.contains("in use by another process"), "{told}");
+    let (done, output) = recover(&last, &["-yes"]);
+    assert!(!done && output.contains("in use by another process"), "{output}");
     for mut lost in cluster.servers {
-        lost.kill().await; // its folder goes with it
+        lost.kill().await; // dropping it deletes its folder
     }
     last.kill().await;
-    let (done, told) = recover(&last, &[]);
-    assert!(done && told.contains("Nothing was changed"), "{told}");
-    assert!(told.contains(&format!("These servers continue: {}.", last.name())), "{told}");
+    let (done, output) = recover(&last, &[]);
+    assert!(done && output.contains("Nothing was changed"), "{output}");
+    assert!(output.contains(&format!("These servers continue: {}.", last.name())), "{output}");
     let (done, again) = recover(&last, &["-yes", "-dry-run"]);
     assert!(done, "{again}");
-    assert_eq!(again, told, "looking changes nothing");
+    assert_eq!(again, output, "a dry run changes nothing");
     let (done, refused) = recover(&last, &["-survivor=nobody", "-yes"]);
     assert!(!done && refused.contains("must be among the survivors"), "{refused}");
-    let (done, told) = recover(&last, &["-yes"]);
-    assert!(done && told.contains("Recovered."), "{told}");
+    let (done, output) = recover(&last, &["-yes"]);
+    assert!(done && output.contains("Recovered."), "{output}");
 
     last.start();
-    last.serving().await;
-    reads_all(&last).await;
+    last.wait_until_ready().await;
+    assert_all_keys(&last).await;
     let kept = last.http().get("/v1/kv/locked").await.json();
     assert_eq!(kept[0]["Session"].as_str(), Some(id.as_str()), "the lock is held");
-    let shape = Shape::Server { expect: 3, join: vec![last.address()] };
+    let role = Role::Server { expect: 3, join: vec![last.address()] };
     let mut fresh: Vec<Agent> =
-        ["f1", "f2"].map(|name| Agent::new(name, free_address(), &shape, &[])).into();
+        ["f1", "f2"].map(|name| Agent::new(name, free_address(), &role, &[])).into();
     for server in &mut fresh {
         server.start();
     }
     for server in &mut fresh {
-        server.serving().await;
+        server.wait_until_ready().await;
     }
     fresh.push(last);
     let cluster = Cluster { servers: fresh };
-    cluster.settled().await;
+    cluster.wait_for_voters().await;
     let mut servers = cluster.servers;
-    // The new ones hold it all: they go on without the one that was recovered.
-    servers.pop().expect("the recovered one").kill().await;
+    // The new servers have all data, so they continue without the recovered one.
+    servers.pop().expect("the recovered server is last").kill().await;
     let http = servers[0].http();
-    let look = || async {
+    let probe = || async {
         let reply = http.try_put("/v1/kv/after", "yes").await.ok()?;
         (reply.text() == "true").then_some(())
     };
-    until("the new servers take a write", LIMIT, look).await;
-    reads_all(&servers[1]).await;
+    until("the new servers accept a write", LIMIT, probe).await;
+    assert_all_keys(&servers[1]).await;
 }

@@ -1,9 +1,9 @@
-//! From one server to five and back to three under a writing load: servers come and go by command
-//! and by kill -9, and no acknowledged write is lost.
+//! Grows a cluster from one server to five and shrinks it to three under a write load. Servers
+//! leave by command and by SIGKILL, and no acknowledged write may be lost.
 //!
-//! | variable | means |
+//! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_RESIZE_WRITERS` | how many writers there are (16); set, 1,000 writes a second must be done |
+//! | `PORTOLAN_RESIZE_WRITERS` | the number of writers (16); if it is set, they must reach 1,000 writes a second |
 //!
 //! `make resize` runs it with 64 writers against the release program.
 
@@ -17,92 +17,92 @@ use crate::harness::{
     Agent, Cluster, Load, alone, free_address, is_consul, program, setting, skip, until,
 };
 
-/// How many writers there are, if `PORTOLAN_RESIZE_WRITERS` says nothing else.
+/// The number of writers, unless `PORTOLAN_RESIZE_WRITERS` is set.
 const WRITERS: usize = 16;
-/// What the load must come to where it is measured, in acknowledged writes a second.
+/// The minimum rate of acknowledged writes per second in a measuring run.
 const RATE_MIN: f64 = 1000.0;
-/// The longest time in which no write is acknowledged.
+/// The longest allowed time without an acknowledged write.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// As above where other programs may take the processors away.
+/// The same limit on a shared machine.
 const PAUSE_BESIDE_OTHERS_MAX: Duration = Duration::from_secs(8);
-/// Writes between two steps, at the least as many as make a snapshot due.
+/// The number of writes between two steps. It is enough to trigger a snapshot.
 const WRITES_BETWEEN: u64 = 300;
-/// As above where the load is measured.
+/// The same number in a measuring run.
 const WRITES_BETWEEN_MEASURED: u64 = 5000;
-/// Whoever is new needs a snapshot, since no log reaches back to the beginning.
+/// The log is kept short, so that every new server needs a snapshot.
 const SHORT_LOG: &str =
     r#"raft_snapshot_threshold = 200 raft_snapshot_interval = "1ms" raft_trailing_logs = 50"#;
-/// Whoever is well for so long gets a vote.
+/// A server that is healthy for this long becomes a voter.
 const STABLE: &str = r#"autopilot { server_stabilization_time = "500ms" }"#;
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// A cluster that changes while writers are at work on it.
-struct Changing {
+/// A cluster that is resized under load.
+struct Resizing {
     cluster: Cluster,
     load: Load,
     writes_between: u64,
-    /// When what was done, for who asks what was under way during a pause.
+    /// The steps with their times, so that a pause can be attributed to a step.
     steps: Vec<(Instant, String)>,
 }
 
-impl Changing {
+impl Resizing {
     fn note(&mut self, step: String) {
         println!("resize: {step}");
         self.steps.push((Instant::now(), step));
     }
 
-    /// One more server, which has to come by a snapshot.
+    /// Adds a server, which must catch up by snapshot.
     async fn grow(&mut self, name: &str) {
         self.note(format!("{name} joins"));
         let took = self.cluster.grow(name, &[SHORT_LOG, STABLE]).await;
-        let new = self.cluster.servers.last_mut().expect("it was added");
+        let new = self.cluster.servers.last_mut().expect("the server was added");
         let snapshots = new.logged("snapshot arrives").len();
         assert!(snapshots > 0, "{name} caught up without a snapshot");
         self.note(format!("{name} votes {took:?} after its start, with {snapshots} snapshots"));
-        self.writes_go_on().await;
+        self.wait_for_writes().await;
     }
 
-    /// Takes a server out of the list; the writers are done with it.
-    fn drop_out(&mut self, place: usize) -> Agent {
-        let gone = self.cluster.servers.remove(place);
-        self.load.aim(&self.cluster.addresses());
+    /// Removes a server from the list, so that the writers stop using it.
+    fn remove_server(&mut self, index: usize) -> Agent {
+        let gone = self.cluster.servers.remove(index);
+        self.load.set_servers(&self.cluster.addresses());
         gone
     }
 
-    /// A server is told to leave over HTTP, or by the command of the program.
-    async fn leave(&mut self, place: usize, by_command: bool) {
-        let mut leaving = self.drop_out(place);
+    /// Makes a server leave, through HTTP or through the command line.
+    async fn leave(&mut self, index: usize, by_command: bool) {
+        let mut leaving = self.remove_server(index);
         self.note(format!("{} leaves", leaving.name()));
         if by_command {
-            let told = Command::new(program())
+            let output = Command::new(program())
                 .args(["leave", &format!("-http-addr={}:8500", leaving.address())])
                 .output()
                 .await
                 .expect("the program starts");
-            assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         } else {
-            leaving.http().done("/v1/agent/leave", "").await;
+            leaving.http().put_ok("/v1/agent/leave", "").await;
         }
-        let took = self.cluster.settled().await;
-        let status = leaving.stopped().await;
+        let took = self.cluster.wait_for_voters().await;
+        let status = leaving.wait_for_exit().await;
         assert!(status.success(), "{}: {status}", leaving.name());
-        self.note(format!("{} has no vote any more, {took:?} after it was told", leaving.name()));
-        self.writes_go_on().await;
+        self.note(format!("{} is no longer a voter, {took:?} after the request", leaving.name()));
+        self.wait_for_writes().await;
     }
 
-    /// A server dies, and another one takes its place. Somebody tells the cluster, or the leader
-    /// finds out by itself.
-    async fn replace_killed(&mut self, place: usize, name: &str, told: bool) {
-        let mut dying = self.drop_out(place);
+    /// Kills a server and adds a replacement. With `force_leave` an operator removes the dead
+    /// server; otherwise the leader detects the failure itself.
+    async fn replace_killed(&mut self, index: usize, name: &str, force_leave: bool) {
+        let mut dying = self.remove_server(index);
         dying.kill().await;
         self.note(format!("{} was killed", dying.name()));
-        self.writes_go_on().await;
-        if told {
+        self.wait_for_writes().await;
+        if force_leave {
             let path = format!("/v1/agent/force-leave/{}", dying.name());
             let http = self.cluster.servers[0].http();
-            // A failed member is forced to leave, not one that is still thought to live.
+            // Retry, because force-leave has no effect until the member is considered failed.
             let forced = || async {
-                http.done(&path, "").await;
+                http.put_ok(&path, "").await;
                 let members = http.get("/v1/agent/members").await.json();
                 let members = members.as_array().cloned().unwrap_or_default();
                 let left = |member: &Value| member["Name"] == dying.name() && member["Status"] == 3;
@@ -113,51 +113,52 @@ impl Changing {
         self.grow(name).await;
     }
 
-    async fn writes_go_on(&self) {
-        self.load.goes_on(self.writes_between).await;
+    async fn wait_for_writes(&self) {
+        self.load.wait_for_writes(self.writes_between).await;
     }
 }
 
-/// Takes about half a minute with the program built for debugging.
+/// The test takes about half a minute with a debug build.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_to_five_and_back_to_three() {
     let name = "from_one_to_five_and_back_to_three";
     if is_consul() {
-        return skip(name, "the real Consul has no hash of its state");
+        return skip(name, "the real Consul exposes no hash of its state");
     }
-    let _turn = alone().await;
-    let asked: Option<usize> =
+    let _permit = alone().await;
+    let configured: Option<usize> =
         setting("PORTOLAN_RESIZE_WRITERS").map(|text| text.parse().expect("a number of writers"));
     let cluster = Cluster::start_at(&[free_address()], &[SHORT_LOG, STABLE]).await;
-    let load = Load::start(asked.unwrap_or(WRITERS), &cluster.addresses());
-    let writes_between = if asked.is_some() { WRITES_BETWEEN_MEASURED } else { WRITES_BETWEEN };
-    let mut changing = Changing { cluster, load, writes_between, steps: Vec::new() };
-    changing.writes_go_on().await;
+    let load = Load::start(configured.unwrap_or(WRITERS), &cluster.addresses());
+    let writes_between =
+        if configured.is_some() { WRITES_BETWEEN_MEASURED } else { WRITES_BETWEEN };
+    let mut resizing = Resizing { cluster, load, writes_between, steps: Vec::new() };
+    resizing.wait_for_writes().await;
     for name in ["c2", "c3", "c4", "c5"] {
-        changing.grow(name).await;
-        changing.load.aim(&changing.cluster.addresses());
+        resizing.grow(name).await;
+        resizing.load.set_servers(&resizing.cluster.addresses());
     }
 
-    let follower = changing.cluster.followers().await[0];
-    changing.replace_killed(follower, "c6", false).await;
-    let leader = changing.cluster.leader().await;
-    changing.replace_killed(leader, "c7", true).await;
+    let follower = resizing.cluster.followers().await[0];
+    resizing.replace_killed(follower, "c6", false).await;
+    let leader = resizing.cluster.leader().await;
+    resizing.replace_killed(leader, "c7", true).await;
 
-    let leader = changing.cluster.leader().await;
-    changing.leave(leader, false).await;
-    let follower = changing.cluster.followers().await[0];
-    changing.leave(follower, true).await;
+    let leader = resizing.cluster.leader().await;
+    resizing.leave(leader, false).await;
+    let follower = resizing.cluster.followers().await[0];
+    resizing.leave(follower, true).await;
 
-    let Changing { cluster, load, steps, .. } = changing;
+    let Resizing { cluster, load, steps, .. } = resizing;
     let record = load.stop().await;
-    println!("resize: {}", record.figures());
-    println!("resize: the servers agree: {}", cluster.agreed(LIMIT).await);
-    record.judge(&cluster.addresses()).await;
+    println!("resize: {}", record.summary());
+    println!("resize: the servers agree: {}", cluster.wait_for_same_state(LIMIT).await);
+    record.verify(&cluster.addresses()).await;
     let (pause, ended) = record.longest_pause;
     let during = steps.iter().rfind(|(at, _)| *at < ended).map(|(_, step)| step.as_str());
-    let most = if asked.is_some() { PAUSE_MAX } else { PAUSE_BESIDE_OTHERS_MAX };
+    let most = if configured.is_some() { PAUSE_MAX } else { PAUSE_BESIDE_OTHERS_MAX };
     assert!(pause <= most, "no write was acknowledged for {pause:?}, after: {during:?}");
-    if asked.is_some() {
-        assert!(record.rate() >= RATE_MIN, "{}", record.figures());
+    if configured.is_some() {
+        assert!(record.rate() >= RATE_MIN, "{}", record.summary());
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use harness::{Cluster, PATIENCE, State, copy, peer};
+use harness::{Cluster, State, TIMEOUT, copy, peer};
 use portolan_raft::{CallError, Caller, CallerOptions, MembershipError, ProposeError};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
@@ -20,17 +20,17 @@ async fn acknowledged_entries_survive_a_restart() {
     let mut cluster = Cluster::new(1, |_| {}).await;
     assert_eq!(cluster.put("a", "1").await, "");
     assert_eq!(cluster.put("a", "2").await, "1");
-    cluster.node(1).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(1).read_barrier(TIMEOUT).await.unwrap();
     cluster.stop(1).await;
     cluster.start(1).await;
     assert!(cluster.node(1).is_bootstrapped());
-    cluster.node(1).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(1).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.values(1), BTreeMap::from([("a".to_owned(), "2".to_owned())]));
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_read_what_the_leader_acknowledged() {
+async fn followers_read_all_acknowledged_writes() {
     let cluster = Cluster::new(3, |_| {}).await;
     let puts = (0..300).map(|i| {
         let cluster = &cluster;
@@ -38,18 +38,18 @@ async fn followers_read_what_the_leader_acknowledged() {
     });
     futures::future::join_all(puts).await;
     for id in 1..=3 {
-        cluster.node(id).read_barrier(PATIENCE).await.unwrap();
-        assert_eq!(cluster.values(id).len(), 300, "node {id} has it all");
+        cluster.node(id).read_barrier(TIMEOUT).await.unwrap();
+        assert_eq!(cluster.values(id).len(), 300, "node {id} has all values");
     }
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     let refused = cluster.node(follower).propose(Bytes::from_static(b"a=b")).await;
     assert!(matches!(refused, Err(ProposeError::NotLeader { leader: Some(l) }) if l == leader));
-    assert!(cluster.node(follower).leader_contact().unwrap() < PATIENCE);
-    let answer = cluster.node(follower).call(leader, Bytes::from_static(b"hi"), PATIENCE).await;
+    assert!(cluster.node(follower).leader_contact().unwrap() < TIMEOUT);
+    let answer = cluster.node(follower).call(leader, Bytes::from_static(b"hi"), TIMEOUT).await;
     assert_eq!(answer.unwrap(), format!("{follower}:hi"));
-    let nobody = cluster.node(follower).call(9, Bytes::new(), PATIENCE).await;
-    assert!(matches!(nobody, Err(CallError::NotSent(_))));
+    let unknown_node = cluster.node(follower).call(9, Bytes::new(), TIMEOUT).await;
+    assert!(matches!(unknown_node, Err(CallError::NotSent(_))));
     cluster.stop_all().await;
 }
 
@@ -66,7 +66,7 @@ async fn a_new_leader_has_all_acknowledged_entries() {
     assert_ne!(new, old);
     assert_eq!(cluster.values(new).len(), 51);
     cluster.start(old).await;
-    cluster.node(old).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(old).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.values(old).len(), 51);
     cluster.stop_all().await;
 }
@@ -87,7 +87,7 @@ async fn a_leader_without_a_majority_reports_an_old_contact() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, stale).await.unwrap();
+    timeout(TIMEOUT, stale).await.unwrap();
     assert!(
         cluster.node(leader).now().is_leader && cluster.node(leader).confirmed_leader().is_none()
     );
@@ -108,8 +108,8 @@ async fn a_whole_cluster_restarts_with_new_addresses() {
         cluster.start(id).await;
     }
     for id in 1..=3 {
-        cluster.node(id).read_barrier(PATIENCE).await.unwrap();
-        assert_eq!(cluster.values(id).len(), 50, "node {id} has it all");
+        cluster.node(id).read_barrier(TIMEOUT).await.unwrap();
+        assert_eq!(cluster.values(id).len(), 50, "node {id} has all values");
     }
     assert!(cluster.node(1).now().term > term);
     cluster.stop_all().await;
@@ -150,20 +150,20 @@ async fn a_lagging_node_catches_up_by_snapshot() {
     assert!(taken >= 200);
     cluster.until(leader, |status| status.purged + 5 >= taken).await;
     cluster.start(late).await;
-    cluster.node(late).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(late).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.values(late), cluster.values(leader));
     assert_eq!(cluster.nodes[&late].state.lock().restores, 1);
-    // It restarts from its own snapshot, because its log has only the entries after it.
+    // The node restarts from its own snapshot, because its log has only the entries after it.
     cluster.put("last", "v").await;
     cluster.stop(late).await;
     cluster.start(late).await;
-    cluster.node(late).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(late).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.values(late), cluster.values(cluster.leader().await));
     cluster.stop_all().await;
 }
 
-/// openraft makes pauses between its attempts by delaying the requests. A node that connects before
-/// it has a request would connect without pauses.
+/// openraft backs off between attempts by delaying the requests. A node that connected before it
+/// had a request would bypass this backoff.
 #[tokio::test(flavor = "multi_thread")]
 async fn attempts_to_reach_a_dead_peer_have_pauses() {
     let mut cluster = Cluster::new(3, |_| {}).await;
@@ -183,7 +183,7 @@ async fn attempts_to_reach_a_dead_peer_have_pauses() {
     };
     assert!(timeout(Duration::from_secs(2), counted).await.is_err());
     // There are twenty heartbeats, and half as many attempts to replicate.
-    assert!((1..100).contains(&calls), "{calls} calls in two seconds");
+    assert!((1..100).contains(&calls), "{calls} connections in two seconds");
     cluster.stop_all().await;
 }
 
@@ -196,7 +196,7 @@ async fn a_node_starts_when_its_log_ends_before_the_applied_entries() {
     cluster.put("first", "v").await;
     let leader = cluster.leader().await;
     let torn = (1..=3).find(|id| *id != leader).unwrap();
-    cluster.node(torn).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(torn).read_barrier(TIMEOUT).await.unwrap();
     cluster.node(torn).snapshot().await.unwrap();
     let (log, earlier) = (cluster.dir(torn).join("log"), cluster.dir(torn).join("earlier"));
     let state = cluster.state(torn);
@@ -206,7 +206,7 @@ async fn a_node_starts_when_its_log_ends_before_the_applied_entries() {
     for i in 0..20 {
         cluster.put(&format!("k{i}"), "v").await;
     }
-    cluster.node(torn).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(torn).read_barrier(TIMEOUT).await.unwrap();
     let state = cluster.state(torn);
     cluster.stop(torn).await;
     std::fs::remove_dir_all(&log).unwrap();
@@ -215,21 +215,21 @@ async fn a_node_starts_when_its_log_ends_before_the_applied_entries() {
     let status = cluster.node(torn).now();
     assert!(status.snapshot >= 20 && status.snapshot == status.applied, "{status:?}");
     cluster.put("last", "v").await;
-    cluster.node(torn).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(torn).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.values(torn), cluster.values(cluster.leader().await));
     cluster.stop_all().await;
 }
 
-/// Makes three nodes, of which one is stopped; returns that one's number and the state of its state
-/// machine. That state has an entry of a new leader. The log has other entries at these indexes,
-/// which the node proposed as the old leader and no other node received.
+/// Starts three nodes and stops one; returns that node's id and the state of its state machine. The
+/// state contains an entry of a new leader. At the same indexes the node's log has different
+/// entries, which it proposed as the old leader and no other node received.
 async fn applied_entries_missing_in_log() -> (Cluster, u64, State) {
     let mut cluster = Cluster::new(3, |_| {}).await;
     cluster.put("first", "v").await;
     let old = cluster.leader().await;
     let mut states = Vec::new();
     for id in (1..=3).filter(|id| *id != old) {
-        cluster.node(id).read_barrier(PATIENCE).await.expect("it passes");
+        cluster.node(id).read_barrier(TIMEOUT).await.expect("the read barrier passes");
         states.push((id, cluster.state(id)));
         cluster.stop(id).await;
     }
@@ -237,7 +237,7 @@ async fn applied_entries_missing_in_log() -> (Cluster, u64, State) {
     // Propose all at once, so that the later ones share a batch.
     let alone = (0..30).map(|i| cluster.node(old).propose(Bytes::from(format!("alone{i}=v"))));
     let alone = timeout(Duration::from_millis(500), futures::future::join_all(alone)).await;
-    assert!(alone.is_err(), "no other node has them");
+    assert!(alone.is_err(), "the proposals cannot commit without a majority");
     cluster.until(old, |status| status.last_log >= before + 2).await;
     let end = cluster.node(old).now().last_log;
     let (log, earlier) = (cluster.dir(old).join("log"), cluster.dir(old).join("earlier"));
@@ -249,11 +249,11 @@ async fn applied_entries_missing_in_log() -> (Cluster, u64, State) {
     }
     cluster.put("second", "v").await;
     cluster.start_with(old, state).await;
-    cluster.node(old).read_barrier(PATIENCE).await.expect("it passes");
+    cluster.node(old).read_barrier(TIMEOUT).await.expect("the read barrier passes");
     let (state, applied) = (cluster.state(old), cluster.node(old).now().applied);
-    assert!(applied <= end, "the log has other entries in the place of the lost ones");
+    assert!(applied <= end, "the old log has conflicting entries at the applied indexes");
     cluster.stop(old).await;
-    std::fs::remove_dir_all(&log).expect("the folder goes");
+    std::fs::remove_dir_all(&log).expect("the folder is removed");
     copy(&earlier, &log);
     (cluster, old, state)
 }
@@ -263,7 +263,7 @@ async fn a_node_starts_when_its_log_has_other_entries_than_it_applied() {
     let (mut cluster, old, state) = applied_entries_missing_in_log().await;
     cluster.start_with(old, state).await;
     cluster.put("last", "v").await;
-    cluster.node(old).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(old).read_barrier(TIMEOUT).await.unwrap();
     let values = cluster.values(old);
     assert_eq!(values.keys().collect::<Vec<_>>(), ["first", "last", "second"]);
     assert_eq!(values, cluster.values(cluster.leader().await));
@@ -288,7 +288,7 @@ async fn snapshots_are_taken_automatically_and_the_log_is_purged() {
     std::fs::create_dir(cluster.dir(1).join("snapshots/building-77")).unwrap();
     cluster.stop(1).await;
     cluster.start(1).await;
-    cluster.node(1).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(1).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.nodes[&1].state.lock().entries, 400);
     assert!(!cluster.dir(1).join("snapshots/building-77").exists());
     cluster.stop_all().await;
@@ -344,7 +344,7 @@ async fn membership_grows_and_shrinks() {
     cluster.node(1).change_voters(BTreeSet::from([1, 2, 3])).await.unwrap();
     cluster.put("b", "2").await;
     for id in 1..=3 {
-        cluster.node(id).read_barrier(PATIENCE).await.unwrap();
+        cluster.node(id).read_barrier(TIMEOUT).await.unwrap();
         assert_eq!(cluster.values(id).len(), 2);
         cluster.until(id, |status| status.voters.len() == 3).await;
     }
@@ -360,16 +360,16 @@ async fn membership_grows_and_shrinks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_let_go_changes_the_members_no_more() {
+async fn a_removed_leader_cannot_change_the_membership() {
     let cluster = Cluster::new(3, |_| {}).await;
     cluster.put("a", "1").await;
     let old = cluster.leader().await;
     cluster.node(old).remove(old).await.unwrap();
     let again = cluster.node(old).remove(old % 3 + 1).await;
     assert!(matches!(again, Err(MembershipError::NotLeader { .. })), "{again:?}");
-    let heir = (1..=3).find(|id| *id != old).unwrap();
-    cluster.until(heir, |status| status.leader.is_some_and(|leader| leader != old)).await;
-    assert_eq!(cluster.node(heir).now().voters.len(), 2);
+    let successor = (1..=3).find(|id| *id != old).unwrap();
+    cluster.until(successor, |status| status.leader.is_some_and(|leader| leader != old)).await;
+    assert_eq!(cluster.node(successor).now().voters.len(), 2);
     cluster.stop_all().await;
 }
 
@@ -378,12 +378,12 @@ async fn leadership_is_transferred() {
     let cluster = Cluster::new(3, |_| {}).await;
     cluster.put("a", "1").await;
     let old = cluster.leader().await;
-    let heir = (1..=3).find(|id| *id != old).unwrap();
-    let follower = cluster.node(heir).transfer_leadership(None).await;
+    let successor = (1..=3).find(|id| *id != old).unwrap();
+    let follower = cluster.node(successor).transfer_leadership(None).await;
     assert!(matches!(follower, Err(MembershipError::NotLeader { .. })));
-    cluster.node(old).transfer_leadership(Some(heir)).await.unwrap();
-    cluster.until(heir, |status| status.is_leader).await;
-    cluster.node(heir).transfer_leadership(None).await.unwrap();
+    cluster.node(old).transfer_leadership(Some(successor)).await.unwrap();
+    cluster.until(successor, |status| status.is_leader).await;
+    cluster.node(successor).transfer_leadership(None).await.unwrap();
     cluster.put("b", "2").await;
     cluster.stop_all().await;
 }
@@ -401,7 +401,7 @@ async fn connections_to_the_wrong_node_are_refused_with_a_reason() {
     ];
     for (node, address, reason) in table {
         here.node(1).redirect(node, Some(address));
-        let refused = here.node(1).call(node, Bytes::new(), PATIENCE).await;
+        let refused = here.node(1).call(node, Bytes::new(), TIMEOUT).await;
         let Err(CallError::NotSent(text)) = refused else { panic!("{node}: {refused:?}") };
         assert!(text.contains(reason), "{node}: {text}");
     }
@@ -443,19 +443,19 @@ async fn an_agent_sends_requests_and_may_cancel_them() {
         (cluster.nodes[&1].address.clone(), std::sync::Arc::clone(&cluster.nodes[&1].waiting));
     let agent = agent("test");
     let ask =
-        |text: &'static str| agent.call(1, &address, Bytes::from_static(text.as_bytes()), PATIENCE);
+        |text: &'static str| agent.call(1, &address, Bytes::from_static(text.as_bytes()), TIMEOUT);
     assert_eq!(ask("hi").await.unwrap(), "agent 99:hi");
     assert!(agent.last_contact(1).is_some() && agent.last_contact(2).is_none());
     // This takes longer than two timeouts. The connection stays open, because the node answers
     // pings.
-    let patient = timeout(Duration::from_secs(2), ask("wait")).await;
-    assert!(patient.is_err(), "{patient:?}");
+    let pending = timeout(Duration::from_secs(2), ask("wait")).await;
+    assert!(pending.is_err(), "{pending:?}");
     let gone = async {
         while waiting.load(Ordering::SeqCst) > 0 {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, gone).await.expect("the request is dropped when its caller gives up");
+    timeout(TIMEOUT, gone).await.expect("the request is dropped when its caller gives up");
     let (long, short) = futures::future::join(ask("long 40000000"), ask("short")).await;
     assert_eq!(short.unwrap(), "agent 99:short");
     let long = long.unwrap();
@@ -485,10 +485,10 @@ async fn an_agent_of_another_cluster_is_refused() {
     let cluster = Cluster::new(1, |_| {}).await;
     let other = agent("other");
     let address = cluster.nodes[&1].address.clone();
-    let refused = other.call(1, &address, Bytes::new(), PATIENCE).await.unwrap_err();
+    let refused = other.call(1, &address, Bytes::new(), TIMEOUT).await.unwrap_err();
     assert!(matches!(refused, CallError::NotSent(_)), "{refused}");
     assert!(refused.to_string().contains("\"test\", not \"other\""), "{refused}");
-    let mistaken = agent("test").call(2, &address, Bytes::new(), PATIENCE).await.unwrap_err();
+    let mistaken = agent("test").call(2, &address, Bytes::new(), TIMEOUT).await.unwrap_err();
     assert!(mistaken.to_string().contains("this is node 1, not 2"), "{mistaken}");
     cluster.stop_all().await;
 }

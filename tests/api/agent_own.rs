@@ -1,15 +1,15 @@
-//! `/v1/agent`: the agent itself: its machine, its log, its figures, the pool it is in, and what
-//! it says of its services' fitness.
+//! Tests of `/v1/agent` that concern the agent itself: its host, log and metrics, cluster
+//! membership, and the aggregated health of its services.
 
 use std::time::Duration;
 
 use crate::harness::{Agent, beside_others, is_consul};
 
-use super::table::Want::{Any, Empty, Is, Json, Like, Starts};
-use super::table::{Row, check, check_on, get, other, put};
+use super::table::Expected::{Any, Empty, Is, Json, Like, Starts};
+use super::table::{Row, get, other, put, run_table, run_table_on};
 
-const OWN: &[Row] = &[
-    get("the machine", "/v1/agent/host").gives(200, Like(
+const AGENT_INFO: &[Row] = &[
+    get("the machine", "/v1/agent/host").returns(200, Like(
         r##"{"Memory":{"total":"#","available":"#","used":"#","usedPercent":"*","free":"*","hugepagesize":"*"},
         "CPU":"*","Host":{"hostname":"*","uptime":"*","bootTime":"#","procs":"#","os":"linux","platform":"*",
         "kernelVersion":"*","kernelArch":"*","hostid":"*"},
@@ -17,9 +17,9 @@ const OWN: &[Row] = &[
         "CollectionTime":"#","Errors":null}"##,
     )),
     get("the version", "/v1/agent/version")
-        .gives(200, Json(r#"{"SHA":"*","BuildDate":"*","HumanVersion":"*","FIPS":"*"}"#))
-        .consul(404, Any),
-    get("the settings", "/v1/agent/self").gives(200, Like(
+        .returns(200, Json(r#"{"SHA":"*","BuildDate":"*","HumanVersion":"*","FIPS":"*"}"#))
+        .consul_returns(404, Any),
+    get("the settings", "/v1/agent/self").returns(200, Like(
         r#"{"DebugConfig":{"NodeName":"n1","Datacenter":"dc1","ServerMode":true,"HTTPPort":8500,"DNSPort":8600,
         "KVMaxValueSize":524288,"MaxQueryTime":"10m0s","HTTPAddrs":["tcp://{ip}:8500"],
         "SerfAdvertiseAddrLAN":"tcp://{ip}:8301","SerfAdvertiseAddrWAN":"tcp://{ip}:8302","SerfPortWAN":8302,
@@ -30,122 +30,122 @@ const OWN: &[Row] = &[
         "raft":{"state":"Leader","num_peers":"0"},"runtime":{"os":"linux","cpu_count":"*","goroutines":"*"},
         "serf_lan":{"members":"1","encrypted":"false"},"build":{"version":"*"}}}"#,
     )),
-    put("a token", "/v1/agent/token/default", r#"{"Token":"x"}"#).gives(401, Is("ACL support disabled")),
-    put("a token of an unknown kind", "/v1/agent/token/bogus", "{}").gives(401, Is("ACL support disabled")),
-    get("tokens are not shown", "/v1/agent/token/default").gives(405, Is("method GET not allowed")),
-    get("a log level that is none", "/v1/agent/monitor?loglevel=zz")
-        .gives(400, Is("Bad request: Unknown log level: zz")),
-    other("the log is only read", "PUT", "/v1/agent/monitor").gives(405, Is("method PUT not allowed")),
-    get("metrics as text, turned off", "/v1/agent/metrics?format=prometheus").gives(415, Is(
+    put("a token", "/v1/agent/token/default", r#"{"Token":"x"}"#).returns(401, Is("ACL support disabled")),
+    put("a token of an unknown kind", "/v1/agent/token/bogus", "{}").returns(401, Is("ACL support disabled")),
+    get("tokens are not shown", "/v1/agent/token/default").returns(405, Is("method GET not allowed")),
+    get("an invalid log level", "/v1/agent/monitor?loglevel=zz")
+        .returns(400, Is("Bad request: Unknown log level: zz")),
+    other("the log is read-only", "PUT", "/v1/agent/monitor").returns(405, Is("method PUT not allowed")),
+    get("metrics as text, turned off", "/v1/agent/metrics?format=prometheus").returns(415, Is(
         "Prometheus is not enabled since its retention time is not positive",
     )),
-    get("metrics in a form that is none", "/v1/agent/metrics?format=bogus")
-        .gives(200, Like(r#"{"Gauges":"*"}"#)),
-    other("metrics are only read", "PUT", "/v1/agent/metrics").gives(405, Is("method PUT not allowed")),
+    get("metrics in an unknown format", "/v1/agent/metrics?format=bogus")
+        .returns(200, Like(r#"{"Gauges":"*"}"#)),
+    other("metrics are read-only", "PUT", "/v1/agent/metrics").returns(405, Is("method PUT not allowed")),
 ];
 
-const POOL: &[Row] = &[
-    get("members of all data centers", "/v1/agent/members?wan=0").gives(200, Like(
+const MEMBERSHIP: &[Row] = &[
+    get("members of all data centers", "/v1/agent/members?wan=0").returns(200, Like(
         r#"[{"Name":"n1.dc1","Addr":"{ip}","Port":8302,"Status":1,"Tags":{"role":"consul","ft_fs":"1"}}]"#,
     )),
-    get("members and their port there", "/v1/agent/members")
-        .gives(200, Like(r#"[{"Name":"n1","Port":8301,"Tags":{"wan_join_port":"8302"}}]"#)),
-    get("members of every segment", "/v1/agent/members?segment=_all").gives(200, Like(r#"[{"Name":"n1"}]"#)),
-    get("members of a segment", "/v1/agent/members?segment=x").gives(500, Is(
+    get("members with their WAN port", "/v1/agent/members")
+        .returns(200, Like(r#"[{"Name":"n1","Port":8301,"Tags":{"wan_join_port":"8302"}}]"#)),
+    get("members of every segment", "/v1/agent/members?segment=_all").returns(200, Like(r#"[{"Name":"n1"}]"#)),
+    get("members of a segment", "/v1/agent/members?segment=x").returns(500, Is(
         "Network segments are not supported in this version of Consul",
     )),
-    put("join nobody", "/v1/agent/join/127.0.0.99:9", "").gives(500, Is(
+    put("join an unreachable address", "/v1/agent/join/127.0.0.99:9", "").returns(500, Is(
         "1 error occurred:\n\t* Failed to join 127.0.0.99: dial tcp 127.0.0.99:9: connect: connection refused\n\n",
     )),
-    put("join nothing", "/v1/agent/join/", "").gives(500, Starts("1 error occurred:\n\t* Failed to resolve")),
-    put("force out an unknown member", "/v1/agent/force-leave/xx", "")
-        .gives(500, Is("agent: No node found with name 'xx'")),
-    put("… and forget it", "/v1/agent/force-leave/xx?prune", "")
-        .gives(500, Is("agent: No node found with name 'xx'")),
-    put("force out nobody", "/v1/agent/force-leave/", "").gives(500, Is("agent: No node found with name ''")),
-    get("reload is a write", "/v1/agent/reload").gives(405, Is("method GET not allowed")),
-    put("maintenance of nothing", "/v1/agent/service/maintenance/?enable=true", "")
-        .gives(400, Is("Missing service ID")),
-    put("maintenance without a word", "/v1/agent/maintenance", "").gives(400, Is("Missing value for enable")),
-    put("maintenance by nonsense", "/v1/agent/maintenance?enable=x", "")
-        .gives(400, Is("Invalid value for enable: \"x\"")),
-    put("maintenance of the node", "/v1/agent/maintenance?enable=true", "").gives(200, Empty),
-    get("… has a reason", "/v1/agent/checks").gives(200, Like(
+    put("join without an address", "/v1/agent/join/", "").returns(500, Starts("1 error occurred:\n\t* Failed to resolve")),
+    put("force-leave of an unknown member", "/v1/agent/force-leave/xx", "")
+        .returns(500, Is("agent: No node found with name 'xx'")),
+    put("force-leave of an unknown member with prune", "/v1/agent/force-leave/xx?prune", "")
+        .returns(500, Is("agent: No node found with name 'xx'")),
+    put("force-leave without a name", "/v1/agent/force-leave/", "").returns(500, Is("agent: No node found with name ''")),
+    get("reload is a write", "/v1/agent/reload").returns(405, Is("method GET not allowed")),
+    put("maintenance without a service id", "/v1/agent/service/maintenance/?enable=true", "")
+        .returns(400, Is("Missing service ID")),
+    put("maintenance without `enable`", "/v1/agent/maintenance", "").returns(400, Is("Missing value for enable")),
+    put("maintenance with an invalid `enable`", "/v1/agent/maintenance?enable=x", "")
+        .returns(400, Is("Invalid value for enable: \"x\"")),
+    put("maintenance of the node", "/v1/agent/maintenance?enable=true", "").returns(200, Empty),
+    get("maintenance has a default reason", "/v1/agent/checks").returns(200, Like(
         r#"{"_node_maintenance":{"Status":"critical","Type":"maintenance","Notes":"*"}}"#,
     )),
-    put("… is lifted", "/v1/agent/maintenance?enable=false", "").gives(200, Empty),
-    put("take away a service of no name", "/v1/agent/service/deregister/", "").gives(500, Any),
-    put("take away a check of no name", "/v1/agent/check/deregister/", "").gives(500, Any),
-    put("tell a check of no name", "/v1/agent/check/pass/", "").gives(500, Any),
-    put("tell a check nothing", "/v1/agent/check/update/x", "")
-        .gives(400, Is("Request decode failed: EOF")),
+    put("maintenance of the node ends", "/v1/agent/maintenance?enable=false", "").returns(200, Empty),
+    put("deregister without a service id", "/v1/agent/service/deregister/", "").returns(500, Any),
+    put("deregister without a check id", "/v1/agent/check/deregister/", "").returns(500, Any),
+    put("pass without a check id", "/v1/agent/check/pass/", "").returns(500, Any),
+    put("update without a body", "/v1/agent/check/update/x", "")
+        .returns(400, Is("Request decode failed: EOF")),
 ];
 
-const FITNESS: &[Row] = &[
+const SERVICE_HEALTH: &[Row] = &[
     put("a service with a check", "/v1/agent/service/register",
         r#"{"Name":"web","ID":"w1","Port":80,"Check":{"TTL":"60s","Status":"passing"}}"#)
-        .gives(200, Empty),
-    get("fit", "/v1/agent/health/service/id/w1")
-        .gives(200, Like(r#"{"AggregatedStatus":"passing","Service":{"ID":"w1"},"Checks":[{"CheckID":"service:w1"}]}"#))
-        .with(&[("x-consul-reason", "passing")]),
-    get("fit, in a word", "/v1/agent/health/service/id/w1?format=text").gives(200, Is("passing")),
-    get("fit, in a word by Accept", "/v1/agent/health/service/id/w1")
-        .sending(&[("accept", "text/plain")])
-        .gives(200, Is("passing")),
-    get("fit, by name", "/v1/agent/health/service/name/web")
-        .gives(200, Like(r#"[{"AggregatedStatus":"passing"}]"#)),
-    put("warn", "/v1/agent/check/warn/service:w1", "").gives(200, Empty),
-    get("less fit", "/v1/agent/health/service/id/w1?format=text").gives(429, Is("warning")),
-    get("less fit, by name", "/v1/agent/health/service/name/web?format=text").gives(429, Is("warning")),
-    put("fail", "/v1/agent/check/fail/service:w1", "").gives(200, Empty),
-    get("unfit", "/v1/agent/health/service/id/w1?format=text").gives(503, Is("critical")),
-    get("unfit, by name", "/v1/agent/health/service/name/web?format=text").gives(503, Is("critical")),
-    put("mend", "/v1/agent/check/pass/service:w1", "").gives(200, Empty),
-    put("rest", "/v1/agent/service/maintenance/w1?enable=true", "").gives(200, Empty),
-    get("at rest", "/v1/agent/health/service/id/w1?format=text").gives(503, Is("maintenance")),
-    get("at rest, by name", "/v1/agent/health/service/name/web")
-        .gives(503, Like(r#"[{"AggregatedStatus":"maintenance"}]"#)),
-    put("work", "/v1/agent/service/maintenance/w1?enable=false", "").gives(200, Empty),
-    get("an unknown one", "/v1/agent/health/service/id/x")
-        .gives(404, Json(r#"{"AggregatedStatus":"critical","Service":null,"Checks":null}"#))
-        .with(&[("x-consul-reason", "ServiceId x not found")]),
-    get("an unknown one, in a word", "/v1/agent/health/service/id/x?format=text")
-        .gives(404, Json(r#""ServiceId x not found""#)),
-    get("an unknown name, in a word", "/v1/agent/health/service/name/x?format=text")
-        .gives(404, Is("ServiceName x Not Found")),
+        .returns(200, Empty),
+    get("passing", "/v1/agent/health/service/id/w1")
+        .returns(200, Like(r#"{"AggregatedStatus":"passing","Service":{"ID":"w1"},"Checks":[{"CheckID":"service:w1"}]}"#))
+        .returns_headers(&[("x-consul-reason", "passing")]),
+    get("passing, as text", "/v1/agent/health/service/id/w1?format=text").returns(200, Is("passing")),
+    get("passing, as text by Accept", "/v1/agent/health/service/id/w1")
+        .with_headers(&[("accept", "text/plain")])
+        .returns(200, Is("passing")),
+    get("passing, by name", "/v1/agent/health/service/name/web")
+        .returns(200, Like(r#"[{"AggregatedStatus":"passing"}]"#)),
+    put("warn", "/v1/agent/check/warn/service:w1", "").returns(200, Empty),
+    get("warning", "/v1/agent/health/service/id/w1?format=text").returns(429, Is("warning")),
+    get("warning, by name", "/v1/agent/health/service/name/web?format=text").returns(429, Is("warning")),
+    put("fail", "/v1/agent/check/fail/service:w1", "").returns(200, Empty),
+    get("critical", "/v1/agent/health/service/id/w1?format=text").returns(503, Is("critical")),
+    get("critical, by name", "/v1/agent/health/service/name/web?format=text").returns(503, Is("critical")),
+    put("pass", "/v1/agent/check/pass/service:w1", "").returns(200, Empty),
+    put("maintenance on", "/v1/agent/service/maintenance/w1?enable=true", "").returns(200, Empty),
+    get("in maintenance", "/v1/agent/health/service/id/w1?format=text").returns(503, Is("maintenance")),
+    get("in maintenance, by name", "/v1/agent/health/service/name/web")
+        .returns(503, Like(r#"[{"AggregatedStatus":"maintenance"}]"#)),
+    put("maintenance off", "/v1/agent/service/maintenance/w1?enable=false", "").returns(200, Empty),
+    get("an unknown id", "/v1/agent/health/service/id/x")
+        .returns(404, Json(r#"{"AggregatedStatus":"critical","Service":null,"Checks":null}"#))
+        .returns_headers(&[("x-consul-reason", "ServiceId x not found")]),
+    get("an unknown id, as text", "/v1/agent/health/service/id/x?format=text")
+        .returns(404, Json(r#""ServiceId x not found""#)),
+    get("an unknown name, as text", "/v1/agent/health/service/name/x?format=text")
+        .returns(404, Is("ServiceName x Not Found")),
     get("an unknown name", "/v1/agent/health/service/name/x")
-        .gives(404, Json("[]"))
-        .with(&[("x-consul-reason", "ServiceName x Not Found")]),
-    get("no id", "/v1/agent/health/service/id/").gives(500, Is("Bad request: Missing serviceID")),
-    get("no name", "/v1/agent/health/service/name/").gives(500, Is("Bad request: Missing service Name")),
-    get("no service", "/v1/agent/service/").gives(404, Is("unknown service ID: ")),
-    get("a wait of nonsense", "/v1/agent/service/w1?hash=1&wait=zz").gives(400, Any),
+        .returns(404, Json("[]"))
+        .returns_headers(&[("x-consul-reason", "ServiceName x Not Found")]),
+    get("no id", "/v1/agent/health/service/id/").returns(500, Is("Bad request: Missing serviceID")),
+    get("no name", "/v1/agent/health/service/name/").returns(500, Is("Bad request: Missing service Name")),
+    get("no service", "/v1/agent/service/").returns(404, Is("unknown service ID: ")),
+    get("an invalid wait time", "/v1/agent/service/w1?hash=1&wait=zz").returns(400, Any),
 ];
 
 #[tokio::test]
-async fn the_agent_itself() {
-    check(OWN).await;
+async fn host_version_and_metrics() {
+    run_table(AGENT_INFO).await;
 }
 
 #[tokio::test]
-async fn the_pool() {
-    check(POOL).await;
+async fn members_join_and_leave() {
+    run_table(MEMBERSHIP).await;
 }
 
 #[tokio::test]
-async fn fitness_is_told_by_the_status() {
-    check(FITNESS).await;
+async fn service_health_is_reported_in_the_status_code() {
+    run_table(SERVICE_HEALTH).await;
 }
 
-/// Whoever waits with a hash is answered when the service changes, not before, and at the latest
-/// when the wait is over or the service is gone.
+/// A read with `?hash` blocks until the service changes, the service is removed, or the wait time
+/// ends.
 #[tokio::test]
-async fn a_hash_waits_for_a_change() {
-    let _turn = beside_others().await;
+async fn a_read_with_a_hash_blocks_until_the_service_changes() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let register = "/v1/agent/service/register";
-    http.done(register, r#"{"Name":"web","Port":1}"#).await;
+    http.put_ok(register, r#"{"Name":"web","Port":1}"#).await;
     let hash = async || {
         let reply = http.get("/v1/agent/service/web").await;
         reply.header("x-consul-contenthash").expect("a hash").to_owned()
@@ -154,35 +154,36 @@ async fn a_hash_waits_for_a_change() {
     let timed = http.get(&format!("/v1/agent/service/web?hash={first}&wait=1s")).await;
     assert!(timed.took >= Duration::from_millis(900) && timed.status == 200, "{:?}", timed.took);
     let waits = format!("/v1/agent/service/web?hash={first}&wait=30s");
-    let other = http.done(register, r#"{"Name":"other","Port":1}"#);
+    let other = http.put_ok(register, r#"{"Name":"other","Port":1}"#);
     let (woken, ()) = tokio::join!(http.get(&waits), async {
         other.await;
-        http.done(register, r#"{"Name":"web","Port":2}"#).await;
+        http.put_ok(register, r#"{"Name":"web","Port":2}"#).await;
     });
     assert_eq!(woken.json()["Port"], 2);
     assert!(woken.took < Duration::from_secs(20), "{:?}", woken.took);
     let second = hash().await;
     assert_ne!(first, second);
     let waits = format!("/v1/agent/service/web?hash={second}&wait=30s");
-    let gone = http.done("/v1/agent/service/deregister/web", "");
+    let gone = http.put_ok("/v1/agent/service/deregister/web", "");
     let (woken, _) = tokio::join!(http.get(&waits), gone);
     assert_eq!((woken.status, woken.text().as_str()), (404, "unknown service ID: web"));
 }
 
 const TELEMETRY: &str = r#"telemetry { prometheus_retention_time = "60s" metrics_prefix = "sea" }"#;
 
-/// With a place to send metrics to, gauges carry the host's name, and the text has both names.
+/// With a metrics sink configured, gauges include the host name. The Prometheus text has both our
+/// names and Consul's.
 #[tokio::test]
-async fn metrics_are_named_as_the_operator_wants() {
+async fn metric_names_follow_the_configuration() {
     if is_consul() {
-        return; // its prefix and its host are its own
+        return; // Consul treats the prefix and the host name differently
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev_with(&[TELEMETRY]).await;
     let http = agent.http();
     let names = async || {
-        let shown = http.get("/v1/agent/metrics").await.json();
-        let gauges = shown["Gauges"].as_array().cloned().expect("a list");
+        let body = http.get("/v1/agent/metrics").await.json();
+        let gauges = body["Gauges"].as_array().cloned().expect("the value is an array");
         gauges
             .iter()
             .map(|one| one["Name"].as_str().unwrap_or_default().to_owned())
@@ -201,15 +202,15 @@ async fn metrics_are_named_as_the_operator_wants() {
     let text = http.get("/v1/agent/metrics?format=prometheus").await.text();
     assert!(text.contains("\nsea_http_requests{route="), "{text}");
     let plain = Agent::dev_with(&[TELEMETRY, "telemetry { disable_hostname = true }"]).await;
-    let shown = plain.http().get("/v1/agent/metrics").await.text();
-    assert!(shown.contains("\"sea.runtime.alloc_bytes\""), "{shown}");
+    let body = plain.http().get("/v1/agent/metrics").await.text();
+    assert!(body.contains("\"sea.runtime.alloc_bytes\""), "{body}");
 }
 
-/// A stream of pieces that are read as they come.
+/// Starts a request whose response is streamed in chunks.
 async fn stream(agent: &Agent, path: &str) -> reqwest::Response {
-    let client = base::http_client::builder().build().expect("a client");
+    let client = base::http_client::builder().build().expect("the HTTP client can be built");
     let url = format!("http://{}{path}", agent.http().address());
-    let response = client.get(url).send().await.expect("the head of an answer");
+    let response = client.get(url).send().await.expect("the response headers arrive");
     assert_eq!(response.status().as_u16(), 200);
     response
 }
@@ -217,22 +218,24 @@ async fn stream(agent: &Agent, path: &str) -> reqwest::Response {
 async fn read_until(response: &mut reqwest::Response, wanted: &str) -> String {
     let mut text = String::new();
     while !text.contains(wanted) {
-        let piece = tokio::time::timeout(Duration::from_secs(30), response.chunk()).await;
-        let piece = piece.unwrap_or_else(|_| panic!("no {wanted:?} in {text:?}"));
-        let piece = piece.expect("a piece").unwrap_or_else(|| panic!("it ended with {text:?}"));
-        text.push_str(&String::from_utf8_lossy(&piece));
+        let chunk = tokio::time::timeout(Duration::from_secs(30), response.chunk()).await;
+        let chunk = chunk.unwrap_or_else(|_| panic!("no {wanted:?} in {text:?}"));
+        let chunk = chunk
+            .expect("the chunk can be read")
+            .unwrap_or_else(|| panic!("the stream ended with {text:?}"));
+        text.push_str(&String::from_utf8_lossy(&chunk));
     }
     text
 }
 
-/// Lines come as they are logged, at the listener's level and in its form, and the stream ends
-/// with the agent.
+/// Log lines are streamed at the level and in the format that the client requests. The stream ends
+/// when the agent stops.
 #[tokio::test]
-async fn the_log_can_be_listened_to() {
+async fn monitor_streams_the_log() {
     if is_consul() {
         return; // Debian's build labels the stream as gzip
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["log_level = \"ERR\""]).await;
     let mut text = stream(&agent, "/v1/agent/monitor").await;
     let mut json = stream(&agent, "/v1/agent/monitor?loglevel=debug&logjson").await;
@@ -241,53 +244,58 @@ async fn the_log_can_be_listened_to() {
     let line = read_until(&mut text, "configuration reloaded").await;
     assert!(line.contains(" [INFO]  node::"), "{line}");
     let line = read_until(&mut json, "configuration reloaded").await;
-    let last = line.lines().last().expect("a line");
-    let shown: serde_json::Value = serde_json::from_str(last).expect("a JSON object a line");
-    assert_eq!((&shown["@level"], shown["@message"].is_string()), (&"info".into(), true), "{line}");
+    let last = line.lines().last().expect("the output has the line");
+    let body: serde_json::Value = serde_json::from_str(last).expect("each line is a JSON object");
+    assert_eq!((&body["@level"], body["@message"].is_string()), (&"info".into(), true), "{line}");
     agent.terminate();
-    while let Some(piece) = quiet.chunk().await.expect("an end in order") {
-        let line = String::from_utf8_lossy(&piece).into_owned();
+    while let Some(chunk) = quiet.chunk().await.expect("the stream ends cleanly") {
+        let line = String::from_utf8_lossy(&chunk).into_owned();
         assert!(!line.contains("[INFO]"), "{line}");
     }
 }
 
 #[tokio::test]
-async fn metrics_come_again_and_again() {
+async fn metrics_are_streamed() {
     if is_consul() {
-        return; // since 1.10 only
+        return; // Consul has this only since 1.10
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
-    let mut pieces = stream(&agent, "/v1/agent/metrics/stream").await;
-    let first = read_until(&mut pieces, "\n").await;
-    let shown: serde_json::Value = serde_json::from_str(&first).expect("a JSON object a line");
-    assert!(shown["Gauges"].is_array());
-    check_on(&agent, &[get("others go on", "/v1/agent/metrics").gives(200, Any)]).await;
+    let mut chunks = stream(&agent, "/v1/agent/metrics/stream").await;
+    let first = read_until(&mut chunks, "\n").await;
+    let body: serde_json::Value = serde_json::from_str(&first).expect("each line is a JSON object");
+    assert!(body["Gauges"].is_array());
+    run_table_on(
+        &agent,
+        &[get("other requests are still served", "/v1/agent/metrics").returns(200, Any)],
+    )
+    .await;
 }
 
-/// Who may not join for ever gives up with a line that says so.
+/// An agent with `retry_max` exits with an error when it has used up its attempts.
 #[tokio::test]
-async fn joining_ends_after_as_many_attempts_as_may_be() {
-    let _turn = beside_others().await;
-    let nobody = crate::harness::free_address();
-    let shape = crate::harness::Shape::Server { expect: 3, join: vec![nobody] };
+async fn the_agent_exits_after_retry_max_failed_joins() {
+    let _permit = beside_others().await;
+    let unreachable = crate::harness::free_address();
+    let role = crate::harness::Role::Server { expect: 3, join: vec![unreachable] };
     let at = crate::harness::free_address();
-    let mut agent = Agent::new("n1", at, &shape, &["retry_max = 2"]);
+    let mut agent = Agent::new("n1", at, &role, &["retry_max = 2"]);
     agent.start();
-    assert_eq!(agent.stopped().await.code(), Some(1));
+    assert_eq!(agent.wait_for_exit().await.code(), Some(1));
 }
 
-/// An agent that leaves goes on answering for a while, so that nobody who was sent to it is lost.
+/// After leaving, an agent serves for the drain time, so that clients that were just sent to it get
+/// a response.
 #[tokio::test]
-async fn who_leaves_serves_on_for_a_while() {
-    let _turn = beside_others().await;
+async fn a_leaving_agent_serves_for_the_drain_time() {
+    let _permit = beside_others().await;
     let mut agent = Agent::dev_with(&["performance { leave_drain_time = \"3s\" }"]).await;
     let http = agent.http();
     let began = tokio::time::Instant::now();
-    http.done("/v1/agent/leave", "").await;
+    http.put_ok("/v1/agent/leave", "").await;
     if !is_consul() {
         assert_eq!(http.get("/v1/agent/self").await.status, 200);
     }
-    agent.stopped().await;
+    agent.wait_for_exit().await;
     assert!(began.elapsed() >= Duration::from_secs(3), "{:?}", began.elapsed());
 }

@@ -1,71 +1,85 @@
-//! `?cached`: kept answers, how old they may be, and how they stay fresh.
+//! Tests of `?cached`: the agent's cache, `Cache-Control`, and background refresh.
 
 use std::time::Duration;
 
 use crate::harness::{Agent, Http, Reply, beside_others, is_consul, until};
 
-use super::table::Want::{Any, Is, Json};
-use super::table::{Row, check, get};
+use super::table::Expected::{Any, Is, Json};
+use super::table::{Row, get, run_table};
 
 const MISS: &[(&str, &str)] = &[("x-cache", "MISS"), ("age", "-")];
 const HIT: &[(&str, &str)] = &[("x-cache", "HIT"), ("age", "0")];
 
 const ROWS: &[Row] = &[
-    get("not asked for", "/v1/health/service/web").gives(200, Json("[]")).with(&[("x-cache", "-")]),
-    get("the first to ask", "/v1/health/service/web?cached").gives(200, Json("[]")).with(MISS),
-    get("the second", "/v1/health/service/web?cached").gives(200, Json("[]")).with(HIT),
-    get("the second has an index too", "/v1/health/service/web?cached")
-        .gives(200, Any)
-        .with(&[("x-consul-index", "*"), ("x-consul-knownleader", "true")]),
-    get("one who takes it as it is", "/v1/health/service/web?cached")
-        .sending(&[("cache-control", "max-age=60, stale-if-error=600")])
-        .gives(200, Any)
-        .with(HIT),
+    get("without ?cached", "/v1/health/service/web")
+        .returns(200, Json("[]"))
+        .returns_headers(&[("x-cache", "-")]),
+    get("the first request", "/v1/health/service/web?cached")
+        .returns(200, Json("[]"))
+        .returns_headers(MISS),
+    get("the second request", "/v1/health/service/web?cached")
+        .returns(200, Json("[]"))
+        .returns_headers(HIT),
+    get("a cached response has an index", "/v1/health/service/web?cached")
+        .returns(200, Any)
+        .returns_headers(&[("x-consul-index", "*"), ("x-consul-knownleader", "true")]),
+    get("a request that accepts an old response", "/v1/health/service/web?cached")
+        .with_headers(&[("cache-control", "max-age=60, stale-if-error=600")])
+        .returns(200, Any)
+        .returns_headers(HIT),
     get("nonsense", "/v1/health/service/web?cached")
-        .sending(&[("cache-control", "max-age=x")])
-        .gives(400, Is("Invalid Cache-Control header.")),
-    get("kept and consistent at once", "/v1/health/service/web?cached&consistent")
-        .gives(400, Is("Cannot specify ?cached with ?consistent, conflicting semantics.")),
-    get("catalog, first", "/v1/catalog/service/web?cached").gives(200, Any).with(MISS),
-    get("catalog, second", "/v1/catalog/service/web?cached").gives(200, Any).with(HIT),
-    get("services, first", "/v1/catalog/services?cached").gives(200, Any).with(MISS),
-    get("services, second", "/v1/catalog/services?cached").gives(200, Any).with(HIT),
-    get("data centers, first", "/v1/catalog/datacenters?cached").gives(200, Any).with(MISS),
-    get("data centers, second", "/v1/catalog/datacenters?cached").gives(200, Any).with(HIT),
-    get("nodes are never kept", "/v1/catalog/nodes?cached")
-        .gives(200, Any)
-        .with(&[("x-cache", "-")]),
+        .with_headers(&[("cache-control", "max-age=x")])
+        .returns(400, Is("Invalid Cache-Control header.")),
+    get("cached and consistent together", "/v1/health/service/web?cached&consistent")
+        .returns(400, Is("Cannot specify ?cached with ?consistent, conflicting semantics.")),
+    get("catalog, first", "/v1/catalog/service/web?cached").returns(200, Any).returns_headers(MISS),
+    get("catalog, second", "/v1/catalog/service/web?cached").returns(200, Any).returns_headers(HIT),
+    get("services, first", "/v1/catalog/services?cached").returns(200, Any).returns_headers(MISS),
+    get("services, second", "/v1/catalog/services?cached").returns(200, Any).returns_headers(HIT),
+    get("data centers, first", "/v1/catalog/datacenters?cached")
+        .returns(200, Any)
+        .returns_headers(MISS),
+    get("data centers, second", "/v1/catalog/datacenters?cached")
+        .returns(200, Any)
+        .returns_headers(HIT),
+    get("nodes are never cached", "/v1/catalog/nodes?cached")
+        .returns(200, Any)
+        .returns_headers(&[("x-cache", "-")]),
 ];
 
-/// Here we do what the directives say; the other one passes them over where it keeps an answer
-/// fresh by itself.
-const ANEW: &[Row] = &[
-    get("the first to ask", "/v1/health/service/web?cached").gives(200, Any).with(MISS),
-    get("one who wants it new", "/v1/health/service/web?cached")
-        .sending(&[("cache-control", "must-revalidate")])
-        .gives(200, Any)
-        .with(MISS),
-    get("one who wants it not older than now", "/v1/health/service/web?cached")
-        .sending(&[("cache-control", "max-age=0")])
-        .gives(200, Any)
-        .with(MISS),
-    get("one who wants it new by another word", "/v1/health/service/web?cached")
-        .sending(&[("cache-control", "no-cache")])
-        .gives(200, Any)
-        .with(MISS),
-    get("the next has that one", "/v1/health/service/web?cached").gives(200, Any).with(HIT),
+/// We obey these `Cache-Control` directives. Consul ignores them for entries that it refreshes in
+/// the background.
+const FORCED_REFRESH: &[Row] = &[
+    get("the first request", "/v1/health/service/web?cached")
+        .returns(200, Any)
+        .returns_headers(MISS),
+    get("must-revalidate", "/v1/health/service/web?cached")
+        .with_headers(&[("cache-control", "must-revalidate")])
+        .returns(200, Any)
+        .returns_headers(MISS),
+    get("max-age=0", "/v1/health/service/web?cached")
+        .with_headers(&[("cache-control", "max-age=0")])
+        .returns(200, Any)
+        .returns_headers(MISS),
+    get("no-cache", "/v1/health/service/web?cached")
+        .with_headers(&[("cache-control", "no-cache")])
+        .returns(200, Any)
+        .returns_headers(MISS),
+    get("the next request gets the refreshed entry", "/v1/health/service/web?cached")
+        .returns(200, Any)
+        .returns_headers(HIT),
 ];
 
 #[tokio::test]
-async fn answers_are_asked_for_anew_by_who_wants_that() {
+async fn cache_control_forces_a_refresh() {
     if !is_consul() {
-        check(ANEW).await;
+        run_table(FORCED_REFRESH).await;
     }
 }
 
 #[tokio::test]
-async fn kept_answers() {
-    check(ROWS).await;
+async fn hits_and_misses() {
+    run_table(ROWS).await;
 }
 
 fn cache(reply: &Reply) -> &str {
@@ -77,13 +91,13 @@ async fn register(http: &Http, id: &str) {
         r#"{{"Node":"far","Address":"10.0.0.1","SkipNodeUpdate":false,
         "Service":{{"Service":"web","ID":"{id}","Port":80}}}}"#
     );
-    http.done("/v1/catalog/register", &service).await;
+    http.put_ok("/v1/catalog/register", &service).await;
 }
 
-/// A change reaches the kept answer by itself, and whoever waits for it with an index.
+/// A change refreshes the cached entry and wakes the blocking reads of it.
 #[tokio::test]
-async fn a_kept_answer_follows_the_catalogue() {
-    let _turn = beside_others().await;
+async fn a_cached_response_is_refreshed_when_the_catalog_changes() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let path = "/v1/health/service/web?cached";
@@ -100,24 +114,24 @@ async fn a_kept_answer_follows_the_catalogue() {
         let found = reply.json().as_array().map(Vec::len) == Some(2);
         (found && cache(&reply) == "HIT").then_some(())
     };
-    until("the kept answer has both", limit, both).await;
-    // An index that is behind is answered at once, from what is kept.
+    until("the cached response has both instances", limit, both).await;
+    // A request with an old index is served from the cache at once.
     let behind = http.get(&format!("{path}&index={}&wait=30s", first.index())).await;
     assert_eq!(cache(&behind), "HIT");
     assert!(behind.took < Duration::from_secs(10));
-    // A wait that ends without news gives what is there.
+    // A blocking read that times out returns the current entry.
     let last = http.get(&format!("{path}&index={}&wait=1s", behind.index())).await;
     assert_eq!(last.body, behind.body);
     assert!(last.took >= Duration::from_millis(900), "{:?}", last.took);
 }
 
-/// One kept answer serves every selection.
+/// One cache entry serves requests with different tag filters.
 #[tokio::test]
-async fn selections_share_what_is_kept() {
+async fn filtered_requests_share_a_cache_entry() {
     if is_consul() {
-        return; // it keeps one for each
+        return; // Consul has an entry for each filter
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     register(&http, "one").await;

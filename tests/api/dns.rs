@@ -1,4 +1,5 @@
-//! The DNS server: names, types, sections, codes, sizes, and where its replies come from.
+//! Tests of the DNS server: names, record types, sections, response codes, sizes, and the source
+//! address of responses.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::process::Command;
@@ -10,10 +11,11 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::harness::{
-    Agent, Asked, Over, Shape, ask, beside_others, free_address, is_consul, on_network, until,
+    Agent, DnsResponse, Role, Transport, beside_others, dns_query, free_address, is_consul,
+    on_network, until,
 };
 
-/// A question, and what has to be answered: code and sorted answer lines.
+/// A query, with the expected response code and sorted answer lines.
 struct Row {
     name: &'static str,
     kind: RecordType,
@@ -31,7 +33,7 @@ const fn row(
 }
 
 const OK: &str = "NOERROR";
-const NO_NAME: &str = "NXDOMAIN";
+const NXDOMAIN: &str = "NXDOMAIN";
 
 const ROWS: &[Row] = &[
     row("e1.node.consul.", RecordType::A, OK, &["A 10.0.0.1"]),
@@ -40,15 +42,15 @@ const ROWS: &[Row] = &[
     row("e1.node.consul.", RecordType::AAAA, OK, &[]),
     row("e6.node.consul.", RecordType::AAAA, OK, &["AAAA fd00::6"]),
     row("e1.node.consul.", RecordType::TXT, OK, &["TXT rack=r1"]),
-    row("none.node.consul.", RecordType::A, NO_NAME, &[]),
-    row("e1.node.dc9.consul.", RecordType::A, NO_NAME, &[]),
+    row("none.node.consul.", RecordType::A, NXDOMAIN, &[]),
+    row("e1.node.dc9.consul.", RecordType::A, NXDOMAIN, &[]),
     row("dotted.name.node.consul.", RecordType::A, OK, &["A 10.0.0.7"]),
     row("web.service.consul.", RecordType::A, OK, &["A 10.0.0.1", "A 10.9.9.9"]),
     row("web.service.dc1.consul.", RecordType::A, OK, &["A 10.0.0.1", "A 10.9.9.9"]),
     row("web.service.consul.", RecordType::AAAA, OK, &[]),
     row("v1.web.service.consul.", RecordType::A, OK, &["A 10.0.0.1"]),
     row("V1.WEB.service.consul.", RecordType::A, OK, &["A 10.0.0.1"]),
-    row("v9.web.service.consul.", RecordType::A, NO_NAME, &[]),
+    row("v9.web.service.consul.", RecordType::A, NXDOMAIN, &[]),
     row("dot.ted.web.service.consul.", RecordType::A, OK, &["A 10.9.9.9"]),
     row(
         "web.service.consul.",
@@ -71,13 +73,13 @@ const ROWS: &[Row] = &[
     ),
     row("_web._v1.service.consul.", RecordType::SRV, OK, &["SRV 1 7 80 e1.node.dc1.consul."]),
     row("_web._v1.service.dc1.consul.", RecordType::SRV, OK, &["SRV 1 7 80 e1.node.dc1.consul."]),
-    row("_web._udp.service.consul.", RecordType::SRV, NO_NAME, &[]),
-    row("_none._tcp.service.consul.", RecordType::SRV, NO_NAME, &[]),
-    row("none.service.consul.", RecordType::A, NO_NAME, &[]),
-    row("none.service.consul.", RecordType::SRV, NO_NAME, &[]),
-    row("sick.service.consul.", RecordType::A, NO_NAME, &[]),
+    row("_web._udp.service.consul.", RecordType::SRV, NXDOMAIN, &[]),
+    row("_none._tcp.service.consul.", RecordType::SRV, NXDOMAIN, &[]),
+    row("none.service.consul.", RecordType::A, NXDOMAIN, &[]),
+    row("none.service.consul.", RecordType::SRV, NXDOMAIN, &[]),
+    row("sick.service.consul.", RecordType::A, NXDOMAIN, &[]),
     row("tired.service.consul.", RecordType::SRV, OK, &["SRV 1 2 90 e1.node.dc1.consul."]),
-    row("web.service.dc9.consul.", RecordType::A, NO_NAME, &[]),
+    row("web.service.dc9.consul.", RecordType::A, NXDOMAIN, &[]),
     row("0a090909.addr.dc1.consul.", RecordType::A, OK, &["A 10.9.9.9"]),
     row("0a090909.addr.consul.", RecordType::A, OK, &["A 10.9.9.9"]),
     row("fd000000000000000000000000000006.addr.consul.", RecordType::AAAA, OK, &["AAAA fd00::6"]),
@@ -85,7 +87,7 @@ const ROWS: &[Row] = &[
     row("9.9.9.10.in-addr.arpa.", RecordType::PTR, OK, &["PTR web.service.dc1.consul."]),
     row("consul.", RecordType::SOA, OK, &["SOA ns.consul. hostmaster.consul."]),
     row("consul.", RecordType::NS, OK, &["NS n1.node.dc1.consul."]),
-    row("tired.query.consul.", RecordType::A, NO_NAME, &[]),
+    row("tired.query.consul.", RecordType::A, NXDOMAIN, &[]),
     row("both.service.consul.", RecordType::A, OK, &["A 10.1.1.1"]),
     row("both.service.consul.", RecordType::AAAA, OK, &["AAAA fd00::10"]),
     row(
@@ -99,7 +101,7 @@ const ROWS: &[Row] = &[
     row("self.service.consul.", RecordType::SRV, OK, &["SRV 1 1 16 e2.node.dc1.consul."]),
     row("hosted.service.consul.", RecordType::MX, OK, &["CNAME host.example.com."]),
     row("odd.service.consul.", RecordType::SRV, OK, &["SRV 1 1 91 e1.node.dc1.consul."]),
-    row("what.is.this.consul.", RecordType::A, NO_NAME, &[]),
+    row("what.is.this.consul.", RecordType::A, NXDOMAIN, &[]),
     row("consul.service.consul.", RecordType::SRV, OK, &["SRV 1 1 8300 n1.node.dc1.consul."]),
     row("example.com.", RecordType::A, "REFUSED", &[]),
 ];
@@ -128,54 +130,54 @@ const REGISTRATIONS: &[&str] = &[
     r#"{"Node":"dotted.name","Address":"10.0.0.7"}"#,
 ];
 
-async fn asked(agent: &Agent, name: &str, kind: RecordType, over: Over) -> Asked {
-    let answer = ask(agent.address(), name, kind, over).await;
+async fn query(agent: &Agent, name: &str, kind: RecordType, transport: Transport) -> DnsResponse {
+    let answer = dns_query(agent.address(), name, kind, transport).await;
     answer.unwrap_or_else(|| panic!("no answer to {kind} {name}"))
 }
 
-async fn stocked(fragments: &[&str]) -> Agent {
+async fn agent_with_catalog(fragments: &[&str]) -> Agent {
     let agent = Agent::dev_with(fragments).await;
     for registration in REGISTRATIONS {
-        agent.http().done("/v1/catalog/register", registration).await;
+        agent.http().put_ok("/v1/catalog/register", registration).await;
     }
     agent
 }
 
 #[tokio::test]
 async fn names() {
-    let _turn = beside_others().await;
-    let agent = stocked(&[]).await;
-    // The servers' own service is written by the leader, a moment after it begins to lead.
+    let _permit = beside_others().await;
+    let agent = agent_with_catalog(&[]).await;
+    // The leader registers the `consul` service shortly after its election.
     let servers = || async {
-        let answer = asked(&agent, "consul.service.consul.", RecordType::A, Over::Udp).await;
+        let answer = query(&agent, "consul.service.consul.", RecordType::A, Transport::Udp).await;
         (!answer.answers().is_empty()).then_some(())
     };
-    until("the servers are in the catalogue", Duration::from_secs(10), servers).await;
-    let mut wrong = Vec::new();
+    until("the servers are in the catalog", Duration::from_secs(10), servers).await;
+    let mut failures = Vec::new();
     for row in ROWS {
-        for over in [Over::Udp, Over::Edns(1232), Over::Tcp] {
-            let answer = asked(&agent, row.name, row.kind, over).await;
-            let there = (answer.code(), answer.answers());
-            if there.0 != row.code || there.1 != row.answers {
-                wrong.push(format!(
-                    "{} {}: {there:?}, not {} {:?}",
+        for transport in [Transport::Udp, Transport::Edns(1232), Transport::Tcp] {
+            let answer = query(&agent, row.name, row.kind, transport).await;
+            let actual = (answer.code(), answer.answers());
+            if actual.0 != row.code || actual.1 != row.answers {
+                failures.push(format!(
+                    "{} {}: {actual:?}, not {} {:?}",
                     row.kind, row.name, row.code, row.answers
                 ));
             }
             if !answer.message.metadata.authoritative && row.code != "REFUSED" {
-                wrong.push(format!("{} {}: not authoritative", row.kind, row.name));
+                failures.push(format!("{} {}: not authoritative", row.kind, row.name));
             }
         }
     }
-    wrong.dedup();
-    assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
+    failures.dedup();
+    assert!(failures.is_empty(), "\n{}\n", failures.join("\n"));
 }
 
 #[tokio::test]
 async fn sections() {
-    let _turn = beside_others().await;
-    let agent = stocked(&[]).await;
-    let srv = asked(&agent, "web.service.consul.", RecordType::SRV, Over::Edns(1232)).await;
+    let _permit = beside_others().await;
+    let agent = agent_with_catalog(&[]).await;
+    let srv = query(&agent, "web.service.consul.", RecordType::SRV, Transport::Edns(1232)).await;
     let addresses: Vec<String> =
         srv.additional().into_iter().filter(|line| line.starts_with("A ")).collect();
     assert_eq!(addresses, ["A 10.0.0.1", "A 10.9.9.9"], "every target has its address");
@@ -184,110 +186,110 @@ async fn sections() {
     for (name, kind) in
         [("none.service.consul.", RecordType::A), ("web.service.consul.", RecordType::AAAA)]
     {
-        let none = asked(&agent, name, kind, Over::Udp).await;
+        let none = query(&agent, name, kind, Transport::Udp).await;
         assert_eq!(none.authority(), ["SOA ns.consul. hostmaster.consul."], "{kind} {name}");
     }
-    let cased = asked(&agent, "wEb.SERVICE.consul.", RecordType::A, Over::Udp).await;
+    let cased = query(&agent, "wEb.SERVICE.consul.", RecordType::A, Transport::Udp).await;
     let question = cased.message.queries.first().expect("the question is echoed");
     assert_eq!(question.name().to_ascii(), "wEb.SERVICE.consul.");
     assert!(!cased.message.metadata.recursion_available, "without recursors there is no recursion");
     assert!(cased.message.answers.iter().all(|record| record.ttl == 0));
 }
 
-/// Without EDNS at most three answers come by datagram; by stream all of them.
+/// A UDP response without EDNS has at most three answers. A TCP response has all of them.
 #[tokio::test]
 async fn many_instances() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["dns_config { enable_truncate = true }"]).await;
     for nth in 1..=40 {
         let instance = format!(
             r#"{{"Node":"m{nth}","Address":"10.3.0.{nth}","Service":{{"Service":"many","Port":{nth}}}}}"#
         );
-        agent.http().done("/v1/catalog/register", &instance).await;
+        agent.http().put_ok("/v1/catalog/register", &instance).await;
     }
     let name = "many.service.consul.";
-    let plain = asked(&agent, name, RecordType::A, Over::Udp).await;
+    let plain = query(&agent, name, RecordType::A, Transport::Udp).await;
     assert_eq!(plain.answers().len(), 3);
-    assert!(plain.message.metadata.truncation, "what was left out is said");
-    let srv = asked(&agent, name, RecordType::SRV, Over::Udp).await;
+    assert!(plain.message.metadata.truncation, "the truncation flag is set");
+    let srv = query(&agent, name, RecordType::SRV, Transport::Udp).await;
     assert!(srv.bytes <= 512, "{} bytes", srv.bytes);
-    let roomy = asked(&agent, name, RecordType::SRV, Over::Edns(1232)).await;
-    assert!(roomy.bytes <= 1232, "{} bytes", roomy.bytes);
-    assert!(roomy.answers().len() > 3, "{}", roomy.answers().len());
-    assert!(roomy.message.metadata.truncation);
-    let stream = asked(&agent, name, RecordType::SRV, Over::Tcp).await;
+    let large = query(&agent, name, RecordType::SRV, Transport::Edns(1232)).await;
+    assert!(large.bytes <= 1232, "{} bytes", large.bytes);
+    assert!(large.answers().len() > 3, "{}", large.answers().len());
+    assert!(large.message.metadata.truncation);
+    let stream = query(&agent, name, RecordType::SRV, Transport::Tcp).await;
     assert_eq!(stream.answers().len(), 40);
     assert!(!stream.message.metadata.truncation);
     let first =
-        |answer: Asked| answer.message.answers.first().map(|record| record.data.to_string());
+        |answer: DnsResponse| answer.message.answers.first().map(|record| record.data.to_string());
     let mut firsts = std::collections::BTreeSet::new();
     for _ in 0..20 {
-        firsts.insert(first(asked(&agent, name, RecordType::A, Over::Tcp).await));
+        firsts.insert(first(query(&agent, name, RecordType::A, Transport::Tcp).await));
     }
-    assert!(firsts.len() > 1, "the order is the same every time");
+    assert!(firsts.len() > 1, "the answers are not shuffled");
 }
 
 #[tokio::test]
-async fn configured() {
-    let _turn = beside_others().await;
-    let agent = stocked(&[
+async fn ttls_and_domain_follow_the_configuration() {
+    let _permit = beside_others().await;
+    let agent = agent_with_catalog(&[
         "dns_config { node_ttl = \"7s\" only_passing = true service_ttl { \"*\" = \"3s\" \"we*\" = \"5s\" } }",
         "domain = \"harbour\"",
     ])
     .await;
-    let ttl = |answer: &Asked| answer.message.answers.first().map(|record| record.ttl);
-    let node = asked(&agent, "e1.node.harbour.", RecordType::A, Over::Udp).await;
+    let ttl = |answer: &DnsResponse| answer.message.answers.first().map(|record| record.ttl);
+    let node = query(&agent, "e1.node.harbour.", RecordType::A, Transport::Udp).await;
     assert_eq!(ttl(&node), Some(7));
-    let web = asked(&agent, "web.service.harbour.", RecordType::A, Over::Udp).await;
+    let web = query(&agent, "web.service.harbour.", RecordType::A, Transport::Udp).await;
     assert_eq!(ttl(&web), Some(5));
-    let servers = asked(&agent, "consul.service.harbour.", RecordType::A, Over::Udp).await;
+    let servers = query(&agent, "consul.service.harbour.", RecordType::A, Transport::Udp).await;
     assert_eq!(ttl(&servers), Some(3));
-    let tired = asked(&agent, "tired.service.harbour.", RecordType::A, Over::Udp).await;
-    assert_eq!(tired.code(), NO_NAME);
-    let old = asked(&agent, "web.service.consul.", RecordType::A, Over::Udp).await;
+    let warning = query(&agent, "tired.service.harbour.", RecordType::A, Transport::Udp).await;
+    assert_eq!(warning.code(), NXDOMAIN);
+    let old = query(&agent, "web.service.consul.", RecordType::A, Transport::Udp).await;
     assert_eq!(old.code(), "REFUSED");
 }
 
-/// What `dns_config` says is taken up by a reload, also for answers that were given before.
+/// A reload applies changes of `dns_config`, also to cached responses.
 #[tokio::test]
-async fn reloaded() {
-    let _turn = beside_others().await;
-    let file = tempfile::Builder::new().suffix(".json").tempfile().expect("a file");
-    let write = |text: &str| std::fs::write(file.path(), text).expect("a write");
+async fn a_reload_applies_dns_config() {
+    let _permit = beside_others().await;
+    let file = tempfile::Builder::new().suffix(".json").tempfile().expect("the file is created");
+    let write = |text: &str| std::fs::write(file.path(), text).expect("the file is written");
     write(r#"{"dns_config":{"service_ttl":{"*":"3s"}}}"#);
-    let shape = Shape::Server { expect: 1, join: Vec::new() };
-    let mut agent = Agent::new("n1", free_address(), &shape, &[]).with_file(file.path());
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let mut agent = Agent::new("n1", free_address(), &role, &[]).with_file(file.path());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     for registration in REGISTRATIONS {
-        agent.http().done("/v1/catalog/register", registration).await;
+        agent.http().put_ok("/v1/catalog/register", registration).await;
     }
-    let ttl = |answer: &Asked| answer.message.answers.first().map(|record| record.ttl);
+    let ttl = |answer: &DnsResponse| answer.message.answers.first().map(|record| record.ttl);
     let name = "web.service.consul.";
-    assert_eq!(ttl(&asked(&agent, name, RecordType::A, Over::Udp).await), Some(3));
-    let outside = asked(&agent, "example.com.", RecordType::A, Over::Udp).await;
+    assert_eq!(ttl(&query(&agent, name, RecordType::A, Transport::Udp).await), Some(3));
+    let outside = query(&agent, "example.com.", RecordType::A, Transport::Udp).await;
     assert_eq!(outside.code(), "REFUSED");
     write(
         r#"{"dns_config":{"service_ttl":{"web":"9s"},"only_passing":true,"recursor_timeout":"100ms"},
         "recursors":["127.0.0.1:1"]}"#,
     );
-    agent.http().done("/v1/agent/reload", "").await;
-    assert_eq!(ttl(&asked(&agent, name, RecordType::A, Over::Udp).await), Some(9));
-    let tired = asked(&agent, "tired.service.consul.", RecordType::A, Over::Udp).await;
-    assert_eq!(tired.code(), NO_NAME);
-    let outside = asked(&agent, "example.com.", RecordType::A, Over::Udp).await;
-    assert_eq!(outside.code(), "SERVFAIL", "there is a recursor now, and it does not answer");
+    agent.http().put_ok("/v1/agent/reload", "").await;
+    assert_eq!(ttl(&query(&agent, name, RecordType::A, Transport::Udp).await), Some(9));
+    let warning = query(&agent, "tired.service.consul.", RecordType::A, Transport::Udp).await;
+    assert_eq!(warning.code(), NXDOMAIN);
+    let outside = query(&agent, "example.com.", RecordType::A, Transport::Udp).await;
+    assert_eq!(outside.code(), "SERVFAIL", "a recursor is configured now, and it does not respond");
 }
 
-/// An answer that was asked for before shows every change at once: a check, a weight, an address,
-/// a node's metadata, an end.
+/// A cached response reflects every change at once: a check, a weight, an address, a node's
+/// metadata or a deregistration.
 #[tokio::test]
 async fn answers_follow_the_catalog_at_once() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
-    let see = async || {
-        let answer = asked(&agent, "live.service.consul.", RecordType::SRV, Over::Tcp).await;
+    let records = async || {
+        let answer = query(&agent, "live.service.consul.", RecordType::SRV, Transport::Tcp).await;
         [answer.answers(), answer.additional()].concat()
     };
     let register = |node: &str, more: &str, service: &str| {
@@ -314,21 +316,24 @@ async fn answers_follow_the_catalog_at_once() {
         ("a check that fails", check.to_owned(), &[]),
     ];
     for (what, registration, want) in steps {
-        http.done("/v1/catalog/register", registration).await;
+        http.put_ok("/v1/catalog/register", registration).await;
         for _ in 0..2 {
-            assert_eq!(see().await, *want, "{what}");
+            assert_eq!(records().await, *want, "{what}");
         }
     }
-    http.done("/v1/catalog/deregister", r#"{"Node":"l1","CheckID":"c"}"#).await;
-    assert_eq!(see().await.len(), 3, "the check is gone");
+    http.put_ok("/v1/catalog/deregister", r#"{"Node":"l1","CheckID":"c"}"#).await;
+    assert_eq!(records().await.len(), 3, "the check is gone");
     let other = register("10.0.0.2", "", r#""ID":"live","Port":2"#);
-    http.done("/v1/catalog/register", &other.replace(r#""Service":"live""#, r#""Service":"new""#))
-        .await;
-    assert_eq!(see().await, [""; 0], "it has another name");
-    http.done("/v1/catalog/register", &other).await;
-    assert_eq!(see().await.len(), 2, "it has its name again");
-    http.done("/v1/catalog/deregister", r#"{"Node":"l1"}"#).await;
-    assert_eq!(see().await, [""; 0], "the node is gone");
+    http.put_ok(
+        "/v1/catalog/register",
+        &other.replace(r#""Service":"live""#, r#""Service":"new""#),
+    )
+    .await;
+    assert_eq!(records().await, [""; 0], "the service was renamed");
+    http.put_ok("/v1/catalog/register", &other).await;
+    assert_eq!(records().await.len(), 2, "the service has its old name again");
+    http.put_ok("/v1/catalog/deregister", r#"{"Node":"l1"}"#).await;
+    assert_eq!(records().await, [""; 0], "the node is gone");
     if !is_consul() {
         let metrics = http.get("/metrics").await.text();
         assert!(metrics.contains(r#"portolan_dns_cache_total{outcome="hit"}"#), "{metrics}");
@@ -342,14 +347,15 @@ fn ip(line: &str) -> String {
     String::from_utf8(run.stdout).expect("text")
 }
 
-/// Asks over UDP from a socket that takes replies from the asked address alone, as resolvers do.
-async fn ask_from(own: IpAddr, to: SocketAddr, name: &str) -> Result<usize, String> {
+/// Queries over a connected UDP socket, which accepts responses only from the queried address, as
+/// resolvers do. Returns the number of answers.
+async fn query_from(own: IpAddr, to: SocketAddr, name: &str) -> Result<usize, String> {
     let mut question = Message::query();
     question.metadata.recursion_desired = true;
     question.add_query(Query::query(Name::from_ascii(name).expect("a name"), RecordType::A));
     let socket = UdpSocket::bind((own, 0)).await.map_err(|error| error.to_string())?;
     socket.connect(to).await.map_err(|error| error.to_string())?;
-    let bytes = question.to_vec().expect("a question can be encoded");
+    let bytes = question.to_vec().expect("the query can be encoded");
     socket.send(&bytes).await.map_err(|error| error.to_string())?;
     let mut reply = [0; 512];
     let length = timeout(Duration::from_secs(2), socket.recv(&mut reply)).await;
@@ -359,7 +365,7 @@ async fn ask_from(own: IpAddr, to: SocketAddr, name: &str) -> Result<usize, Stri
     Ok(reply.answers.len())
 }
 
-/// Replies to each question with the question alone.
+/// Acts as a recursor that responds to each query without any records.
 async fn reply_without_records(socket: UdpSocket) {
     let mut buffer = [0; 512];
     while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
@@ -368,25 +374,25 @@ async fn reply_without_records(socket: UdpSocket) {
     }
 }
 
-/// Asks each address from the one beside it: for an answer that is made, one that was kept, and one
-/// that another name server gives.
-async fn ask_each(asked: &[(IpAddr, SocketAddr)]) {
+/// For each pair of source and destination, queries for a new response, a cached one, and one from
+/// a recursor.
+async fn query_each(pairs: &[(IpAddr, SocketAddr)]) {
     let names = ["web.service.consul.", "web.service.consul.", "www.example.com."];
-    for (own, to) in asked {
+    for (own, to) in pairs {
         for (name, answers) in names.into_iter().zip([1, 1, 0]) {
-            assert_eq!(ask_from(*own, *to, name).await, Ok(answers), "{name} of {to}");
+            assert_eq!(query_from(*own, *to, name).await, Ok(answers), "{name} of {to}");
         }
     }
 }
 
-/// A host has several addresses, and listens on all of them. Whichever is asked, the reply comes
-/// from there.
+/// The agent listens on all addresses of a host that has several. Each response must come from the
+/// address that was queried.
 #[test]
-fn replies_come_from_the_address_that_was_asked() {
-    on_network("replies_come_from_the_address_that_was_asked", 1, |network| async move {
-        let _turn = beside_others().await;
+fn responses_come_from_the_queried_address() {
+    on_network("responses_come_from_the_queried_address", 1, |network| async move {
+        let _permit = beside_others().await;
         let host = &network.hosts()[0];
-        let space = host.space();
+        let space = host.namespace();
         let added = ["10.77.0.201/24", "fd77::1/64", "fd77::2/64", "fe80::77/64"];
         for address in added {
             let enter = format!("--net={}", space.display());
@@ -397,27 +403,31 @@ fn replies_come_from_the_address_that_was_asked() {
         }
         ip("address add fd77::fe/64 dev br0 nodad");
         let scope = ip("-oneline link show br0");
-        let scope: u32 = scope.split(':').next().and_then(|n| n.parse().ok()).expect("its index");
-        let (four, six) = ("10.77.0.254".parse().expect("v4"), "fd77::fe".parse().expect("v6"));
-        let recursor = UdpSocket::bind((four, 0)).await.expect("a free port");
+        let scope: u32 = scope
+            .split(':')
+            .next()
+            .and_then(|n| n.parse().ok())
+            .expect("the line starts with the interface index");
+        let (ipv4, ipv6) = ("10.77.0.254".parse().expect("v4"), "fd77::fe".parse().expect("v6"));
+        let recursor = UdpSocket::bind((ipv4, 0)).await.expect("a free port");
         let recursors = format!("recursors = [\"{}\"]", recursor.local_addr().expect("bound"));
         let questions = async {
             for listen in ["0.0.0.0", "::"] {
                 let listen_on = format!("addresses {{ dns = \"{listen}\" }}");
-                let mut agent = Agent::on_host("n1", host, &Shape::Dev, &[&listen_on, &recursors]);
+                let mut agent = Agent::on_host("n1", host, &Role::Dev, &[&listen_on, &recursors]);
                 agent.start();
-                agent.serving().await;
+                agent.wait_until_ready().await;
                 let web = r#"{"Node":"e1","Address":"10.0.0.1","Service":{"Service":"web"}}"#;
-                agent.http().done("/v1/catalog/register", web).await;
-                let mut asked = vec![(four, SocketAddr::from((host.address(), 8600)))];
-                asked.push((four, "10.77.0.201:8600".parse().expect("an address")));
+                agent.http().put_ok("/v1/catalog/register", web).await;
+                let mut pairs = vec![(ipv4, SocketAddr::from((host.address(), 8600)))];
+                pairs.push((ipv4, "10.77.0.201:8600".parse().expect("an address")));
                 if listen == "::" {
                     let linked: Ipv6Addr = "fe80::77".parse().expect("an address");
-                    asked.push((six, "[fd77::1]:8600".parse().expect("an address")));
-                    asked.push((six, "[fd77::2]:8600".parse().expect("an address")));
-                    asked.push((six, SocketAddrV6::new(linked, 8600, 0, scope).into()));
+                    pairs.push((ipv6, "[fd77::1]:8600".parse().expect("an address")));
+                    pairs.push((ipv6, "[fd77::2]:8600".parse().expect("an address")));
+                    pairs.push((ipv6, SocketAddrV6::new(linked, 8600, 0, scope).into()));
                 }
-                ask_each(&asked).await;
+                query_each(&pairs).await;
             }
         };
         tokio::select! {

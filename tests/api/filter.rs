@@ -1,5 +1,5 @@
-//! `?filter=` on every listing that takes it: the same expressions over the same records go to us
-//! and, with `PORTOLAN_TEST_BINARY`, to the real Consul, and the names that come back are compared.
+//! Tests of `?filter=` on every listing that supports it. Each expression has the names that it
+//! must select. With `PORTOLAN_TEST_BINARY` the same expectations run against the real Consul.
 
 use std::fmt::Write as _;
 
@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use crate::harness::{Agent, Http, beside_others, is_consul};
 
-use super::table::Want::{Json, Like, Starts};
-use super::table::{Row, check_on, get, put};
+use super::table::Expected::{Json, Like, Starts};
+use super::table::{Row, get, put, run_table_on};
 
-/// What is registered before anything is asked.
+/// The records that the filters are applied to.
 const RECORDS: &[Row] = &[
     put("all kinds of fields", "/v1/catalog/register",
         r#"{"Node":"e1","ID":"40e4a748-2192-161a-0510-9bf59fe950b5","Address":"10.0.0.1",
@@ -23,11 +23,11 @@ const RECORDS: &[Row] = &[
         "Checks":[{"CheckID":"c1","Name":"alive","Status":"passing","Notes":"n1","Output":"all good"},
         {"CheckID":"c2","Name":"web check","Status":"warning","ServiceID":"web1",
         "Output":"line1\nline2"}]}"#)
-        .gives(200, Json("true")),
+        .returns(200, Json("true")),
     put("few fields", "/v1/catalog/register",
         r#"{"Node":"e2","Address":"10.0.0.2","Service":{"ID":"web2","Service":"web","Port":81,
         "Tags":[],"Meta":{"env":"qa"}},"Check":{"CheckID":"c3","Name":"alive","Status":"critical"}}"#)
-        .gives(200, Json("true")),
+        .returns(200, Json("true")),
     put("a proxy", "/v1/catalog/register",
         r#"{"Node":"e2","Address":"10.0.0.2","Service":{"ID":"px","Service":"web",
         "Kind":"connect-proxy","Port":21000,"Tags":["proxy","été"],"Proxy":{
@@ -37,19 +37,19 @@ const RECORDS: &[Row] = &[
         {"DestinationName":"cache","LocalBindPort":9002}],"MeshGateway":{"Mode":"local"},
         "Expose":{"Checks":true,"Paths":[{"Path":"/h","ListenerPort":5,"LocalPathPort":6,
         "Protocol":"http"}]}}}}"#)
-        .gives(200, Json("true")),
-    put("a native one", "/v1/catalog/register",
+        .returns(200, Json("true")),
+    put("a Connect-native service", "/v1/catalog/register",
         r#"{"Node":"e3","Address":"10.0.0.3","Service":{"ID":"nat","Service":"web","Port":0,
         "Connect":{"Native":true}}}"#)
-        .gives(200, Json("true")),
-    put("the agent's own", "/v1/agent/service/register",
+        .returns(200, Json("true")),
+    put("a local service", "/v1/agent/service/register",
         r#"{"ID":"a1","Name":"aweb","Port":90,"Tags":["v1"],"Meta":{"env":"prod"},
         "Check":{"TTL":"30s"}}"#),
     put("another", "/v1/agent/service/register",
         r#"{"ID":"a2","Name":"aweb","Port":91,"Address":"10.9.9.9"}"#),
 ];
 
-/// Expressions over the instances of `web`, and which are kept: ids sorted, a blank between.
+/// Expressions over the instances of `web`, each with the sorted ids that it selects.
 const SERVICE: &[(&str, &str)] = &[
     ("ServicePort == 80", "web1"),
     (r#"ServicePort=="0x50""#, "web1"),
@@ -136,7 +136,7 @@ const SERVICE: &[(&str, &str)] = &[
     ("Node == ServiceID", ""),
 ];
 
-/// Other listings: the path, the expression, what is kept.
+/// Other listings: the path, the expression, and the ids that it selects.
 const LISTINGS: &[(&str, &str, &str)] = &[
     ("/v1/catalog/nodes", "Meta.rack == r1", "e1"),
     ("/v1/catalog/nodes", "Address matches `^10`", "e1 e2 e3"),
@@ -165,8 +165,8 @@ const LISTINGS: &[(&str, &str, &str)] = &[
     ("/v1/agent/checks", "ServiceName != aweb", ""),
 ];
 
-/// Expressions that filter nothing by being none; both answer 500 to each.
-const NONSENSE: &[&str] = &[
+/// Invalid expressions. Both programs respond with 500 to each.
+const INVALID: &[&str] = &[
     "ServicePort",
     "ServicePort=abc",
     "ServicePort==abc",
@@ -223,57 +223,76 @@ const NONSENSE: &[&str] = &[
 ];
 
 const ERRORS: &[Row] = &[
-    get("an empty filter is none", "/v1/catalog/nodes?filter=").gives(200, Like("[{},{},{},{}]")),
+    get("an empty filter selects everything", "/v1/catalog/nodes?filter=")
+        .returns(200, Like("[{},{},{},{}]")),
     get("an error of the catalog has an index", "/v1/catalog/nodes?filter=bad")
-        .gives(500, Starts("Failed to create boolean expression evaluator: "))
-        .with(&[("x-consul-index", "1"), ("x-consul-knownleader", "false")]),
-    get("an error of the agent has none", "/v1/agent/services?filter=bad")
-        .gives(500, Starts("Failed to create boolean expression evaluator: "))
-        .with(&[("x-consul-index", "-")]),
-    get("a field that is none, told by its path", "/v1/health/service/web?filter=Service.port==1")
-        .gives(500, Starts(
+        .returns(500, Starts("Failed to create boolean expression evaluator: "))
+        .returns_headers(&[("x-consul-index", "1"), ("x-consul-knownleader", "false")]),
+    get("an error of the agent has no index", "/v1/agent/services?filter=bad")
+        .returns(500, Starts("Failed to create boolean expression evaluator: "))
+        .returns_headers(&[("x-consul-index", "-")]),
+    get(
+        "an unknown field is reported with its path",
+        "/v1/health/service/web?filter=Service.port==1",
+    )
+    .returns(
+        500,
+        Starts(
             "Failed to create boolean expression evaluator: at byte 0: \
              Selector \"Service.port\" is not valid",
-        ))
-        .consul(500, Starts(
+        ),
+    )
+    .consul_returns(
+        500,
+        Starts(
             "Failed to create boolean expression evaluator: Selector \"Service.port\" is not valid",
-        )),
-    get("the data center is judged first", "/v1/catalog/nodes?dc=zz&filter=bad")
-        .gives(500, Starts("No path to datacenter")),
-    get("and the index before all", "/v1/catalog/nodes?index=abc&filter=bad")
-        .gives(400, Starts("Invalid index")),
-    get("services by their instances", "/v1/catalog/services?filter=ServiceMeta.env==qa")
-        .gives(200, Json(r#"{"web":[]}"#))
-        .consul(200, Like(r#"{"web":"*","aweb":"*","consul":[]}"#)),
-    get("with the tags of those alone", "/v1/catalog/services?filter=ServiceTags+contains+Blue")
-        .gives(200, Like(r#"{"web":["*","*","*"]}"#))
-        .consul(200, Like(r#"{"web":"*","aweb":"*","consul":[]}"#)),
-    get("beside a node's mark", "/v1/catalog/services?node-meta=rack:r1&filter=ServicePort==81")
-        .gives(200, Json("{}"))
-        .consul(200, Like(r#"{"web":"*"}"#)),
-    get("a member is no record of ours", "/v1/agent/members?filter=bad").gives(200, Like("[{}]")),
+        ),
+    ),
+    get("the data center is validated before the filter", "/v1/catalog/nodes?dc=zz&filter=bad")
+        .returns(500, Starts("No path to datacenter")),
+    get("the index is validated first", "/v1/catalog/nodes?index=abc&filter=bad")
+        .returns(400, Starts("Invalid index")),
+    get(
+        "services are filtered by their instances",
+        "/v1/catalog/services?filter=ServiceMeta.env==qa",
+    )
+    .returns(200, Json(r#"{"web":[]}"#))
+    .consul_returns(200, Like(r#"{"web":"*","aweb":"*","consul":[]}"#)),
+    get(
+        "only the tags of matching instances are listed",
+        "/v1/catalog/services?filter=ServiceTags+contains+Blue",
+    )
+    .returns(200, Like(r#"{"web":["*","*","*"]}"#))
+    .consul_returns(200, Like(r#"{"web":"*","aweb":"*","consul":[]}"#)),
+    get(
+        "a filter together with node metadata",
+        "/v1/catalog/services?node-meta=rack:r1&filter=ServicePort==81",
+    )
+    .returns(200, Json("{}"))
+    .consul_returns(200, Like(r#"{"web":"*"}"#)),
+    get("members ignore the filter", "/v1/agent/members?filter=bad").returns(200, Like("[{}]")),
 ];
 
-/// The path with a filter, every byte that is not plain escaped.
+/// Appends the percent-encoded filter to the path.
 fn filtered(path: &str, expression: &str) -> String {
-    let joint = if path.contains('?') { '&' } else { '?' };
-    let mut out = format!("{path}{joint}filter=");
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let mut out = format!("{path}{separator}filter=");
     for byte in expression.bytes() {
         if byte.is_ascii_alphanumeric() {
             out.push(char::from(byte));
         } else {
-            write!(out, "%{byte:02X}").expect("a string takes all");
+            write!(out, "%{byte:02X}").expect("writing to a String never fails");
         }
     }
     out
 }
 
-/// What an answer lists, sorted: the ids of instances or checks, or names of nodes.
+/// Returns the sorted ids of instances or checks, or names of nodes, that a response lists.
 fn listed(body: &Value) -> String {
     let of = |one: &Value| {
         let own = if one["Service"].is_string() { "/ID" } else { "/Node" };
-        let places = ["/Service/ID", "/CheckID", "/ServiceID", own];
-        let id = places.iter().find_map(|place| one.pointer(place).and_then(Value::as_str));
+        let pointers = ["/Service/ID", "/CheckID", "/ServiceID", own];
+        let id = pointers.iter().find_map(|pointer| one.pointer(pointer).and_then(Value::as_str));
         id.unwrap_or("?").to_owned()
     };
     let body = body.pointer("/Services").unwrap_or(body);
@@ -286,7 +305,7 @@ fn listed(body: &Value) -> String {
     names.join(" ")
 }
 
-async fn differs(http: &Http, path: &str, expression: &str, want: &str) -> Option<String> {
+async fn mismatch(http: &Http, path: &str, expression: &str, want: &str) -> Option<String> {
     let reply = http.get(&filtered(path, expression)).await;
     let found = if reply.status == 200 {
         listed(&reply.json())
@@ -298,25 +317,25 @@ async fn differs(http: &Http, path: &str, expression: &str, want: &str) -> Optio
 
 #[tokio::test]
 async fn filters() {
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
-    check_on(&agent, RECORDS).await;
+    run_table_on(&agent, RECORDS).await;
     let http = agent.http();
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (expression, want) in SERVICE {
-        wrong.extend(differs(&http, "/v1/catalog/service/web", expression, want).await);
+        failures.extend(mismatch(&http, "/v1/catalog/service/web", expression, want).await);
     }
     for (path, expression, want) in LISTINGS {
-        wrong.extend(differs(&http, path, expression, want).await);
+        failures.extend(mismatch(&http, path, expression, want).await);
     }
-    for expression in NONSENSE {
+    for expression in INVALID {
         let reply = http.get(&filtered("/v1/catalog/service/web", expression)).await;
         let prefix = "Failed to create boolean expression evaluator: ";
-        let placed = is_consul() || reply.text().contains(": at byte ");
-        if reply.status != 500 || !reply.text().starts_with(prefix) || !placed {
-            wrong.push(format!("{expression}: {} {}", reply.status, reply.text()));
+        let has_position = is_consul() || reply.text().contains(": at byte ");
+        if reply.status != 500 || !reply.text().starts_with(prefix) || !has_position {
+            failures.push(format!("{expression}: {} {}", reply.status, reply.text()));
         }
     }
-    assert!(wrong.is_empty(), "{} differ\n{}\n", wrong.len(), wrong.join("\n"));
-    check_on(&agent, ERRORS).await;
+    assert!(failures.is_empty(), "{} differ\n{}\n", failures.len(), failures.join("\n"));
+    run_table_on(&agent, ERRORS).await;
 }

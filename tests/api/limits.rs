@@ -1,5 +1,5 @@
-//! Bounds at the door: what a caller above them is told, that raising them needs no restart, and that
-//! one client does not take what the others need.
+//! Tests of the HTTP API's limits: the response to a client that exceeds them, raising them by a
+//! reload, and that one client can't use up the resources of others.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,21 +9,24 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::harness::{Agent, Shape, beside_others, free_address, is_consul, program, rest, within};
+use crate::harness::{
+    Agent, Role, back_off, beside_others, free_address, is_consul, program, within,
+};
 
-/// How long anything here may take.
+/// The timeout of each step.
 const LIMIT: Duration = Duration::from_secs(10);
 
 fn settings(connections: usize) -> String {
     format!("limits {{ http_max_conns_per_client = {connections} }}")
 }
 
-/// A connection that has got an answer and stays open, or what it got instead.
-async fn kept(agent: &Agent) -> Result<TcpStream, String> {
+/// Opens a connection and sends a request. Returns the open connection on success, otherwise the
+/// error or the response.
+async fn open_connection(agent: &Agent) -> Result<TcpStream, String> {
     let at = (agent.address(), 8500);
     let mut stream = TcpStream::connect(at).await.map_err(|error| error.to_string())?;
-    let asked = stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    asked.map_err(|error| error.to_string())?;
+    let sent = stream.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").await;
+    sent.map_err(|error| error.to_string())?;
     let mut text = Vec::new();
     while !text.ends_with(b"\"\n") && !text.ends_with(b"\"") {
         let mut part = [0; 1024];
@@ -37,30 +40,31 @@ async fn kept(agent: &Agent) -> Result<TcpStream, String> {
     if text.starts_with("HTTP/1.1 200 ") { Ok(stream) } else { Err(text) }
 }
 
-/// As many connections as one address may have; the harness's own are closed by then.
-async fn filled(agent: &Agent, most: usize) -> Vec<TcpStream> {
-    let look = || async {
+/// Opens the maximum number of connections for one address. Retries until the harness's own
+/// connections are closed.
+async fn open_connections(agent: &Agent, most: usize) -> Vec<TcpStream> {
+    let probe = || async {
         let mut streams = Vec::new();
         for _ in 0..most {
-            streams.push(kept(agent).await.ok()?);
+            streams.push(open_connection(agent).await.ok()?);
         }
         Some(streams)
     };
-    within(LIMIT, look).await.expect("every connection within the bound is served")
+    within(LIMIT, probe).await.expect("all connections within the limit are served")
 }
 
 #[tokio::test]
-async fn one_address_has_only_so_many_connections_and_a_reload_raises_them() {
-    let _turn = beside_others().await;
+async fn connections_per_client_are_limited_and_a_reload_raises_the_limit() {
+    let _permit = beside_others().await;
     let folder = TempDir::with_prefix("portolan-test-").expect("a temporary folder");
     let file = folder.path().join("limits.hcl");
     std::fs::write(&file, settings(3)).expect("the file can be written");
-    let mut agent = Agent::new("n1", free_address(), &Shape::Dev, &[]).with_file(&file);
+    let mut agent = Agent::new("n1", free_address(), &Role::Dev, &[]).with_file(&file);
     agent.start();
-    agent.serving().await;
-    let streams = filled(&agent, 3).await;
-    let refused = kept(&agent).await.expect_err("the fourth is refused");
-    // Consul 1.8.7 hangs up without a word; later ones say what we say.
+    agent.wait_until_ready().await;
+    let streams = open_connections(&agent, 3).await;
+    let refused = open_connection(&agent).await.expect_err("the fourth is refused");
+    // Consul 1.8.7 closes the connection without a response. Later versions respond as we do.
     if !is_consul() {
         assert!(refused.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{refused}");
         assert!(refused.contains("\r\nRetry-After: 1\r\n"), "{refused}");
@@ -70,23 +74,23 @@ async fn one_address_has_only_so_many_connections_and_a_reload_raises_them() {
     }
     std::fs::write(&file, settings(4)).expect("the file can be written");
     agent.reload();
-    let look = || async { kept(&agent).await.ok() };
-    within(LIMIT, look).await.expect("the fourth is served after the reload");
+    let probe = || async { open_connection(&agent).await.ok() };
+    within(LIMIT, probe).await.expect("the fourth is served after the reload");
     drop(streams);
 }
 
 #[tokio::test]
-async fn a_head_that_is_too_long_is_refused() {
-    let _turn = beside_others().await;
+async fn oversized_headers_are_refused() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let mut stream = TcpStream::connect((agent.address(), 8500)).await.expect("a connection");
     let head = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Long: ";
     let sent = async {
         stream.write_all(head).await?;
-        // More than Consul takes, which takes more than we.
+        // This exceeds Consul's limit, which is higher than ours.
         stream.write_all(&vec![b'a'; 1100 * 1024]).await
     };
-    // It may be refused, and the connection closed, before all is sent.
+    // The server may refuse the request and close the connection before everything is sent.
     drop(sent.await);
     let mut answer = Vec::new();
     drop(stream.read_to_end(&mut answer).await);
@@ -95,63 +99,70 @@ async fn a_head_that_is_too_long_is_refused() {
     assert!(refused || answer.is_empty(), "{answer}");
 }
 
-/// Who still sends when it is refused reads why, and not that the connection is gone.
+/// A client that is still sending its body receives the refusal, not a connection reset.
 #[tokio::test]
-async fn a_refused_body_is_read_off() {
-    let _turn = beside_others().await;
+async fn a_refused_body_is_drained() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
-    let mut stream = TcpStream::connect((agent.address(), 8500)).await.expect("it listens");
+    let mut stream =
+        TcpStream::connect((agent.address(), 8500)).await.expect("the agent accepts connections");
     let head = b"PUT /v1/kv/large HTTP/1.1\r\nHost: a\r\nContent-Length: 600000\r\n\r\n";
-    stream.write_all(head).await.expect("it takes a head");
+    stream.write_all(head).await.expect("the headers are sent");
     for _ in 0..60 {
-        stream.write_all(&[b'x'; 10_000]).await.expect("it takes the body");
-        rest().await;
+        stream.write_all(&[b'x'; 10_000]).await.expect("the body is sent");
+        back_off().await;
     }
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.expect("it answers");
+    stream.read_to_end(&mut answer).await.expect("the server responds");
     assert!(answer.starts_with(b"HTTP/1.1 413 "), "{}", String::from_utf8_lossy(&answer));
 }
 
-/// Idle connections of clients take none of the files that the store needs.
+/// Idle client connections don't use up the file descriptors that the store needs.
 #[tokio::test]
-async fn idle_connections_leave_files_for_writes() {
-    let _turn = beside_others().await;
+async fn idle_connections_leave_file_descriptors_for_writes() {
+    let _permit = beside_others().await;
     let folder = TempDir::with_prefix("portolan-test-").expect("a temporary folder");
     let limited = folder.path().join("limited");
     let script = format!("#!/bin/sh\nulimit -n 256\nexec '{}' \"$@\"\n", program().display());
     std::fs::write(&limited, script).expect("the file can be written");
     let executable = std::fs::Permissions::from_mode(0o700);
-    std::fs::set_permissions(&limited, executable).expect("it can be made executable");
+    std::fs::set_permissions(&limited, executable).expect("the script can be made executable");
     let agent = Agent::dev_of(limited, &[]).await;
     let mut idle = Vec::new();
     for number in 0..300 {
         let socket = TcpSocket::new_v4().expect("a socket");
         let from = Ipv4Addr::new(127, 0, 0, 10 + u8::try_from(number / 100).expect("a digit"));
-        socket.bind((from, 0).into()).expect("every loopback address is this host's");
-        idle.push(socket.connect((agent.address(), 8500).into()).await.expect("it listens"));
+        socket.bind((from, 0).into()).expect("every loopback address is local");
+        idle.push(
+            socket
+                .connect((agent.address(), 8500).into())
+                .await
+                .expect("the agent accepts connections"),
+        );
     }
     let http = agent.http();
     for number in 0..20 {
-        http.done(&format!("/v1/kv/large/{number}"), &"x".repeat(500_000)).await;
+        http.put_ok(&format!("/v1/kv/large/{number}"), &"x".repeat(500_000)).await;
     }
     assert_eq!(http.get("/v1/kv/large/?keys").await.status, 200);
     drop(idle);
 }
 
-/// Answers in full, whatever it takes to make them: large, packed, chosen by a pattern.
+/// Large responses are complete: plain, compressed and raw.
 #[tokio::test]
-async fn large_answers_are_whole() {
-    let _turn = beside_others().await;
+async fn large_responses_are_complete() {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     for number in 0..3 {
-        http.done(&format!("/v1/kv/large/{number}"), &"x".repeat(500_000)).await;
+        http.put_ok(&format!("/v1/kv/large/{number}"), &"x".repeat(500_000)).await;
     }
     let plain = http.get("/v1/kv/large/?recurse").await;
     assert_eq!(plain.text().matches('{').count(), 3);
     assert!(plain.body.len() > 2_000_000 && plain.body.ends_with(b"}]"), "{}", plain.body.len());
-    let asked = [("accept-encoding", "gzip")];
-    let packed = http.send("GET", "/v1/kv/large/?recurse", &asked, "").await.expect("an answer");
+    let headers = [("accept-encoding", "gzip")];
+    let packed =
+        http.send("GET", "/v1/kv/large/?recurse", &headers, "").await.expect("the server responds");
     let mut unpacked = Vec::new();
     let mut reader = flate2::read::GzDecoder::new(packed.body.as_slice());
     std::io::Read::read_to_end(&mut reader, &mut unpacked).expect("gzip");

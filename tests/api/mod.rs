@@ -1,8 +1,10 @@
-//! The doors, by table: request → status, headers and body, a file for each section of the API.
+//! Table-driven tests of the HTTP API and the DNS server, with one file for each section of the
+//! API.
 //!
-//! Every table starts a single node of its own and runs its rows in order against it. The rows
-//! say what we answer; where the real Consul 1.8.7 is known to answer otherwise, the row says
-//! that too, and the table is judged by it when `PORTOLAN_TEST_BINARY` is the real Consul.
+//! A row is a request with its expected status, headers and body. Every table starts a single node
+//! and runs its rows in order; see `table.rs`. Where the real Consul 1.8.7 is known to respond
+//! differently, the row also has Consul's response. That one is expected when
+//! `PORTOLAN_TEST_BINARY` is the real Consul.
 
 mod access;
 mod agent;

@@ -1,5 +1,5 @@
-//! The runner of the tables: sends a row's request, compares what came back, reports all that
-//! differs at once.
+//! Runs the tables: it sends each row's request, compares the response, and reports all mismatches
+//! together.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +7,36 @@ use serde_json::Value;
 
 use crate::harness::{Agent, Http, Reply, beside_others, is_consul};
 
-/// What the body has to be. Names in braces stand for values kept by earlier rows.
+/// The expected body. `{name}` is replaced by a value that an earlier row saved.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Want {
-    /// Whatever it is.
+pub(super) enum Expected {
+    /// Any body.
     Any,
-    /// No bytes at all.
+    /// An empty body.
     Empty,
     /// Exactly this text.
     Is(&'static str),
-    /// Text that begins like this.
+    /// Text with this prefix.
     Starts(&'static str),
-    /// This JSON and no field more. `"*"` stands for any value, `"#"` for any number above
-    /// zero, and a field whose name ends in `?` may be missing.
+    /// This JSON, without extra fields. `"*"` matches any value, `"#"` matches any positive number,
+    /// and a field whose name ends in `?` is optional.
     Json(&'static str),
-    /// This JSON, where objects may have further fields.
+    /// Like `Json`, but objects may have extra fields.
     Like(&'static str),
 }
 
-/// A request and what has to come back.
+/// A request and its expected response.
 pub(super) struct Row {
     title: &'static str,
     method: &'static str,
     path: &'static str,
     body: &'static str,
-    sent: &'static [(&'static str, &'static str)],
+    request_headers: &'static [(&'static str, &'static str)],
     status: u16,
-    want: Want,
-    consul: Option<(u16, Want)>,
+    body_pattern: Expected,
+    consul: Option<(u16, Expected)>,
     headers: &'static [(&'static str, &'static str)],
-    keep: &'static [(&'static str, &'static str)],
+    save: &'static [(&'static str, &'static str)],
 }
 
 const fn row(title: &'static str, method: &'static str, path: &'static str) -> Row {
@@ -45,31 +45,31 @@ const fn row(title: &'static str, method: &'static str, path: &'static str) -> R
         method,
         path,
         body: "",
-        sent: &[],
+        request_headers: &[],
         status: 200,
-        want: Want::Any,
+        body_pattern: Expected::Any,
         consul: None,
         headers: &[],
-        keep: &[],
+        save: &[],
     }
 }
 
-/// A reading request.
+/// A GET request.
 pub(super) const fn get(title: &'static str, path: &'static str) -> Row {
     row(title, "GET", path)
 }
 
-/// A writing request with a body.
+/// A PUT request with a body.
 pub(super) const fn put(title: &'static str, path: &'static str, body: &'static str) -> Row {
     Row { body, ..row(title, "PUT", path) }
 }
 
-/// A request that makes something, with a body.
+/// A POST request with a body.
 pub(super) const fn post(title: &'static str, path: &'static str, body: &'static str) -> Row {
     Row { body, ..row(title, "POST", path) }
 }
 
-/// A deleting request.
+/// A DELETE request.
 pub(super) const fn delete(title: &'static str, path: &'static str) -> Row {
     row(title, "DELETE", path)
 }
@@ -80,104 +80,118 @@ pub(super) const fn other(title: &'static str, method: &'static str, path: &'sta
 }
 
 impl Row {
-    /// What has to come back.
-    pub(super) const fn gives(self, status: u16, want: Want) -> Self {
-        Self { status, want, ..self }
+    /// Sets the expected status and body.
+    pub(super) const fn returns(self, status: u16, body_pattern: Expected) -> Self {
+        Self { status, body_pattern, ..self }
     }
 
-    /// What the real Consul 1.8.7 gives instead, where we go with later versions or do better.
-    pub(super) const fn consul(self, status: u16, want: Want) -> Self {
-        Self { consul: Some((status, want)), ..self }
+    /// Sets the response of the real Consul 1.8.7, for cases where we follow later versions or
+    /// improve on it.
+    pub(super) const fn consul_returns(self, status: u16, body_pattern: Expected) -> Self {
+        Self { consul: Some((status, body_pattern)), ..self }
     }
 
-    /// Headers to send.
-    pub(super) const fn sending(self, sent: &'static [(&'static str, &'static str)]) -> Self {
-        Self { sent, ..self }
+    /// Sets the request headers.
+    pub(super) const fn with_headers(
+        self,
+        request_headers: &'static [(&'static str, &'static str)],
+    ) -> Self {
+        Self { request_headers, ..self }
     }
 
-    /// Headers that have to come back, names in lower case: `*` is any value, `-` none at all.
-    pub(super) const fn with(self, headers: &'static [(&'static str, &'static str)]) -> Self {
+    /// Sets the expected headers, with names in lower case. `*` matches any value, and `-` means
+    /// that the header is absent.
+    pub(super) const fn returns_headers(
+        self,
+        headers: &'static [(&'static str, &'static str)],
+    ) -> Self {
         Self { headers, ..self }
     }
 
-    /// Keeps values of the JSON that came back: name, and JSON pointer.
-    pub(super) const fn keeps(self, keep: &'static [(&'static str, &'static str)]) -> Self {
-        Self { keep, ..self }
+    /// Saves values of the JSON response for later rows. Each pair is a name and a JSON pointer.
+    pub(super) const fn saves(self, save: &'static [(&'static str, &'static str)]) -> Self {
+        Self { save, ..self }
     }
 }
 
 /// Values that later rows refer to, by name.
-pub(super) type Kept = BTreeMap<String, String>;
+pub(super) type Saved = BTreeMap<String, String>;
 
 /// Starts a node and runs the rows against it, in order.
-pub(super) async fn check(rows: &[Row]) {
-    let _turn = beside_others().await;
+pub(super) async fn run_table(rows: &[Row]) {
+    let _permit = beside_others().await;
     let agent = Agent::dev().await;
-    check_on(&agent, rows).await;
+    run_table_on(&agent, rows).await;
 }
 
 /// Runs the rows against a running node, in order.
-pub(super) async fn check_on(agent: &Agent, rows: &[Row]) {
+pub(super) async fn run_table_on(agent: &Agent, rows: &[Row]) {
     let http = agent.http();
-    let mut kept = Kept::from([("ip".to_owned(), agent.address().to_string())]);
-    let mut wrong = Vec::new();
+    let mut saved = Saved::from([("ip".to_owned(), agent.address().to_string())]);
+    let mut failures = Vec::new();
     for row in rows {
-        if let Err(what) = try_row(&http, row, &mut kept).await {
-            wrong.push(format!("{} ({} {}): {what}", row.title, row.method, row.path));
+        if let Err(what) = try_row(&http, row, &mut saved).await {
+            failures.push(format!("{} ({} {}): {what}", row.title, row.method, row.path));
         }
     }
-    let (failed, all) = (wrong.len(), rows.len());
-    assert!(wrong.is_empty(), "{failed} of {all} rows differ\n{}\n", wrong.join("\n"));
+    let (failed, all) = (failures.len(), rows.len());
+    assert!(failures.is_empty(), "{failed} of {all} rows differ\n{}\n", failures.join("\n"));
 }
 
-async fn try_row(http: &Http, row: &Row, kept: &mut Kept) -> Result<(), String> {
-    let path = filled(row.path, kept);
-    let body = filled(row.body, kept);
-    let sent = http.send(row.method, &path, row.sent, &body).await;
+async fn try_row(http: &Http, row: &Row, saved: &mut Saved) -> Result<(), String> {
+    let path = substitute(row.path, saved);
+    let body = substitute(row.body, saved);
+    let sent = http.send(row.method, &path, row.request_headers, &body).await;
     let reply = sent.map_err(|error| format!("no reply: {error}"))?;
-    let (status, want) = row.consul.filter(|_| is_consul()).unwrap_or((row.status, row.want));
+    let (status, body_pattern) =
+        row.consul.filter(|_| is_consul()).unwrap_or((row.status, row.body_pattern));
     if reply.status != status {
         return Err(format!("status {}, not {status}: {}", reply.status, reply.text()));
     }
-    fits(&reply, want, kept)?;
+    match_body(&reply, body_pattern, saved)?;
     for (name, value) in row.headers {
-        header_fits(&reply, name, value)?;
+        match_header(&reply, name, value)?;
     }
-    for (name, pointer) in row.keep {
+    for (name, pointer) in row.save {
         let json = reply.json();
         let value = json.pointer(pointer).ok_or_else(|| format!("nothing at {pointer}"))?;
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        kept.insert((*name).to_owned(), text);
+        saved.insert((*name).to_owned(), text);
     }
     Ok(())
 }
 
-fn filled(text: &str, kept: &Kept) -> String {
-    kept.iter()
+fn substitute(text: &str, saved: &Saved) -> String {
+    saved
+        .iter()
         .fold(text.to_owned(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value))
 }
 
-fn header_fits(reply: &Reply, name: &str, value: &str) -> Result<(), String> {
-    let there = reply.header(name);
+fn match_header(reply: &Reply, name: &str, value: &str) -> Result<(), String> {
+    let actual = reply.header(name);
     let fits = match value {
-        "*" => there.is_some(),
-        "-" => there.is_none(),
-        _ => there == Some(value),
+        "*" => actual.is_some(),
+        "-" => actual.is_none(),
+        _ => actual == Some(value),
     };
-    if fits { Ok(()) } else { Err(format!("header {name} is {there:?}, not {value:?}")) }
+    if fits { Ok(()) } else { Err(format!("header {name} is {actual:?}, not {value:?}")) }
 }
 
-fn fits(reply: &Reply, want: Want, kept: &Kept) -> Result<(), String> {
+fn match_body(reply: &Reply, body_pattern: Expected, saved: &Saved) -> Result<(), String> {
     let text = String::from_utf8_lossy(&reply.body).into_owned();
-    let ok = match want {
-        Want::Any => true,
-        Want::Empty => text.is_empty(),
-        Want::Is(wanted) => text == filled(wanted, kept),
-        Want::Starts(wanted) => text.starts_with(&filled(wanted, kept)),
-        Want::Json(wanted) => return json_fits(&text, &filled(wanted, kept), Fields::Exactly),
-        Want::Like(wanted) => return json_fits(&text, &filled(wanted, kept), Fields::AtLeast),
+    let ok = match body_pattern {
+        Expected::Any => true,
+        Expected::Empty => text.is_empty(),
+        Expected::Is(expected) => text == substitute(expected, saved),
+        Expected::Starts(expected) => text.starts_with(&substitute(expected, saved)),
+        Expected::Json(expected) => {
+            return match_json(&text, &substitute(expected, saved), Fields::Exactly);
+        }
+        Expected::Like(expected) => {
+            return match_json(&text, &substitute(expected, saved), Fields::AtLeast);
+        }
     };
-    if ok { Ok(()) } else { Err(format!("body {text:?}, not {want:?}")) }
+    if ok { Ok(()) } else { Err(format!("body {text:?}, not {body_pattern:?}")) }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -186,43 +200,44 @@ enum Fields {
     AtLeast,
 }
 
-fn json_fits(text: &str, wanted: &str, fields: Fields) -> Result<(), String> {
-    let there: Value =
+fn match_json(text: &str, expected: &str, fields: Fields) -> Result<(), String> {
+    let actual: Value =
         serde_json::from_str(text).map_err(|error| format!("not JSON ({error}): {text:?}"))?;
-    let wanted: Value =
-        serde_json::from_str(wanted).unwrap_or_else(|error| panic!("row: {error}: {wanted}"));
-    value_fits("", &there, &wanted, fields).map_err(|what| format!("{what} in {there}"))
+    let expected: Value =
+        serde_json::from_str(expected).unwrap_or_else(|error| panic!("row: {error}: {expected}"));
+    match_value("", &actual, &expected, fields).map_err(|what| format!("{what} in {actual}"))
 }
 
-fn value_fits(at: &str, there: &Value, wanted: &Value, fields: Fields) -> Result<(), String> {
-    match (there, wanted) {
+fn match_value(at: &str, actual: &Value, expected: &Value, fields: Fields) -> Result<(), String> {
+    match (actual, expected) {
         (_, Value::String(any)) if any == "*" => Ok(()),
         (Value::Number(number), Value::String(any)) if any == "#" => {
             let above = number.as_u64().is_some_and(|number| number > 0);
             if above { Ok(()) } else { Err(format!("{at} is {number}")) }
         }
-        (Value::Array(there), Value::Array(wanted)) if there.len() == wanted.len() => {
-            let mut pairs = there.iter().zip(wanted).enumerate();
-            pairs.try_for_each(|(nth, (a, b))| value_fits(&format!("{at}/{nth}"), a, b, fields))
+        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
+            let mut pairs = actual.iter().zip(expected).enumerate();
+            pairs.try_for_each(|(nth, (a, b))| match_value(&format!("{at}/{nth}"), a, b, fields))
         }
-        (Value::Object(there), Value::Object(wanted)) => {
-            for (name, value) in wanted {
+        (Value::Object(actual), Value::Object(expected)) => {
+            for (name, value) in expected {
                 let optional = name.ends_with('?');
                 let name = name.trim_end_matches('?');
-                match there.get(name) {
-                    Some(found) => value_fits(&format!("{at}/{name}"), found, value, fields)?,
+                match actual.get(name) {
+                    Some(found) => match_value(&format!("{at}/{name}"), found, value, fields)?,
                     None if optional => {}
                     None => return Err(format!("{at}/{name} is missing")),
                 }
             }
-            let known =
-                |name: &str| wanted.contains_key(name) || wanted.contains_key(&format!("{name}?"));
-            match there.keys().find(|name| fields == Fields::Exactly && !known(name)) {
-                Some(extra) => Err(format!("{at}/{extra} is one too many")),
+            let known = |name: &str| {
+                expected.contains_key(name) || expected.contains_key(&format!("{name}?"))
+            };
+            match actual.keys().find(|name| fields == Fields::Exactly && !known(name)) {
+                Some(extra) => Err(format!("{at}/{extra} is unexpected")),
                 None => Ok(()),
             }
         }
-        _ if there == wanted => Ok(()),
-        _ => Err(format!("{at} is {there}, not {wanted}")),
+        _ if actual == expected => Ok(()),
+        _ => Err(format!("{at} is {actual}, not {expected}")),
     }
 }

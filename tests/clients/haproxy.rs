@@ -1,4 +1,5 @@
-//! HAProxy follows our SRV records: servers come, get their weights, and go.
+//! Tests that HAProxy follows our SRV records: it adds servers, updates their weights, and removes
+//! them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,9 +13,9 @@ use tokio::process::Command;
 use super::program::{Program, find};
 use crate::harness::{Cluster, Http, beside_others, is_consul, skip, until, within};
 
-/// HAProxy asks every 500 ms here, of each server in turn.
+/// HAProxy is configured to query every 500 ms, and uses our servers in turn.
 const SEEN_LIMIT: Duration = Duration::from_secs(30);
-/// `srv_op_state` of a server that takes connections.
+/// The `srv_op_state` of a backend server that accepts connections.
 const RUNNING: &str = "2";
 
 fn settings(cluster: &Cluster, folder: &Path) -> String {
@@ -34,13 +35,13 @@ fn settings(cluster: &Cluster, folder: &Path) -> String {
     )
 }
 
-/// `address:port` → weight of the servers that HAProxy uses.
-async fn followed(socket: &Path) -> std::io::Result<BTreeMap<String, u32>> {
+/// Returns the weight of each backend server that HAProxy uses, by `address:port`.
+async fn backends(socket: &Path) -> std::io::Result<BTreeMap<String, u32>> {
     let mut stream = UnixStream::connect(socket).await?;
     stream.write_all(b"show servers state web\n").await?;
     let mut text = String::new();
     stream.read_to_string(&mut text).await?;
-    // A version, the names of the columns, a line for each server.
+    // The output has a version, then the column names, then a line for each server.
     let mut lines = text.lines().skip(1).map(|line| line.split(' ').collect::<Vec<_>>());
     let head = lines.next().unwrap_or_default();
     let row = |words: Vec<&str>| {
@@ -52,16 +53,16 @@ async fn followed(socket: &Path) -> std::io::Result<BTreeMap<String, u32>> {
     Ok(lines.filter(|words| words.len() > 1).filter_map(row).collect())
 }
 
-async fn has(socket: &Path, what: &str, want: &[(&str, u32)]) {
+async fn expect_backends(socket: &Path, what: &str, want: &[(&str, u32)]) {
     let want: BTreeMap<String, u32> =
         want.iter().map(|(address, weight)| ((*address).to_owned(), *weight)).collect();
-    let look = || async { followed(socket).await.ok().filter(|seen| *seen == want) };
-    let seen = within(SEEN_LIMIT, look).await;
-    let now = followed(socket).await;
-    assert!(seen.is_some(), "{what}: HAProxy follows {now:?}, not {want:?}");
+    let probe = || async { backends(socket).await.ok().filter(|seen| *seen == want) };
+    let seen = within(SEEN_LIMIT, probe).await;
+    let now = backends(socket).await;
+    assert!(seen.is_some(), "{what}: HAProxy uses {now:?}, not {want:?}");
 }
 
-/// HAProxy takes an SRV weight as a 256th of itself, at least 1.
+/// Registers an instance. HAProxy divides an SRV weight by 256, with a minimum of 1.
 async fn register(http: &Http, at: u16, weight: u16, status: &str) {
     let body = format!(
         "{{\"Node\":\"h{at}\",\"Address\":\"10.2.0.{at}\",\
@@ -80,9 +81,9 @@ async fn haproxy_follows_srv_records() {
         let why = "no HAProxy here (tests/peers/get --clients)";
         return skip("haproxy_follows_srv_records", why);
     };
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
-    let servers = cluster.https();
+    let servers = cluster.http_clients();
     let folder = TempDir::with_prefix("portolan-client-").expect("a temporary folder");
     let socket = folder.path().join("admin");
     let _program = Program::start_in("haproxy", folder, |folder| {
@@ -96,21 +97,31 @@ async fn haproxy_follows_srv_records() {
 
     register(&servers[0], 1, 10, "passing").await;
     register(&servers[1], 2, 20, "passing").await;
-    has(&socket, "two servers with their weights", &[(one, 10), (two, 20)]).await;
+    expect_backends(&socket, "two servers with their weights", &[(one, 10), (two, 20)]).await;
     register(&servers[2], 3, 30, "passing").await;
     register(&servers[0], 1, 10, "critical").await;
-    has(&socket, "a new one, a critical one less", &[(two, 20), (three, 30)]).await;
+    expect_backends(
+        &socket,
+        "one server is added and a critical one is removed",
+        &[(two, 20), (three, 30)],
+    )
+    .await;
     register(&servers[1], 2, 20, "warning").await;
-    has(&socket, "the weight of a warning", &[(two, 1), (three, 30)]).await;
+    expect_backends(&socket, "the weight of a warning", &[(two, 1), (three, 30)]).await;
     let leader = cluster.leader().await;
     cluster.servers[leader].kill().await;
     let alive = (leader + 1) % servers.len();
-    until("writes go on", SEEN_LIMIT, || async {
+    until("writes succeed again", SEEN_LIMIT, || async {
         let gone = "{\"Node\":\"h3\",\"ServiceID\":\"web\"}";
         let reply = servers[alive].try_put("/v1/catalog/deregister", gone).await.ok()?;
         (reply.text() == "true").then_some(())
     })
     .await;
     register(&servers[alive], 1, 10, "passing").await;
-    has(&socket, "one back and one gone, our leader dead", &[(one, 10), (two, 1)]).await;
+    expect_backends(
+        &socket,
+        "one server returns and one is removed after our leader is killed",
+        &[(one, 10), (two, 1)],
+    )
+    .await;
 }

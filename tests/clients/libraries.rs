@@ -1,4 +1,5 @@
-//! Client libraries of Python and Node, unmodified: their common verbs against each server.
+//! Runs the common calls of unmodified Python and Node client libraries against the leader and a
+//! follower.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -13,7 +14,7 @@ const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 /// How long one script may take.
 const LIMIT: Duration = Duration::from_mins(2);
 
-/// A library: what runs its script, and the script.
+/// A client library, with its interpreter and its test script.
 struct Library {
     name: &'static str,
     interpreter: PathBuf,
@@ -34,7 +35,7 @@ impl Library {
         Self { name, interpreter, script: "verbs.js", modules }
     }
 
-    fn is_here(&self) -> bool {
+    fn is_installed(&self) -> bool {
         self.interpreter == Path::new("node") || self.interpreter.exists()
     }
 
@@ -47,36 +48,37 @@ impl Library {
             .stdin(Stdio::null())
             .kill_on_drop(true);
         let ended = tokio::time::timeout(LIMIT, command.output()).await;
-        let ended = ended.unwrap_or_else(|_| panic!("{} does not end", self.name));
+        let ended = ended.unwrap_or_else(|_| panic!("{} timed out", self.name));
         let ended = ended.expect("the interpreter starts");
         let (out, err) =
             (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-        let well = ended.status.success() && out.trim() == "all as it should be";
-        assert!(well, "{} at {}: {out}{err}", self.name, server.name());
+        let passed = ended.status.success() && out.trim() == "all checks passed";
+        assert!(passed, "{} at {}: {out}{err}", self.name, server.name());
     }
 }
 
 #[tokio::test]
-async fn client_libraries_run_their_common_verbs() {
+async fn client_libraries_run_their_common_calls() {
     let libraries = [
         Library::python("python-consul==1.1.0"),
         Library::python("py-consul==1.8.0"),
         Library::node("consul@2.0.1"),
     ];
-    let (here, missing): (Vec<_>, Vec<_>) = libraries.iter().partition(|one| one.is_here());
+    let (installed, missing): (Vec<_>, Vec<_>) =
+        libraries.iter().partition(|one| one.is_installed());
     for one in &missing {
         let why = format!("{} not fetched (tests/peers/get --clients)", one.name);
-        skip("client_libraries_run_their_common_verbs", &why);
+        skip("client_libraries_run_their_common_calls", &why);
     }
-    if here.is_empty() || is_consul() {
+    if installed.is_empty() || is_consul() {
         return;
     }
-    let _turn = beside_others().await;
+    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await[0];
     for at in [leader, follower] {
-        for library in &here {
+        for library in &installed {
             library.run(&cluster.servers[at]).await;
         }
     }

@@ -1,7 +1,8 @@
-//! Programs and libraries that were written for Consul, unmodified, against three of our servers.
+//! Runs unmodified programs and libraries that were written for Consul against three of our
+//! servers.
 //!
-//! `tests/peers/get --clients` installs them. Each test says loudly that it was skipped where its
-//! program is missing.
+//! `tests/peers/get --clients` installs them. A test whose program is missing is reported as
+//! skipped.
 
 mod haproxy;
 mod libraries;

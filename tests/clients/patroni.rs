@@ -1,4 +1,5 @@
-//! Patroni 3 with our servers as its Consul: one leader at a time, through kills on both sides.
+//! Runs Patroni 3 with our servers as its Consul. There must never be two primaries, even when our
+//! leader and its primary are killed.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,9 +14,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::program::{Program, find};
 use crate::harness::{Cluster, Http, beside_few, free_address, is_consul, skip, until};
 
-/// A database is made, or copied from the leader, and started.
+/// How long it may take to create a database, or copy it from the primary, and start it.
 const READY_LIMIT: Duration = Duration::from_mins(2);
-/// Patroni's session ends two TTLs of 10 s after the last renewal; then the others race.
+/// Patroni's session expires two TTLs of 10 s after its last renewal. Then the other members
+/// compete for the lock.
 const FAILOVER_LIMIT: Duration = Duration::from_mins(1);
 const SAMPLE: Duration = Duration::from_millis(100);
 
@@ -54,7 +56,7 @@ impl Member {
         )
     }
 
-    /// Starts it as the user `postgres`, for a database refuses to run as root.
+    /// Starts Patroni as the user `postgres`, because PostgreSQL refuses to run as root.
     fn start_in(&mut self, folder: TempDir) {
         let program = Program::start_in(&self.name, folder, |folder| {
             let settings = folder.join("patroni.yml");
@@ -74,44 +76,45 @@ impl Member {
     }
 
     async fn kill(&mut self) -> TempDir {
-        self.program.take().expect("it runs").kill().await
+        self.program.take().expect("the process is running").kill().await
     }
 
     fn http(&self) -> Http {
         Http::with_limit(SocketAddr::from((self.address, 8008)), Duration::from_secs(2))
     }
 
-    /// Whether its REST door says yes at this path.
-    async fn says(&self, path: &str) -> bool {
+    /// Whether Patroni's REST API responds with 200 at this path.
+    async fn responds_ok(&self, path: &str) -> bool {
         self.http().try_get(path).await.is_ok_and(|reply| reply.status == 200)
     }
 }
 
-/// Asks every member again and again whether it is the primary; two at a time are a split brain.
-async fn watch_primaries(doors: Vec<Http>, go_on: &AtomicBool) -> Vec<usize> {
+/// Samples how many members are primary, and returns the number of samples for each count. Two at
+/// once are a split brain.
+async fn watch_primaries(clients: Vec<Http>, running: &AtomicBool) -> Vec<usize> {
     let mut ticks = interval(SAMPLE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut at_once = vec![0; doors.len() + 1];
-    while go_on.load(Ordering::Relaxed) {
+    let mut histogram = vec![0; clients.len() + 1];
+    while running.load(Ordering::Relaxed) {
         ticks.tick().await;
-        let asked = doors.iter().map(|door| async {
-            door.try_get("/primary").await.is_ok_and(|reply| reply.status == 200)
+        let responses = clients.iter().map(|client| async {
+            client.try_get("/primary").await.is_ok_and(|reply| reply.status == 200)
         });
-        let primaries = join_all(asked).await.into_iter().filter(|yes| *yes).count();
-        at_once[primaries] += 1;
+        let primaries = join_all(responses).await.into_iter().filter(|yes| *yes).count();
+        histogram[primaries] += 1;
     }
-    at_once
+    histogram
 }
 
 #[tokio::test]
-async fn patroni_fails_over_and_never_shows_two_leaders() {
-    let test = "patroni_fails_over_and_never_shows_two_leaders";
+async fn patroni_fails_over_and_never_has_two_primaries() {
+    let test = "patroni_fails_over_and_never_has_two_primaries";
     if find("patroni").is_none() || find("initdb").is_none() || is_consul() {
         return skip(test, "no Patroni or PostgreSQL 15 here (tests/peers/get --clients)");
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
-    // No member's own server is the one that is killed: Patroni takes a single address.
+    // Patroni accepts only one address, so the members use followers, which are not killed.
     let others = cluster.followers().await;
     let consul = |at: usize| cluster.servers[others[at % others.len()]].address();
     let mut members: Vec<Member> =
@@ -119,23 +122,27 @@ async fn patroni_fails_over_and_never_shows_two_leaders() {
     for member in &mut members {
         member.start();
     }
-    let go_on = AtomicBool::new(true);
-    let doors = members.iter().map(Member::http).collect();
-    let story = async {
-        through_two_deaths(&mut cluster, &mut members).await;
-        go_on.store(false, Ordering::Relaxed);
+    let running = AtomicBool::new(true);
+    let clients = members.iter().map(Member::http).collect();
+    let scenario = async {
+        kill_leader_then_primary(&mut cluster, &mut members).await;
+        running.store(false, Ordering::Relaxed);
     };
-    let (at_once, ()) = tokio::join!(watch_primaries(doors, &go_on), story);
-    eprintln!("patroni: samples with 0, 1, 2, 3 primaries: {at_once:?}");
-    assert!(at_once[1] > 0 && at_once[2..].iter().all(|samples| *samples == 0), "{at_once:?}");
+    let (histogram, ()) = tokio::join!(watch_primaries(clients, &running), scenario);
+    eprintln!("patroni: samples with 0, 1, 2, 3 primaries: {histogram:?}");
+    assert!(
+        histogram[1] > 0 && histogram[2..].iter().all(|samples| *samples == 0),
+        "{histogram:?}"
+    );
 }
 
-/// Our leader dies, and Patroni's primary stays; then that dies, and another takes over.
-async fn through_two_deaths(cluster: &mut Cluster, members: &mut [Member]) {
+/// Kills our leader, which must not affect Patroni's primary. Then kills the primary, and another
+/// member must take over.
+async fn kill_leader_then_primary(cluster: &mut Cluster, members: &mut [Member]) {
     let (leading, others) = (cluster.leader().await, cluster.followers().await);
     let (first, _) = until("a primary", READY_LIMIT, || primary(members, None)).await;
     for member in members.iter() {
-        let replica = || async { member.says("/health").await.then_some(()) };
+        let replica = || async { member.responds_ok("/health").await.then_some(()) };
         until(&format!("{} runs", member.name), READY_LIMIT, replica).await;
     }
     let key = cluster.servers[others[0]].http().get("/v1/kv/service/fleet/leader?raw").await;
@@ -147,38 +154,42 @@ async fn through_two_deaths(cluster: &mut Cluster, members: &mut [Member]) {
         (reply.text() == "true").then_some(())
     })
     .await;
-    eprintln!("patroni: our leader was killed; writes went on after {took:?}");
-    let before = store_seen(&members[first]).await;
-    until("the primary goes on with its lease", FAILOVER_LIMIT, || async {
-        (store_seen(&members[first]).await > before).then_some(())
+    eprintln!("patroni: our leader was killed; writes resumed after {took:?}");
+    let before = last_store_contact(&members[first]).await;
+    until("the primary renews its lease", FAILOVER_LIMIT, || async {
+        (last_store_contact(&members[first]).await > before).then_some(())
     })
     .await;
-    assert_eq!(primary(members, None).await, Some(first), "our failover is none of Patroni's");
+    assert_eq!(
+        primary(members, None).await,
+        Some(first),
+        "our failover causes no Patroni failover"
+    );
 
     let folder = members[first].kill().await;
     let (second, took) =
         until("another primary", FAILOVER_LIMIT, || primary(members, Some(first))).await;
     eprintln!(
-        "patroni: {} killed; {} led {took:?} later",
+        "patroni: {} killed; {} was primary {took:?} later",
         members[first].name, members[second].name
     );
     members[first].start_in(folder);
     let (again, what) = (&members[first], "the old primary comes back as a replica");
-    until(what, READY_LIMIT, || async { again.says("/replica").await.then_some(()) }).await;
+    until(what, READY_LIMIT, || async { again.responds_ok("/replica").await.then_some(()) }).await;
 }
 
-/// The place of the one member that says it is the primary, `but` left out.
-async fn primary(members: &[Member], but: Option<usize>) -> Option<usize> {
+/// Returns the index of a member that reports to be the primary, ignoring `except`.
+async fn primary(members: &[Member], except: Option<usize>) -> Option<usize> {
     for (at, member) in members.iter().enumerate() {
-        if Some(at) != but && member.says("/primary").await {
+        if Some(at) != except && member.responds_ok("/primary").await {
             return Some(at);
         }
     }
     None
 }
 
-/// When a member last had an answer from its store, in seconds since 1970, as it says itself.
-async fn store_seen(member: &Member) -> Option<u64> {
+/// Returns when a member last reached its store, in seconds since 1970, as it reports it.
+async fn last_store_contact(member: &Member) -> Option<u64> {
     let reply = member.http().try_get("/patroni").await.ok()?;
     reply.json()["dcs_last_seen"].as_u64()
 }

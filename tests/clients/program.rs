@@ -1,4 +1,4 @@
-//! A foreign program as a child of a test: where it lies, its folder, its output, its end.
+//! Runs a third-party program as a child of a test, with a folder and an output file of its own.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -7,21 +7,21 @@ use std::process::{Command as Blocking, Stdio};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-/// Where Debian puts programs that are not for every user's path.
+/// The folders in which programs are searched. Debian puts some outside the usual `PATH`.
 const FOLDERS: [&str; 4] =
     ["/usr/local/bin", "/usr/bin", "/usr/sbin", "/usr/lib/postgresql/15/bin"];
 /// How many of the last lines of an output are shown when a test fails.
 const LINES_SHOWN: usize = 40;
-/// Files with the numbers of processes that outlive who started them: PostgreSQL goes on without
-/// Patroni, in a session of its own. SIGQUIT ends it at once.
-const NUMBERS: [&str; 1] = ["data/postmaster.pid"];
+/// The pid files of processes that outlive their parent. PostgreSQL keeps running without Patroni,
+/// in a session of its own; SIGQUIT stops it at once.
+const PID_FILES: [&str; 1] = ["data/postmaster.pid"];
 
-/// Where a program lies, if it is installed.
+/// Returns the path of a program, if it is installed.
 pub(super) fn find(name: &str) -> Option<PathBuf> {
     FOLDERS.iter().map(|folder| Path::new(folder).join(name)).find(|path| path.exists())
 }
 
-/// A running program; killed, with all that it started, when dropped.
+/// A running program. Dropping it kills the program and all its children.
 pub(super) struct Program {
     name: String,
     child: Child,
@@ -29,8 +29,7 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Starts it in a process group of its own, in this folder; `make` gets the folder and gives
-    /// the command.
+    /// Starts a program in its own process group. `make` builds the command for the given folder.
     pub(super) fn start_in(
         name: &str,
         folder: TempDir,
@@ -41,7 +40,7 @@ impl Program {
         let mut command = make(folder.path());
         command
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
+            .stdout(log.try_clone().expect("the file handle can be cloned"))
             .stderr(log)
             .process_group(0)
             .kill_on_drop(true);
@@ -49,12 +48,12 @@ impl Program {
         Self { name: name.into(), child, folder }
     }
 
-    /// What it has printed so far.
+    /// Returns the program's output so far.
     pub(super) fn output(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("output")).unwrap_or_default()
     }
 
-    /// Kills it and all of its process group at once (SIGKILL); gives back its folder.
+    /// Kills the program's process group with SIGKILL, and returns its folder.
     pub(super) async fn kill(mut self) -> TempDir {
         self.kill_group();
         self.child.wait().await.expect("the child can be waited for");
@@ -68,10 +67,10 @@ impl Program {
         }
     }
 
-    /// Ends what it started outside of its process group and wrote the number of into a file of
-    /// its folder, as the first line. For a program that does not run any more.
+    /// Stops the children that run outside the process group, by the first line of their pid files.
+    /// Call it after the program has ended.
     fn end_children(&self) {
-        for file in NUMBERS {
+        for file in PID_FILES {
             let text = std::fs::read_to_string(self.folder.path().join(file)).unwrap_or_default();
             if let Some(id) = text.lines().next().and_then(|line| line.parse::<u32>().ok()) {
                 signal("QUIT", &id.to_string());
@@ -80,8 +79,8 @@ impl Program {
     }
 }
 
-/// Sends a signal to a process, or to a group of them where its number is negative; who is gone
-/// already needs none.
+/// Sends a signal to a process, or to a process group if the id is negative. A process that has
+/// already exited is not an error.
 fn signal(name: &str, to: &str) {
     let sent = Blocking::new("sh").args(["-c", &format!("kill -{name} {to}")]).status();
     sent.expect("sh starts");

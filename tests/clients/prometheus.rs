@@ -1,7 +1,9 @@
-//! Prometheus finds its targets in our catalog (`consul_sd_configs`) and drops them again; so does
-//! vmagent, which takes the same configuration and has a client of Consul of its own.
+//! Tests that Prometheus discovers targets in our catalog (`consul_sd_configs`) and drops them
+//! again. The same test runs with vmagent, which reads the same configuration but has its own
+//! Consul client.
 //!
-//! Debian builds Prometheus without that since Consul left it; 2.24 is the last that has it.
+//! Debian builds Prometheus without this discovery since it dropped Consul; 2.24 is the last
+//! version that has it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,11 +19,11 @@ use crate::harness::{Cluster, Http, beside_others, free_address, is_consul, skip
 use crate::real_clients::peers;
 
 const START_LIMIT: Duration = Duration::from_mins(1);
-/// Prometheus hands targets on every 5 s at most; its own loop asks anew every second here.
+/// Prometheus publishes new targets at most every 5 s. Its discovery refreshes every second here.
 const SEEN_LIMIT: Duration = Duration::from_secs(40);
 const JOBS: [&str; 3] = ["all", "tagged", "named"];
 
-/// A job for everything, one for services with a tag, one for a service by name.
+/// Configures three jobs: all services, services with a tag, and one service by name.
 fn settings(servers: &Cluster) -> String {
     let server = |at: usize| format!("{}:8500", servers.servers[at].address());
     let job = |name: &str, more: &str, at: usize| {
@@ -52,9 +54,13 @@ async fn targets(http: &Http) -> Option<BTreeMap<(String, String), Value>> {
     Some(active.iter().map(of).collect())
 }
 
-/// Waits until every job has exactly these addresses, but for our own service `consul`.
-async fn has(http: &Http, what: &str, want: [&[&str]; 3]) -> BTreeMap<(String, String), Value> {
-    let look = || async {
+/// Waits until every job has exactly these addresses, ignoring the service `consul`.
+async fn expect_targets(
+    http: &Http,
+    what: &str,
+    want: [&[&str]; 3],
+) -> BTreeMap<(String, String), Value> {
+    let probe = || async {
         let seen = targets(http).await?;
         let right = JOBS.iter().zip(want).all(|(job, want)| {
             let of_job = seen.iter().filter(|((of, _), labels)| {
@@ -64,7 +70,7 @@ async fn has(http: &Http, what: &str, want: [&[&str]; 3]) -> BTreeMap<(String, S
         });
         right.then_some(seen)
     };
-    let (seen, took) = until(what, SEEN_LIMIT, look).await;
+    let (seen, took) = until(what, SEEN_LIMIT, probe).await;
     eprintln!("{what} after {took:?}");
     seen
 }
@@ -80,24 +86,24 @@ async fn register(http: &Http, node: &str, service: &str, port: u16, tags: &str)
     assert_eq!(http.put("/v1/catalog/register", &body).await.text(), "true");
 }
 
-/// A program that takes Prometheus' configuration.
+/// A program that reads Prometheus' configuration.
 struct Scraper {
     name: &'static str,
     program: PathBuf,
-    /// Its command line, by its folder and where it shall listen.
-    words: fn(&Path, SocketAddr) -> Vec<String>,
-    /// Answered with 200 once it serves.
+    /// Builds its arguments from its folder and its listen address.
+    arguments: fn(&Path, SocketAddr) -> Vec<String>,
+    /// A path that returns 200 once the program is ready.
     ready: &'static str,
 }
 
 impl Scraper {
-    fn start(&self, settings: &str, door: SocketAddr) -> Program {
+    fn start(&self, settings: &str, address: SocketAddr) -> Program {
         let folder = TempDir::with_prefix("portolan-client-").expect("a temporary folder");
         Program::start_in(self.name, folder, |folder: &Path| {
             let file = folder.join("prometheus.yml");
             std::fs::write(file, settings).expect("the settings are written");
             let mut command = Command::new(&self.program);
-            command.args((self.words)(folder, door));
+            command.args((self.arguments)(folder, address));
             command
         })
     }
@@ -110,15 +116,15 @@ async fn prometheus_discovers_and_drops_targets() {
         let why = "Prometheus not fetched (tests/peers/get)";
         return skip("prometheus_discovers_and_drops_targets", why);
     }
-    let words = |folder: &Path, door| {
+    let arguments = |folder: &Path, address| {
         let folder = folder.display();
         vec![
             format!("--config.file={folder}/prometheus.yml"),
             format!("--storage.tsdb.path={folder}/data"),
-            format!("--web.listen-address={door}"),
+            format!("--web.listen-address={address}"),
         ]
     };
-    discovers(Scraper { name: "prometheus", program, words, ready: "/-/ready" }).await;
+    check_discovery(Scraper { name: "prometheus", program, arguments, ready: "/-/ready" }).await;
 }
 
 #[tokio::test]
@@ -127,38 +133,38 @@ async fn vmagent_discovers_and_drops_targets() {
         let why = "no vmagent here (tests/peers/get --clients)";
         return skip("vmagent_discovers_and_drops_targets", why);
     };
-    let words = |folder: &Path, door| {
+    let arguments = |folder: &Path, address| {
         let folder = folder.display();
         vec![
             format!("-promscrape.config={folder}/prometheus.yml"),
             "-promscrape.consulSDCheckInterval=1s".to_owned(),
-            // It has no interval of its own for each job.
+            // vmagent doesn't know the refresh interval of each job.
             "-promscrape.config.strictParse=false".to_owned(),
-            // What it scrapes goes nowhere: nobody listens on the discard port.
+            // Scraped data is discarded, because nothing listens on port 9.
             "-remoteWrite.url=http://127.0.0.1:9/".to_owned(),
             format!("-remoteWrite.tmpDataPath={folder}/data"),
-            format!("-httpListenAddr={door}"),
+            format!("-httpListenAddr={address}"),
         ]
     };
-    discovers(Scraper { name: "vmagent", program, words, ready: "/health" }).await;
+    check_discovery(Scraper { name: "vmagent", program, arguments, ready: "/health" }).await;
 }
 
-async fn discovers(scraper: Scraper) {
-    let _turn = beside_others().await;
+async fn check_discovery(scraper: Scraper) {
+    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
-    let door = SocketAddr::from((free_address(), 9090));
-    let _program = scraper.start(&settings(&cluster), door);
-    let http = Http::new(door);
-    until("it serves", START_LIMIT, || async {
+    let address = SocketAddr::from((free_address(), 9090));
+    let _program = scraper.start(&settings(&cluster), address);
+    let http = Http::new(address);
+    until("the scraper is ready", START_LIMIT, || async {
         http.try_get(scraper.ready).await.ok().filter(|reply| reply.status == 200)
     })
     .await;
 
-    let servers = cluster.https();
+    let servers = cluster.http_clients();
     register(&servers[0], "h1", "web", 8001, "[\"v1\"]").await;
     register(&servers[1], "h1", "api", 8002, "[\"v1\",\"canary\"]").await;
     let (web, api, late) = ("10.1.0.1:8001", "10.1.0.1:8002", "10.1.0.1:8003");
-    let seen = has(&http, "two targets", [&[web, api], &[api], &[web]]).await;
+    let seen = expect_targets(&http, "two targets", [&[web, api], &[api], &[web]]).await;
     let labels = &seen[&("all".to_owned(), api.to_owned())];
     for (label, want) in [
         ("__meta_consul_node", "h1"),
@@ -177,13 +183,18 @@ async fn discovers(scraper: Scraper) {
 
     let leader = cluster.leader().await;
     register(&servers[2], "h1", "web", 8003, "[\"canary\"]").await;
-    has(&http, "one more", [&[web, api, late], &[api, late], &[web, late]]).await;
+    expect_targets(&http, "a third target", [&[web, api, late], &[api, late], &[web, late]]).await;
     cluster.servers[leader].kill().await;
     cluster.servers[leader].start();
-    cluster.servers[leader].serving().await;
+    cluster.servers[leader].wait_until_ready().await;
     for id in ["web-8001", "api-8002"] {
         let body = format!("{{\"Node\":\"h1\",\"ServiceID\":\"{id}\"}}");
         assert_eq!(servers[0].put("/v1/catalog/deregister", &body).await.text(), "true");
     }
-    has(&http, "two gone, after our leader's death", [&[late], &[late], &[late]]).await;
+    expect_targets(
+        &http,
+        "two targets are dropped after our leader was killed",
+        [&[late], &[late], &[late]],
+    )
+    .await;
 }

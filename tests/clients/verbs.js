@@ -1,5 +1,5 @@
-// The common verbs of the npm package `consul`. Called with host and port of a server; ends with 1
-// at the first thing that is not as it should be.
+// Tests the common calls of the npm package `consul`. The arguments are the host and the port of a
+// server. The exit code is 1 at the first failure.
 
 const assert = require("node:assert/strict");
 const Consul = require("consul");
@@ -7,13 +7,13 @@ const Consul = require("consul");
 const [host, port] = process.argv.slice(2);
 const open = (defaults) => new (Consul.Consul ?? Consul)({ host, port: Number(port), defaults });
 
-async function until(what, look) {
+async function until(what, probe) {
   for (const end = Date.now() + 20_000; Date.now() < end; ) {
-    const found = await look();
+    const found = await probe();
     if (found) return found;
     await new Promise((done) => setTimeout(done, 50));
   }
-  assert.fail(`not within 20 s: ${what}`);
+  assert.fail(`timed out after 20 s waiting until: ${what}`);
 }
 
 async function keys(c) {
@@ -46,17 +46,17 @@ async function services(c) {
   await c.agent.service.register({ name: "jsweb", id: "jsweb-1", address: "10.4.0.1", port: 8001, tags: ["a"], check });
   await c.agent.check.pass("service:jsweb-1");
   const passing = () => c.health.service({ service: "jsweb", passing: true });
-  const found = await until("it passes", async () => (await passing())[0]);
+  const found = await until("the check passes", async () => (await passing())[0]);
   assert.deepEqual([found.Service.Port, found.Service.Tags], [8001, ["a"]]);
   await c.agent.check.warn("service:jsweb-1");
-  await until("it warns", async () => (await c.health.checks("jsweb"))[0].Status === "warning");
+  await until("the check warns", async () => (await c.health.checks("jsweb"))[0].Status === "warning");
   await c.agent.check.fail("service:jsweb-1");
-  await until("it fails", async () => (await c.health.state("critical")).some((k) => k.ServiceID === "jsweb-1"));
+  await until("the check fails", async () => (await c.health.state("critical")).some((k) => k.ServiceID === "jsweb-1"));
   assert.ok((await c.agent.services())["jsweb-1"] && (await c.agent.checks())["service:jsweb-1"]);
   await c.agent.service.maintenance({ id: "jsweb-1", enable: true });
   await c.agent.service.maintenance({ id: "jsweb-1", enable: false });
   await c.agent.service.deregister("jsweb-1");
-  await until("it is gone", async () => (await c.catalog.service.nodes("jsweb")).length === 0);
+  await until("the service is gone", async () => (await c.catalog.service.nodes("jsweb")).length === 0);
 }
 
 async function catalog(c) {
@@ -69,7 +69,7 @@ async function catalog(c) {
   await c.catalog.deregister("jsnode");
 }
 
-// The package's own watcher: a loop of blocking reads.
+// Tests the package's own watcher, which is a loop of blocking reads.
 async function watches(c) {
   const seen = [];
   await c.kv.set("js/watched", "1");
@@ -83,7 +83,7 @@ async function watches(c) {
   assert.deepEqual(seen, ["1", "2"]);
 }
 
-async function rest(c) {
+async function otherEndpoints(c) {
   assert.equal((await c.status.peers()).length, 3);
   assert.ok(await c.status.leader());
   assert.equal((await c.agent.members()).length, 3);
@@ -101,9 +101,9 @@ async function rest(c) {
 async function main() {
   for (const defaults of [{}, { consistent: true }]) {
     const c = open(defaults);
-    for (const part of [keys, sessions, services, catalog, watches, rest]) await part(c);
+    for (const part of [keys, sessions, services, catalog, watches, otherEndpoints]) await part(c);
   }
-  console.log("all as it should be");
+  console.log("all checks passed");
   process.exit(0);
 }
 

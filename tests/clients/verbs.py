@@ -1,6 +1,6 @@
-"""The common verbs of python-consul and py-consul, which are both the module `consul`.
+"""Tests the common calls of python-consul and py-consul, which both provide the module `consul`.
 
-Called with host and port of a server. Ends with 1 at the first thing that is not as it should be.
+The arguments are the host and the port of a server. The exit code is 1 at the first failure.
 """
 
 import sys
@@ -10,14 +10,14 @@ import time
 import consul
 
 
-def until(what, look, limit=20):
+def until(what, probe, limit=20):
     end = time.monotonic() + limit
     while time.monotonic() < end:
-        found = look()
+        found = probe()
         if found:
             return found
         time.sleep(0.05)
-    raise AssertionError(f"not within {limit} s: {what}")
+    raise AssertionError(f"timed out after {limit} s waiting until: {what}")
 
 
 def keys(c):
@@ -39,7 +39,7 @@ def keys(c):
     assert c.kv.get("py/b/c")[1] is None
 
 
-def waits(c, other):
+def blocking_reads(c, other):
     c.kv.put("py/watched", "1")
     index, _ = c.kv.get("py/watched")
     woken = []
@@ -81,13 +81,13 @@ def services(c):
     until("the service is in the catalog", lambda: c.catalog.service("pyweb")[1])
     assert c.health.service("pyweb", passing=True)[1] == []
     assert c.agent.check.ttl_pass("service:pyweb-1", "fit")
-    found = until("it passes", lambda: c.health.service("pyweb", passing=True)[1])
+    found = until("the check passes", lambda: c.health.service("pyweb", passing=True)[1])
     assert found[0]["Service"]["Port"] == 8001 and found[0]["Service"]["Tags"] == ["a", "b"], found
     assert c.health.service("pyweb", tag="b")[1] and not c.health.service("pyweb", tag="zz")[1]
     assert c.agent.check.ttl_warn("service:pyweb-1")
-    until("it warns", lambda: [k for k in c.health.checks("pyweb")[1] if k["Status"] == "warning"])
+    until("the check warns", lambda: [k for k in c.health.checks("pyweb")[1] if k["Status"] == "warning"])
     assert c.agent.check.ttl_fail("service:pyweb-1")
-    until("it fails", lambda: [k for k in c.health.state("critical")[1] if k["ServiceID"] == "pyweb-1"])
+    until("the check fails", lambda: [k for k in c.health.state("critical")[1] if k["ServiceID"] == "pyweb-1"])
     assert "pyweb-1" in c.agent.services() and "service:pyweb-1" in c.agent.checks()
     assert c.agent.service.maintenance("pyweb-1", True, "painting")
     assert any(k.startswith("_service_maintenance") for k in c.agent.checks())
@@ -111,7 +111,7 @@ def catalog(c):
     until("the node is gone", lambda: c.catalog.node("pynode")[1] is None)
 
 
-def rest(c):
+def other_endpoints(c):
     assert c.status.leader() and len(c.status.peers()) == 3, c.status.peers()
     assert len(c.agent.members()) == 3
     event = c.event.fire("pydeploy", "payload")
@@ -136,12 +136,12 @@ def main():
     clients = [consul.Consul(host=host, port=port, consistency=mode) for mode in ("default", "consistent")]
     for c in clients:
         keys(c)
-        waits(c, clients[0])
+        blocking_reads(c, clients[0])
         locks(c)
         services(c)
         catalog(c)
-        rest(c)
-    print("all as it should be")
+        other_endpoints(c)
+    print("all checks passed")
 
 
 main()

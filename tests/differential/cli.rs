@@ -1,9 +1,9 @@
-//! The command line, line by line: ours against our server, and the real one against our server,
-//! have to say what the real one says against the real server.
+//! Compares command lines with the real Consul. The reference is the real CLI against the real
+//! server. Both our CLI and the real CLI must give the same result against our server.
 //!
 //! Exit code, standard output and standard error are compared. Ids, addresses, times and indexes
-//! are masked; of a usage text only what stands before it counts, for its wording is ours. A line
-//! that differs on purpose carries its reason, and has to differ still.
+//! are masked. A usage text has our own wording, so only the text before it is compared. A command
+//! that differs on purpose has a reason, and the test fails if it no longer differs.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,12 +22,12 @@ use crate::real_clients::peers;
 
 use super::lines::{Differs, FILES, LINES, Line};
 
-/// How long one line may take.
+/// How long one command may take.
 const LINE_LIMIT: Duration = Duration::from_mins(1);
-/// Fewest lines that have to be compared, so that none is lost unseen.
-const LINES_LEAST: usize = 150;
+/// The minimum number of compared commands, so that none are dropped unnoticed.
+const LINES_MIN: usize = 150;
 
-/// What is not compared, and what stands in its place.
+/// The patterns that are masked before the comparison, each with its placeholder.
 static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let masks = [
         (r"127\.\d+\.\d+\.\d+", "<ip>"),
@@ -46,26 +46,26 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     masks.into_iter().map(compiled).collect()
 });
 
-/// One command line with the server that it talks to.
+/// A CLI program with the server that it talks to.
 struct Side {
     program: PathBuf,
     server: Agent,
     folder: TempDir,
 }
 
-/// What a line came to.
+/// The result of a command.
 #[derive(Debug, PartialEq, Eq)]
-struct Came {
+struct CommandResult {
     code: Option<i32>,
     out: String,
     err: String,
 }
 
 impl Side {
-    async fn run(&self, line: &Line) -> Came {
+    async fn run(&self, line: &Line) -> CommandResult {
         let mut command = Command::new(&self.program);
         command
-            .args(line.words())
+            .args(line.args())
             .current_dir(self.folder.path())
             .env("CONSUL_HTTP_ADDR", format!("{}:8500", self.server.address()))
             .env("HOME", self.folder.path())
@@ -74,15 +74,19 @@ impl Side {
             .stderr(Stdio::piped())
             .kill_on_drop(true);
         let mut child = command.spawn().expect("the program starts");
-        let mut stdin = child.stdin.take().expect("a pipe");
-        // One that does not read its input has its own reasons.
+        let mut stdin = child.stdin.take().expect("the stream is piped");
+        // A command may exit without reading its input.
         drop(stdin.write_all(line.input.as_bytes()).await);
         drop(stdin);
         let ended = tokio::time::timeout(LINE_LIMIT, child.wait_with_output()).await;
-        let ended = ended.unwrap_or_else(|_| panic!("{} does not end", line.text));
+        let ended = ended.unwrap_or_else(|_| panic!("{} timed out", line.text));
         let ended = ended.expect("its output can be read");
         let text = |bytes: &[u8]| masked(&String::from_utf8_lossy(bytes));
-        Came { code: ended.status.code(), out: text(&ended.stdout), err: text(&ended.stderr) }
+        CommandResult {
+            code: ended.status.code(),
+            out: text(&ended.stdout),
+            err: text(&ended.stderr),
+        }
     }
 }
 
@@ -92,7 +96,7 @@ fn masked(text: &str) -> String {
     MASKS.iter().fold(text, |text, (pattern, mask)| pattern.replace_all(&text, *mask).into_owned())
 }
 
-/// What stands before the usage text, if there is one.
+/// Returns the text before the usage text, if there is one.
 fn before_usage(text: &str) -> Option<&str> {
     if text.starts_with("Usage:") {
         return Some("");
@@ -100,33 +104,34 @@ fn before_usage(text: &str) -> Option<&str> {
     text.split_once("\nUsage:").map(|(before, _)| before.trim())
 }
 
-/// Whether one output is as good as the other.
+/// Whether two outputs are equal, apart from their usage texts.
 fn same(real: &str, ours: &str) -> bool {
     match (before_usage(real), before_usage(ours)) {
-        (Some(said), Some(_)) => ours.starts_with(said),
+        (Some(prefix), Some(_)) => ours.starts_with(prefix),
         (None, None) => real == ours,
         _ => false,
     }
 }
 
-fn fits(real: &Came, ours: &Came) -> bool {
+fn results_match(real: &CommandResult, ours: &CommandResult) -> bool {
     real.code == ours.code && same(&real.out, &ours.out) && same(&real.err, &ours.err)
 }
 
-/// Our program under the name that scripts call it by.
+/// Creates a symlink named `consul` to our program, which is the name that scripts use.
 fn as_consul(folder: &Path) -> PathBuf {
     let link = folder.join("consul");
     std::os::unix::fs::symlink(program(), &link).expect("a link can be made");
     link
 }
 
-/// The routes that lines need and our server does not have; says so, since nothing is compared.
-async fn absent(server: &Agent) -> BTreeSet<&'static str> {
+/// Returns the routes that commands need but our server lacks, and reports those commands as
+/// skipped.
+async fn missing_routes(server: &Agent) -> BTreeSet<&'static str> {
     let needed: BTreeSet<_> = LINES.iter().map(|line| line.needs).collect();
     let mut absent = BTreeSet::new();
     for route in needed {
-        let asked = server.http().send("OPTIONS", route, &[], "").await;
-        if !route.is_empty() && asked.is_ok_and(|reply| reply.status == 404) {
+        let checked = server.http().send("OPTIONS", route, &[], "").await;
+        if !route.is_empty() && checked.is_ok_and(|reply| reply.status == 404) {
             let lines = LINES.iter().filter(|line| line.needs == route).count();
             skip(&format!("{lines} command lines"), &format!("our server has no {route}"));
             absent.insert(route);
@@ -136,18 +141,21 @@ async fn absent(server: &Agent) -> BTreeSet<&'static str> {
 }
 
 #[tokio::test]
-async fn the_command_line_says_what_consuls_says() {
+async fn the_command_line_matches_consuls() {
     let real = peers().join("usr/bin/consul");
     if !real.exists() || is_consul() {
-        return skip("the_command_line_says_what_consuls_says", "no two programs to compare");
+        return skip(
+            "the_command_line_matches_consuls",
+            "the real Consul is missing, or is itself under test",
+        );
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let links = TempDir::new().expect("a temporary folder");
     let folder = || {
         let folder = TempDir::with_prefix("portolan-cli-").expect("a temporary folder");
         std::fs::create_dir(folder.path().join("svc")).expect("a folder");
         for (name, text) in FILES {
-            std::fs::write(folder.path().join(name), text).expect("a file");
+            std::fs::write(folder.path().join(name), text).expect("the file is created");
         }
         folder
     };
@@ -155,40 +163,47 @@ async fn the_command_line_says_what_consuls_says() {
     let real_side = side(real.clone(), Agent::dev_of(real.clone(), &[]).await);
     let our_side = side(as_consul(links.path()), Agent::dev().await);
     let mixed_side = side(real, Agent::dev().await);
-    let absent = absent(&our_side.server).await;
-    let mut wrong = Vec::new();
+    let absent = missing_routes(&our_side.server).await;
+    let mut failures = Vec::new();
     for line in LINES.iter().filter(|line| !absent.contains(&line.needs)) {
         let sides = (real_side.run(line), our_side.run(line), mixed_side.run(line));
         let (real, ours, mixed) = join3(sides.0, sides.1, sides.2).await;
-        let asked =
+        let checked =
             [(&ours, line.differs.ours(), "ours"), (&mixed, line.differs.server(), "mixed")];
-        for (came, reason, which) in asked {
-            match (fits(&real, came), reason) {
+        for (result, reason, which) in checked {
+            match (results_match(&real, result), reason) {
                 (true, Some(reason)) => {
-                    wrong.push(format!("{} ({which}): the same now, and not: {reason}", line.text));
+                    failures.push(format!(
+                        "{} ({which}): no longer differs, despite the reason: {reason}",
+                        line.text
+                    ));
                 }
-                // A reason is one for other words, never for a crash.
-                (false, Some(_)) if matches!(came.code, Some(0..=2)) => {}
+                // A reason excuses a different output, but never a crash.
+                (false, Some(_)) if matches!(result.code, Some(0..=2)) => {}
                 (false, _) => {
-                    wrong.push(format!("{} ({which}):\n  {real:?}\n  {came:?}", line.text));
+                    failures.push(format!("{} ({which}):\n  {real:?}\n  {result:?}", line.text));
                 }
                 (true, None) => {}
             }
         }
     }
-    let (failed, all) = (wrong.len(), LINES.len());
-    assert!(wrong.is_empty(), "{failed} of {all} lines differ\n{}\n", wrong.join("\n"));
-    assert!(all >= LINES_LEAST, "{all} lines are too few");
+    let (failed, all) = (failures.len(), LINES.len());
+    assert!(failures.is_empty(), "{failed} of {all} lines differ\n{}\n", failures.join("\n"));
+    assert!(all >= LINES_MIN, "{all} lines are too few");
 }
 
-/// A watch of events hands each new event on once: the real program's and ours, at our server.
+/// An event watch passes each new event to its handler once. This runs the real CLI and ours
+/// against our server.
 #[tokio::test]
-async fn a_watch_of_events_hands_each_on_once() {
+async fn an_event_watch_delivers_each_event_once() {
     let real = peers().join("usr/bin/consul");
     if !real.exists() || is_consul() {
-        return skip("a_watch_of_events_hands_each_on_once", "no two programs to compare");
+        return skip(
+            "an_event_watch_delivers_each_event_once",
+            "the real Consul is missing, or is itself under test",
+        );
     }
-    let _turn = beside_few().await;
+    let _permit = beside_few().await;
     let agent = Agent::dev().await;
     let folder = TempDir::new().expect("a temporary folder");
     let mut watching = Vec::new();
@@ -207,8 +222,8 @@ async fn a_watch_of_events_hands_each_on_once() {
     let http = agent.http();
     for (nth, payload) in ["", "one", "two"].into_iter().enumerate() {
         if nth > 0 {
-            http.done("/v1/event/fire/other", payload).await;
-            http.done("/v1/event/fire/deploy", payload).await;
+            http.put_ok("/v1/event/fire/other", payload).await;
+            http.put_ok("/v1/event/fire/deploy", payload).await;
         }
         for (_, seen) in &watching {
             let calls = || async { (calls(seen).len() == nth + 1).then_some(()) };
@@ -220,7 +235,7 @@ async fn a_watch_of_events_hands_each_on_once() {
     assert!(real[1].contains("b25l") && !real[2].contains("b25l"), "{real:?}");
 }
 
-/// What a handler was given, call by call.
+/// Returns the input of each call of a handler.
 fn calls(seen: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(seen).unwrap_or_default();
     text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect()
@@ -233,6 +248,6 @@ fn a_reason_is_a_sentence() {
         Differs::Ours(reason) | Differs::Both(reason) => Some(reason),
     });
     for reason in differing {
-        assert!(reason.contains(' '), "{reason:?} is no reason");
+        assert!(reason.contains(' '), "{reason:?} is not a sentence");
     }
 }

@@ -1,4 +1,4 @@
-//! Questions to both programs, their answers in a form that can be compared, and what differs.
+//! Sends DNS queries to both programs, normalizes their responses, and finds the differences.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,43 +11,44 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use crate::harness::Over;
+use crate::harness::Transport;
 
-/// How long an answer may take; no answer is an answer too, where both give none.
+/// How long a response may take. If neither program responds, they count as equal.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// How long is waited for an answer that should not come.
-const SILENCE: Duration = Duration::from_millis(300);
+/// How long to wait for a response that is not expected to come.
+const NO_RESPONSE_LIMIT: Duration = Duration::from_millis(300);
 /// The id of every question.
 const ID: u16 = 4711;
 
-/// What is asked.
+/// A query to send.
 #[derive(Clone)]
-pub(super) struct Ask {
+pub(super) struct Question {
     /// The question's name as text, with `\.` for a dot inside a label.
     pub(super) name: &'static str,
     pub(super) kind: RecordType,
     pub(super) class: DNSClass,
-    /// How it is asked, one after the other.
-    pub(super) over: &'static [Over],
-    /// The asker's network, for which the answer should be good.
+    /// The transports to use, one after the other.
+    pub(super) transport: &'static [Transport],
+    /// Whether the query has an EDNS client subnet.
     pub(super) subnet: bool,
-    /// The bytes of the whole message where they cannot be made of the above.
+    /// Builds the raw message, for cases that the fields above can't express.
     pub(super) raw: Option<fn() -> Vec<u8>>,
-    /// Whether only the numbers of records are compared, because which ones are left is chance.
+    /// Whether only the numbers of records are compared, because the selection of records is
+    /// random.
     pub(super) counted: bool,
-    /// What differs, on purpose.
-    pub(super) differs: Option<&'static Intended>,
+    /// The intended difference, if there is one.
+    pub(super) differs: Option<&'static KnownDifference>,
 }
 
-const EVERY_WAY: &[Over] = &[Over::Udp, Over::Edns(1232), Over::Tcp];
+const ALL_TRANSPORTS: &[Transport] = &[Transport::Udp, Transport::Edns(1232), Transport::Tcp];
 
-/// A question in the ordinary ways: a plain datagram, one of 1232 bytes, a stream.
-pub(super) const fn ask(name: &'static str, kind: RecordType) -> Ask {
-    Ask {
+/// A query over the usual transports: plain UDP, EDNS with 1232 bytes, and TCP.
+pub(super) const fn question(name: &'static str, kind: RecordType) -> Question {
+    Question {
         name,
         kind,
         class: DNSClass::IN,
-        over: EVERY_WAY,
+        transport: ALL_TRANSPORTS,
         subnet: false,
         raw: None,
         counted: false,
@@ -55,19 +56,19 @@ pub(super) const fn ask(name: &'static str, kind: RecordType) -> Ask {
     }
 }
 
-/// A message of bytes that no ordinary asker sends, as a datagram.
-pub(super) const fn raw(what: &'static str, bytes: fn() -> Vec<u8>) -> Ask {
-    Ask { raw: Some(bytes), over: &[Over::Udp], ..ask(what, RecordType::A) }
+/// A raw UDP message that no ordinary client sends.
+pub(super) const fn raw(what: &'static str, bytes: fn() -> Vec<u8>) -> Question {
+    Question { raw: Some(bytes), transport: &[Transport::Udp], ..question(what, RecordType::A) }
 }
 
-impl Ask {
-    pub(super) const fn differs(mut self, how: &'static Intended) -> Self {
+impl Question {
+    pub(super) const fn differs(mut self, how: &'static KnownDifference) -> Self {
         self.differs = Some(how);
         self
     }
 
-    pub(super) const fn over(mut self, over: &'static [Over]) -> Self {
-        self.over = over;
+    pub(super) const fn transport(mut self, transport: &'static [Transport]) -> Self {
+        self.transport = transport;
         self
     }
 
@@ -78,7 +79,7 @@ impl Ask {
 
     pub(super) const fn for_subnet(mut self) -> Self {
         self.subnet = true;
-        self.over = &[Over::Edns(1232), Over::Tcp];
+        self.transport = &[Transport::Edns(1232), Transport::Tcp];
         self
     }
 
@@ -87,19 +88,19 @@ impl Ask {
         self
     }
 
-    fn message(&self, name: &str, over: Over) -> Vec<u8> {
+    fn message(&self, name: &str, transport: Transport) -> Vec<u8> {
         if let Some(raw) = self.raw {
             return raw();
         }
-        let mut query = Query::query(spelled(name), self.kind);
+        let mut query = Query::query(parse_name(name), self.kind);
         query.set_query_class(self.class);
         let mut message = Message::query();
         message.metadata.id = ID;
         message.metadata.recursion_desired = true;
         message.add_query(query);
-        let bytes = match over {
-            Over::Edns(bytes) => Some(bytes),
-            Over::Udp | Over::Tcp => self.subnet.then_some(1232),
+        let bytes = match transport {
+            Transport::Edns(bytes) => Some(bytes),
+            Transport::Udp | Transport::Tcp => self.subnet.then_some(1232),
         };
         if let Some(bytes) = bytes {
             let mut edns = Edns::new();
@@ -110,26 +111,27 @@ impl Ask {
             }
             message.set_edns(edns);
         }
-        message.to_vec().expect("a question can be encoded")
+        message.to_vec().expect("the query can be encoded")
     }
 
-    /// Puts the question to the agent at `address`. `masks` are texts of that agent's alone, each
-    /// with the word that stands for it; the words may be used in the question's name.
-    pub(super) async fn put(
+    /// Sends the query to the agent at `address`. `masks` pairs the values that are specific to
+    /// this agent with their placeholders. The query's name may contain these placeholders.
+    pub(super) async fn send(
         &self,
         address: Ipv4Addr,
-        over: Over,
+        transport: Transport,
         masks: &[(String, &'static str)],
     ) -> Answer {
-        let name =
-            masks.iter().fold(self.name.to_owned(), |name, (own, word)| name.replace(word, own));
-        let message = self.message(&name, over);
+        let name = masks
+            .iter()
+            .fold(self.name.to_owned(), |name, (own, placeholder)| name.replace(placeholder, own));
+        let message = self.message(&name, transport);
         let at = SocketAddr::from((address, 8600));
-        let limit = if self.raw.is_some() { SILENCE } else { ANSWER_LIMIT };
+        let limit = if self.raw.is_some() { NO_RESPONSE_LIMIT } else { ANSWER_LIMIT };
         let exchange = async {
-            match over {
-                Over::Tcp => by_stream(at, &message).await,
-                Over::Udp | Over::Edns(_) => by_datagram(at, &message).await,
+            match transport {
+                Transport::Tcp => exchange_tcp(at, &message).await,
+                Transport::Udp | Transport::Edns(_) => exchange_udp(at, &message).await,
             }
         };
         match timeout(limit, exchange).await {
@@ -139,15 +141,15 @@ impl Ask {
     }
 }
 
-/// A name of any labels, also such that no host has.
-pub(super) fn spelled(text: &str) -> Name {
+/// Builds a name from arbitrary labels, including those that are invalid in host names.
+pub(super) fn parse_name(text: &str) -> Name {
     let text = text.replace("\\.", "\0");
     let labels = text.split('.').filter(|label| !label.is_empty());
     let labels: Vec<String> = labels.map(|label| label.replace('\0', ".")).collect();
-    Name::from_labels(labels.iter().map(String::as_bytes)).expect("a name that can be written")
+    Name::from_labels(labels.iter().map(String::as_bytes)).expect("the DNS name is valid")
 }
 
-async fn by_datagram(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_udp(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     socket.connect(at).await?;
     socket.send(question).await?;
@@ -157,9 +159,9 @@ async fn by_datagram(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>
     Ok(answer)
 }
 
-async fn by_stream(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_tcp(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(at).await?;
-    let length = u16::try_from(question.len()).expect("a question is short");
+    let length = u16::try_from(question.len()).expect("the query is shorter than 64 KiB");
     let framed = [&length.to_be_bytes()[..], question].concat();
     stream.write_all(&framed).await?;
     let length = stream.read_u16().await?;
@@ -168,7 +170,7 @@ async fn by_stream(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> 
     Ok(answer)
 }
 
-/// A part of an answer that is compared by itself.
+/// A part of a response that is compared separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Code,
@@ -176,7 +178,7 @@ pub(super) enum Part {
     Question,
     Answers,
     Authority,
-    Beside,
+    Additional,
     Edns,
 }
 
@@ -186,11 +188,11 @@ const PARTS: [Part; 7] = [
     Part::Question,
     Part::Answers,
     Part::Authority,
-    Part::Beside,
+    Part::Additional,
     Part::Edns,
 ];
 
-/// An answer as text; all empty where none came.
+/// A response as text. All fields are empty if there was no response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) code: String,
@@ -198,9 +200,9 @@ pub(super) struct Answer {
     pub(super) question: Vec<String>,
     pub(super) answers: Vec<String>,
     pub(super) authority: Vec<String>,
-    pub(super) beside: Vec<String>,
+    pub(super) additional: Vec<String>,
     pub(super) edns: String,
-    /// How long it was on the wire.
+    /// The size on the wire.
     pub(super) bytes: usize,
 }
 
@@ -222,7 +224,7 @@ impl Answer {
             flag(3, 0x10, "cd"),
         ];
         read.flags = flags.into_iter().flatten().collect();
-        assert_eq!(head[..2], ID.to_be_bytes(), "the answer to another question");
+        assert_eq!(head[..2], ID.to_be_bytes(), "the response has the id of another query");
         let Ok(message) = Message::from_vec(bytes) else {
             read.code = format!("not readable, code {}", head[3] & 0x0f);
             return read;
@@ -234,11 +236,12 @@ impl Answer {
             if counted { counts(&lines) } else { lines }
         };
         read.code = format!("{:?}", message.metadata.response_code).to_uppercase();
-        let asked = |it: &Query| masked(format!("{} {}", it.name(), it.query_type()), masks);
-        read.question = message.queries.iter().map(asked).collect();
+        let format_question =
+            |it: &Query| masked(format!("{} {}", it.name(), it.query_type()), masks);
+        read.question = message.queries.iter().map(format_question).collect();
         read.answers = lines(&message.answers);
         read.authority = lines(&message.authorities);
-        read.beside = lines(&message.additionals);
+        read.additional = lines(&message.additionals);
         read.edns = message.edns.as_ref().map_or_else(String::new, |edns| {
             let subnet = match edns.option(EdnsCode::Subnet) {
                 Some(EdnsOption::Subnet(it)) => {
@@ -259,17 +262,18 @@ impl Answer {
             Part::Question => list(&self.question),
             Part::Answers => list(&self.answers),
             Part::Authority => list(&self.authority),
-            Part::Beside => list(&self.beside),
+            Part::Additional => list(&self.additional),
             Part::Edns => self.edns.clone(),
         }
     }
 }
 
 fn masked(text: String, masks: &[(String, &'static str)]) -> String {
-    masks.iter().fold(text, |text, (own, word)| text.replace(own, word))
+    masks.iter().fold(text, |text, (own, placeholder)| text.replace(own, placeholder))
 }
 
-/// Owner, TTL, class, type and data; the time in a SOA record is left out.
+/// Formats owner, TTL, class, type and data of a record. The serial of a SOA record is omitted,
+/// because it is a time.
 fn line(record: &Record) -> String {
     let data = match &record.data {
         RData::SOA(soa) => format!(
@@ -286,7 +290,7 @@ fn line(record: &Record) -> String {
     format!("{name} {} {} {kind} {data}", record.ttl, record.dns_class)
 }
 
-/// How many of each type there are.
+/// Counts the records of each type.
 fn counts(lines: &[String]) -> Vec<String> {
     let kinds: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').nth(3)).collect();
     let distinct: BTreeSet<&str> = kinds.iter().copied().collect();
@@ -294,13 +298,13 @@ fn counts(lines: &[String]) -> Vec<String> {
     distinct.into_iter().map(|kind| format!("{} {kind}", count(kind))).collect()
 }
 
-/// Something that we do otherwise, on purpose.
-pub(super) struct Intended {
+/// An intended difference from Consul.
+pub(super) struct KnownDifference {
     pub(super) name: &'static str,
     pub(super) reason: &'static str,
     pub(super) parts: &'static [Part],
-    /// Whether theirs and ours differ just so.
-    pub(super) holds: fn(&Answer, &Answer) -> bool,
+    /// Whether Consul's response and ours differ in exactly this way.
+    pub(super) applies: fn(&Answer, &Answer) -> bool,
 }
 
 /// A part that differs.
@@ -311,7 +315,7 @@ pub(super) struct Difference {
     pub(super) ours: String,
 }
 
-/// All that differs between the real Consul's answer and ours.
+/// Returns all differences between the real Consul's response and ours.
 pub(super) fn differences(theirs: &Answer, ours: &Answer) -> Vec<Difference> {
     let both = PARTS.iter().map(|part| (*part, theirs.part(*part), ours.part(*part)));
     both.filter(|(_, theirs, ours)| theirs != ours)

@@ -1,52 +1,52 @@
-//! What we answer otherwise than the real Consul 1.8.7, on purpose.
+//! The intended differences between our DNS responses and those of the real Consul 1.8.7.
 
-use super::dns_compare::{Answer, Intended, Part};
+use super::dns_compare::{Answer, KnownDifference, Part};
 
-use Part::{Answers, Authority, Beside, Code, Edns, Flags};
+use Part::{Additional, Answers, Authority, Code, Edns, Flags};
 
-/// What is said everywhere where anything is cut.
-pub(super) static CUT_IS_TOLD: Intended = Intended {
-    name: "a cut answer says so",
-    reason: "enable_truncate is on unless it is turned off: an asker that is not told goes on with \
-             a part of the instances",
+/// Applies to every truncated response.
+pub(super) static TRUNCATION_FLAG: KnownDifference = KnownDifference {
+    name: "a truncated response has the TC flag",
+    reason: "enable_truncate is on by default, because a client without the flag would use \
+     only a part of the instances",
     parts: &[Flags],
-    holds: |theirs, ours| {
+    applies: |theirs, ours| {
         let more: Vec<_> = ours.flags.difference(&theirs.flags).collect();
         more == [&"tc"] && theirs.flags.is_subset(&ours.flags)
     },
 };
 
-/// What stands beside the answers.
-pub(super) static ONCE: Intended = Intended {
-    name: "beside the answers, each record once",
+/// Applies to the additional section.
+pub(super) static NO_DUPLICATE_ADDITIONALS: KnownDifference = KnownDifference {
+    name: "the additional section has each record once",
     reason: "Consul repeats a node's address and metadata for each of its instances",
-    parts: &[Beside],
-    holds: |theirs, ours| {
-        let mut theirs = theirs.beside.clone();
+    parts: &[Additional],
+    applies: |theirs, ours| {
+        let mut theirs = theirs.additional.clone();
         theirs.dedup();
-        theirs == ours.beside
+        theirs == ours.additional
     },
 };
 
-pub(super) static SIZE_IS_KEPT: Intended = Intended {
-    name: "no reply is longer than its asker takes",
-    reason: "Consul sends a single answer with all that stands beside it (fixed later, #10009)",
-    parts: &[Beside],
-    holds: |theirs, ours| theirs.bytes > 512 && ours.bytes <= 512,
+pub(super) static SIZE_LIMIT: KnownDifference = KnownDifference {
+    name: "no response exceeds the client's size limit",
+    reason: "Consul sends a single answer with all its additional records (fixed later, #10009)",
+    parts: &[Additional],
+    applies: |theirs, ours| theirs.bytes > 512 && ours.bytes <= 512,
 };
 
-pub(super) static EDNS_COMES_BACK: Intended = Intended {
-    name: "a refusal says that EDNS is understood, too",
+pub(super) static EDNS_IN_REFUSAL: KnownDifference = KnownDifference {
+    name: "a REFUSED response has an OPT record too",
     reason: "RFC 6891, section 6.1.1",
     parts: &[Edns],
-    holds: |theirs, ours| ours.code == "REFUSED" && theirs.edns.is_empty(),
+    applies: |theirs, ours| ours.code == "REFUSED" && theirs.edns.is_empty(),
 };
 
-pub(super) static SPELLING_IS_KEPT: Intended = Intended {
-    name: "the question's spelling comes back in every answer",
-    reason: "resolvers that spell at random to tell forgeries look at it",
+pub(super) static CASE_IS_PRESERVED: KnownDifference = KnownDifference {
+    name: "every answer preserves the case of the question",
+    reason: "resolvers that randomize the case to detect spoofing check it",
     parts: &[Answers],
-    holds: |theirs, ours| {
+    applies: |theirs, ours| {
         theirs.answers
             == ours
                 .answers
@@ -56,50 +56,50 @@ pub(super) static SPELLING_IS_KEPT: Intended = Intended {
     },
 };
 
-pub(super) static TORN_IS_TORN: Intended = Intended {
-    name: "a question that is not whole is malformed",
-    reason: "Consul takes what is missing for zero",
+pub(super) static INCOMPLETE_QUESTION: KnownDifference = KnownDifference {
+    name: "an incomplete question is malformed",
+    reason: "Consul treats the missing bytes as zero",
     parts: &[Code, Flags, Part::Question, Authority],
-    holds: |_, ours| ours.code == "FORMERR",
+    applies: |_, ours| ours.code == "FORMERR",
 };
 
-pub(super) static RULES_ARE_KEPT: Intended = Intended {
-    name: "a message that breaks the rules is refused",
-    reason: "RFC 6891, section 6.1.1, has one OPT record, of no name; Consul passes over the rest, \
-             and answers a NOTIFY as if it had been a question",
+pub(super) static INVALID_MESSAGE: KnownDifference = KnownDifference {
+    name: "an invalid message is refused",
+    reason: "RFC 6891, section 6.1.1, allows one OPT record, with an empty name; Consul \
+     ignores violations, and answers a NOTIFY like a query",
     parts: &[Code, Flags, Part::Question, Answers, Edns],
-    holds: |theirs, ours| {
+    applies: |theirs, ours| {
         let refused = ["FORMERR", "NOTIMP"].contains(&ours.code.as_str());
         theirs.code == "NOERROR" && refused && ours.answers.is_empty()
     },
 };
 
-pub(super) static ANY_LETTER: Intended = Intended {
-    name: "a name is found whatever its letters",
-    reason: "Consul looks for the letters as they are written in text, with a backslash",
+pub(super) static SPECIAL_CHARACTERS: KnownDifference = KnownDifference {
+    name: "a name with special characters is found",
+    reason: "Consul looks up the escaped form of the name, with backslashes",
     parts: &[Code, Answers, Authority],
-    holds: |theirs, ours| is_missing(theirs) && ours.answers.len() == 1,
+    applies: |theirs, ours| is_missing(theirs) && ours.answers.len() == 1,
 };
 
-/// What recursors said.
-pub(super) static RECURSION_IS_OFFERED: Intended = Intended {
-    name: "what a recursor said comes with RA",
-    reason: "recursion is available here, whatever that server offers; Consul passes its bit on",
+/// Applies to responses from recursors.
+pub(super) static RECURSION_IS_OFFERED: KnownDifference = KnownDifference {
+    name: "a response from a recursor has the RA flag",
+    reason: "we offer recursion whatever the recursor offers; Consul copies the recursor's flag",
     parts: &[Flags],
-    holds: |theirs, ours| {
+    applies: |theirs, ours| {
         let more: Vec<_> = ours.flags.difference(&theirs.flags).collect();
         more == [&"ra"] && theirs.flags.is_subset(&ours.flags)
     },
 };
 
-/// What is cut at 512 bytes.
-pub(super) static OPTIONS_COUNT: Intended = Intended {
-    name: "the OPT record counts, too",
-    reason: "Consul 1.8 adds it to what is full already (fixed later, #10009)",
-    parts: &[Answers, Beside],
-    holds: |theirs, ours| {
+/// Applies to responses that are truncated at 512 bytes.
+pub(super) static OPT_RECORD_SIZE: KnownDifference = KnownDifference {
+    name: "the OPT record counts towards the size limit",
+    reason: "Consul 1.8 adds it to a response that is already full (fixed later, #10009)",
+    parts: &[Answers, Additional],
+    applies: |theirs, ours| {
         let one_less = [("5 SRV", "4 SRV"), ("5 A", "4 A")];
-        let pairs = [(&theirs.answers, &ours.answers), (&theirs.beside, &ours.beside)];
+        let pairs = [(&theirs.answers, &ours.answers), (&theirs.additional, &ours.additional)];
         ours.edns == "512 bytes"
             && pairs.iter().zip(one_less).all(|((theirs, ours), (five, four))| {
                 **theirs == [five.to_owned()] && **ours == [four.to_owned()]
@@ -107,112 +107,112 @@ pub(super) static OPTIONS_COUNT: Intended = Intended {
     },
 };
 
-pub(super) static NO_POINTER: Intended = Intended {
-    name: "an address without a name does not exist",
-    reason: "Consul 1.8 says SERVFAIL, so that resolvers ask again; later ones say NXDOMAIN",
+pub(super) static UNKNOWN_PTR: KnownDifference = KnownDifference {
+    name: "the reverse lookup of an unknown address is NXDOMAIN",
+    reason: "Consul 1.8 returns SERVFAIL, which makes resolvers retry; later versions return NXDOMAIN",
     parts: &[Code, Flags, Authority],
-    holds: |theirs, ours| theirs.code == "SERVFAIL" && is_missing(ours),
+    applies: |theirs, ours| theirs.code == "SERVFAIL" && is_missing(ours),
 };
 
-pub(super) static POINTER_FOR_POINTER: Intended = Intended {
-    name: "a name is no answer to a question for something else",
-    reason: "Consul answers every question under arpa with PTR records; RFC 1034 has none for A",
+pub(super) static PTR_ONLY_FOR_PTR: KnownDifference = KnownDifference {
+    name: "PTR records answer only PTR queries",
+    reason: "Consul answers every query under arpa with PTR records; RFC 1034 has none for A",
     parts: &[Answers, Authority],
-    holds: |theirs, ours| theirs.answers.len() == 1 && is_empty(ours),
+    applies: |theirs, ours| theirs.answers.len() == 1 && is_empty(ours),
 };
 
-pub(super) static ADDRESS_OF_KIND: Intended = Intended {
-    name: "an address is no answer to a question for another kind",
-    reason: "later ones say nothing too (#10401)",
+pub(super) static ADDRESS_TYPE: KnownDifference = KnownDifference {
+    name: "an address answers only a query of its type",
+    reason: "later versions of Consul return no record either (#10401)",
     parts: &[Answers, Authority],
-    holds: |theirs, ours| theirs.answers.len() == 1 && is_empty(ours),
+    applies: |theirs, ours| theirs.answers.len() == 1 && is_empty(ours),
 };
 
-pub(super) static ADDRESS_OF_LENGTH: Intended = Intended {
-    name: "digits that are no address do not exist",
-    reason: "Consul 1.8 says that the name is there; later ones that it is not",
+pub(super) static ADDRESS_LENGTH: KnownDifference = KnownDifference {
+    name: "an addr name of invalid length is NXDOMAIN",
+    reason: "Consul 1.8 returns NOERROR; later versions return NXDOMAIN",
     parts: &[Code, Authority],
-    holds: |theirs, ours| theirs.code == "NOERROR" && is_missing(ours),
+    applies: |theirs, ours| theirs.code == "NOERROR" && is_missing(ours),
 };
 
-pub(super) static NODE_IS_LOOKED_FOR: Intended = Intended {
-    name: "a node that is not there is missing for every kind",
-    reason: "Consul looks for it only where it knows the kind",
+pub(super) static UNKNOWN_NODE: KnownDifference = KnownDifference {
+    name: "an unknown node is NXDOMAIN for every record type",
+    reason: "Consul looks up the node only for types that it supports",
     parts: &[Code, Authority],
-    holds: |theirs, ours| theirs.code == "NOERROR" && is_missing(ours),
+    applies: |theirs, ours| theirs.code == "NOERROR" && is_missing(ours),
 };
 
-pub(super) static NODE_ALIAS: Intended = Intended {
-    name: "a question for a node's other name is answered",
-    reason: "Consul says it only to who asks for addresses",
+pub(super) static NODE_ALIAS: KnownDifference = KnownDifference {
+    name: "a CNAME query for a node is answered",
+    reason: "Consul returns the CNAME only for address queries",
     parts: &[Answers],
-    holds: |theirs, ours| theirs.answers.is_empty() && ours.answers.len() == 1,
+    applies: |theirs, ours| theirs.answers.is_empty() && ours.answers.len() == 1,
 };
 
-pub(super) static KIND_IS_KEPT: Intended = Intended {
-    name: "another name is followed for the kind that was asked for",
-    reason: "Consul follows it for every kind, and the asker throws the rest away",
+pub(super) static CNAME_TYPE: KnownDifference = KnownDifference {
+    name: "a CNAME is resolved only for the requested type",
+    reason: "Consul resolves it for every type, and the client discards the rest",
     parts: &[Answers],
-    holds: |theirs, ours| {
+    applies: |theirs, ours| {
         ours.answers.iter().all(|line| theirs.answers.contains(line))
             && ours.answers.first().is_some_and(|line| line.contains(" CNAME "))
     },
 };
 
-pub(super) static DC_WORD: Intended = Intended {
+pub(super) static DC_SUFFIX: KnownDifference = KnownDifference {
     name: "<name>.<dc>.dc is understood",
-    reason: "later ones do",
-    parts: &[Code, Answers, Authority, Beside],
-    holds: |theirs, ours| theirs.code == "NXDOMAIN" && !ours.answers.is_empty(),
+    reason: "later versions of Consul support it",
+    parts: &[Code, Answers, Authority, Additional],
+    applies: |theirs, ours| theirs.code == "NXDOMAIN" && !ours.answers.is_empty(),
 };
 
-pub(super) static CLASS: Intended = Intended {
-    name: "another class than IN is refused",
-    reason: "Consul answers with records of the class IN, which the asker cannot use",
+pub(super) static CLASS: KnownDifference = KnownDifference {
+    name: "a class other than IN is refused",
+    reason: "Consul answers with records of class IN, which the client cannot use",
     parts: &[Code, Flags, Answers],
-    holds: |_, ours| ours.code == "REFUSED" && ours.answers.is_empty(),
+    applies: |_, ours| ours.code == "REFUSED" && ours.answers.is_empty(),
 };
 
-pub(super) static INCREMENT: Intended = Intended {
-    name: "an incremental transfer is not implemented, as a whole one",
-    reason: "Consul looks for a service of the name",
-    parts: &[Code, Flags, Answers, Authority, Beside],
-    holds: |_, ours| ours.code == "NOTIMP",
+pub(super) static IXFR_NOT_IMPLEMENTED: KnownDifference = KnownDifference {
+    name: "IXFR is not implemented, like AXFR",
+    reason: "Consul looks up a service of that name",
+    parts: &[Code, Flags, Answers, Authority, Additional],
+    applies: |_, ours| ours.code == "NOTIMP",
 };
 
-pub(super) static TRANSFER_AUTHORITY: Intended = Intended {
-    name: "what is not implemented is nobody's authority",
-    reason: "AA says that the answer is right, and there is none",
+pub(super) static TRANSFER_AUTHORITY: KnownDifference = KnownDifference {
+    name: "a NOTIMP response is not authoritative",
+    reason: "the AA flag describes the answer, and there is none",
     parts: &[Flags],
-    holds: |theirs, ours| theirs.flags.contains("aa") && !ours.flags.contains("aa"),
+    applies: |theirs, ours| theirs.flags.contains("aa") && !ours.flags.contains("aa"),
 };
 
-pub(super) static EDNS_VERSION: Intended = Intended {
+pub(super) static EDNS_VERSION: KnownDifference = KnownDifference {
     name: "an EDNS version that is not known is refused",
     reason: "RFC 6891, section 6.1.3",
     parts: &[Code, Flags, Answers, Edns],
-    holds: |_, ours| ours.code == "BADSIG" || ours.code == "BADVERS",
+    applies: |_, ours| ours.code == "BADSIG" || ours.code == "BADVERS",
 };
 
-pub(super) static QUESTION_COMES_BACK: Intended = Intended {
-    name: "who is turned away gets the question back",
+pub(super) static QUESTION_IS_ECHOED: KnownDifference = KnownDifference {
+    name: "a rejection echoes the question",
     reason: "Consul sends a bare header",
     parts: &[Part::Question, Flags],
-    holds: |theirs, ours| theirs.question.is_empty() && theirs.code == ours.code,
+    applies: |theirs, ours| theirs.question.is_empty() && theirs.code == ours.code,
 };
 
-pub(super) static PROTOCOL_OF_QUERY: Intended = Intended {
+pub(super) static PROTOCOL_OF_QUERY: KnownDifference = KnownDifference {
     name: "_<query>._<protocol>.query is understood",
-    reason: "later ones do",
-    parts: &[Code, Answers, Authority, Beside, Edns],
-    holds: |theirs, ours| theirs.code == "NXDOMAIN" && !ours.answers.is_empty(),
+    reason: "later versions of Consul support it",
+    parts: &[Code, Answers, Authority, Additional, Edns],
+    applies: |theirs, ours| theirs.code == "NXDOMAIN" && !ours.answers.is_empty(),
 };
 
-pub(super) static ALT_STAYS: Intended = Intended {
-    name: "answers stay in the domain that was asked",
-    reason: "Consul 1.8 answers in the main one; later ones do not (#11348)",
-    parts: &[Answers, Authority, Beside],
-    holds: |theirs, ours| {
+pub(super) static ALT_DOMAIN: KnownDifference = KnownDifference {
+    name: "answers use the domain of the query",
+    reason: "Consul 1.8 uses the primary domain; later versions do not (#11348)",
+    parts: &[Answers, Authority, Additional],
+    applies: |theirs, ours| {
         let moved = |lines: &[String]| {
             let mut moved: Vec<String> =
                 lines.iter().map(|line| line.replace("harbour.example.", "consul.")).collect();
@@ -223,21 +223,22 @@ pub(super) static ALT_STAYS: Intended = Intended {
         let same = |theirs: &[String], ours: &[String]| moved(theirs) == moved(ours);
         same(&theirs.answers, &ours.answers)
             && same(&theirs.authority, &ours.authority)
-            && same(&theirs.beside, &ours.beside)
+            && same(&theirs.additional, &ours.additional)
     },
 };
 
-pub(super) static OWN_TTL: Intended = Intended {
-    name: "what another name leads to keeps its own TTL",
-    reason: "Consul puts the first name's TTL on it",
-    parts: &[Answers, Beside],
-    holds: |theirs, ours| {
+pub(super) static OWN_TTL: KnownDifference = KnownDifference {
+    name: "the target of a CNAME keeps its own TTL",
+    reason: "Consul gives it the TTL of the CNAME",
+    parts: &[Answers, Additional],
+    applies: |theirs, ours| {
         let bare = |lines: &[String]| {
             let mut bare: Vec<String> = lines.iter().map(|line| without_ttl(line)).collect();
             bare.sort();
             bare
         };
-        bare(&theirs.answers) == bare(&ours.answers) && bare(&theirs.beside) == bare(&ours.beside)
+        bare(&theirs.answers) == bare(&ours.answers)
+            && bare(&theirs.additional) == bare(&ours.additional)
     },
 };
 
@@ -254,7 +255,7 @@ fn is_empty(answer: &Answer) -> bool {
     answer.code == "NOERROR" && is_bare(answer)
 }
 
-/// Nothing but the SOA record.
+/// Whether the response is authoritative and has no answers, only a SOA record.
 fn is_bare(answer: &Answer) -> bool {
     let soa = answer.authority.first().is_some_and(|line| line.contains(" SOA "));
     answer.answers.is_empty() && soa && answer.flags.contains("aa")

@@ -1,13 +1,14 @@
-//! The command lines that are compared, in order: later ones see what earlier ones did.
+//! The command lines that are compared. They run in order, so later ones see the effects of earlier
+//! ones.
 
 /// Whether a line differs on purpose, and why.
 #[derive(Clone, Copy)]
 pub(super) enum Differs {
-    /// It does not.
+    /// The results are the same.
     No,
     /// Our command line differs.
     Ours(&'static str),
-    /// Our command line differs, and so does our server, as the real command line shows.
+    /// Our command line differs. Our server differs too, which shows with the real command line.
     Both(&'static str),
 }
 
@@ -29,18 +30,18 @@ impl Differs {
     }
 }
 
-/// A command line: words parted by single blanks, and what comes on standard input.
+/// A command line, with its arguments separated by single spaces, and its standard input.
 pub(super) struct Line {
     pub(super) text: &'static str,
     pub(super) input: &'static str,
     pub(super) differs: Differs,
-    /// A route without which nothing can be compared; empty for none.
+    /// A route that the command needs, or empty.
     pub(super) needs: &'static str,
 }
 
 impl Line {
-    /// Its words.
-    pub(super) fn words(&self) -> Vec<&'static str> {
+    /// Splits the line into its arguments.
+    pub(super) fn args(&self) -> Vec<&'static str> {
         self.text.split(' ').filter(|word| !word.is_empty()).collect()
     }
 }
@@ -90,13 +91,13 @@ pub(super) static LINES: &[Line] = &[
     line("kv put a b c"),
     line("kv put -cas a x"),
     line("kv put -cas -modify-index=1 a x"),
-    ours("kv put -cas -modify-index=0 new x", "ours takes index 0, which says that there must be no such key"),
-    ours("kv put -cas -modify-index=0 new y", "ours takes index 0, which says that there must be no such key"),
+    ours("kv put -cas -modify-index=0 new x", "we accept index 0, which means that the key must not exist"),
+    ours("kv put -cas -modify-index=0 new y", "we accept index 0, which means that the key must not exist"),
     line("kv delete new"),
     line("kv put -base64 b c2Vh"),
     line("kv get b"),
     line("kv get -base64 b"),
-    ours("kv put -base64 bad !!", "the real one writes nothing under the key, and says that it succeeded"),
+    ours("kv put -base64 bad !!", "Consul writes no value and reports success"),
     line("kv delete bad"),
     with("kv put c -", "from stdin"),
     line("kv get c"),
@@ -132,7 +133,7 @@ pub(super) static LINES: &[Line] = &[
     with("kv import -", "[{\"KEY\":\"i/2\",\"Flags\":3,\"VALUE\":\"eA==\"}]"),
     line("kv get -detailed i/2"),
     line("kv import"),
-    Line { input: "nope", ..ours("kv import -", "the text of the parser of JSON") },
+    Line { input: "nope", ..ours("kv import -", "the error text comes from the JSON parser") },
     line("kv import a b"),
     line("kv import @missing"),
     line("kv put f @missing"),
@@ -145,14 +146,14 @@ pub(super) static LINES: &[Line] = &[
     line("kv get -bogus a"),
     line("kv get -h"),
     line("kv put -flags=x a b"),
-    ours("kv get -datacenter=dc9 a", "ours shows what the server says"),
+    ours("kv get -datacenter=dc9 a", "we show the server's error"),
     line("kv get -datacenter=dc1 a"),
     line("kv get -stale a"),
     line("kv get -token=any a"),
-    ours("kv get -token-file=missing a", "the text of the system"),
+    ours("kv get -token-file=missing a", "the error text comes from the operating system"),
     line("kv get -http-addr=127.0.0.1:1 a"),
     line("kv get -tls-server-name=x a"),
-    ours("kv get -ca-file=missing a", "the text of the system"),
+    ours("kv get -ca-file=missing a", "the error text comes from the operating system"),
     line("kv put //x y"),
     line("kv put /lead y"),
     line("kv get /lead"),
@@ -171,7 +172,7 @@ pub(super) static LINES: &[Line] = &[
     line("catalog"),
     line("catalog bogus"),
     line("catalog nodes x"),
-    both("catalog nodes -filter=zz=", "what a parser expects is told in our own words"),
+    both("catalog nodes -filter=zz=", "the filter parser has its own error text"),
     line("catalog nodes -near=_agent"),
     line("catalog datacenters x"),
     line("services register -name=web -port=80 -tag=a -tag=b"),
@@ -181,42 +182,42 @@ pub(super) static LINES: &[Line] = &[
     line("services register svc"),
     line("catalog services -tags"),
     line("services register svc/note.txt"),
-    ours("services register bad.hcl", "one line says what is wrong"),
+    ours("services register bad.hcl", "we report the error in one line"),
     line("services deregister svc"),
-    ours("services register -name=x y", "the file is looked at first"),
+    ours("services register -name=x y", "we validate the file first"),
     line("catalog services -tags"),
     line("catalog nodes -service=web"),
     line("services deregister -id=db1"),
     both("services deregister -id=nope", "an unknown service is an error, as in Consul since 1.11"),
     line("services deregister"),
     line("services"),
-    ours("services register -name=bad -meta=k", "no usage text behind the error"),
+    ours("services register -name=bad -meta=k", "we print no usage text after the error"),
     line("maint"),
     line("maint -enable"),
     line("maint"),
     line("maint -disable"),
     line("maint -enable -reason=why -service=web"),
-    ours("maint", "ours shows the name of the service as well"),
+    ours("maint", "we also show the name of the service"),
     line("maint -disable -service=web"),
     line("maint -enable -disable"),
     line("maint -enable -service=nope"),
     line("services deregister -id=web"),
     line("members"),
-    both("members -detailed", "tags tell of the program inside"),
+    both("members -detailed", "the tags describe the implementation"),
     line("members -status=alive"),
     line("members -status=failed"),
     line("members -status=("),
     line("members -wan"),
     line("members -segment=x"),
     line("members x"),
-    both("info x", "numbers tell of the program inside"),
+    both("info x", "the numbers describe the implementation"),
     line("reload"),
     line("join"),
     line("join 127.0.0.1:1"),
     line("force-leave"),
     line("force-leave nope"),
     line("force-leave a b"),
-    ours("leave x", "the real one prints its usage on standard output"),
+    ours("leave x", "Consul prints its usage on standard output"),
     line("event"),
     line("event -name=deploy"),
     line("event -name=deploy payload"),
@@ -264,7 +265,7 @@ pub(super) static LINES: &[Line] = &[
     line("kv put locks/s/.lock x"),
     line("lock -n=2 locks/s true"),
     line("kv put -flags=16210313421097356768 locks/s/.lock x"),
-    ours("lock -n=2 locks/s true", "the text of the parser of JSON"),
+    ours("lock -n=2 locks/s true", "the error text comes from the JSON parser"),
     line("kv delete -recurse locks/s/"),
     line("lock -n=0 locks/c true"),
     line("lock -n=0"),
@@ -285,9 +286,9 @@ pub(super) static LINES: &[Line] = &[
     needs("operator autopilot set-config -cleanup-dead-servers=false -max-trailing-logs=500", "/v1/operator/autopilot/configuration"),
     needs("operator autopilot get-config", "/v1/operator/autopilot/configuration"),
     needs("operator autopilot set-config", "/v1/operator/autopilot/configuration"),
-    ours("operator autopilot set-config -max-trailing-logs=x", "the text of the parser of numbers"),
-    ours("operator autopilot set-config -last-contact-threshold=x", "the text of the parser of durations"),
-    ours("operator autopilot set-config -cleanup-dead-servers=x", "the text of the parser of switches"),
+    ours("operator autopilot set-config -max-trailing-logs=x", "the error text comes from the number parser"),
+    ours("operator autopilot set-config -last-contact-threshold=x", "the error text comes from the duration parser"),
+    ours("operator autopilot set-config -cleanup-dead-servers=x", "the error text comes from the boolean parser"),
     ours("operator autopilot state", "a command of later versions"),
     line("rtt"),
     line("rtt a b c"),
@@ -307,10 +308,10 @@ pub(super) static LINES: &[Line] = &[
     line("exec"),
     line("exec -tag=x true"),
     line("exec -node=( true"),
-    ours("exec -wait=100ms -wait-repl=10ms true", "ours says that nobody will answer"),
+    ours("exec -wait=100ms -wait-repl=10ms true", "we report that no agent will respond"),
     line("debug x"),
     line("debug -duration=1s"),
-    ours("debug -interval=1s -duration=10s", "the real one names another bound than it has"),
+    ours("debug -interval=1s -duration=10s", "Consul's message names a different limit than it enforces"),
     needs("monitor -log-level=bogus", "/v1/agent/monitor"),
     line("snapshot"),
     line("snapshot save"),
@@ -327,14 +328,14 @@ pub(super) static LINES: &[Line] = &[
     line("bogus"),
     line(""),
     line("--help"),
-    ours("version", "each names itself"),
-    ours("acl token list", "access control is not there"),
-    ours("acl", "access control is not there"),
-    ours("tls ca create", "an authority for certificates is not there"),
-    ours("login", "access control is not there"),
-    ours("logout", "access control is not there"),
-    ours("connect", "the service mesh is not there"),
-    ours("intention check a b", "the service mesh is not there"),
-    ours("config list -kind=service-defaults", "configuration entries are not there"),
+    ours("version", "each program prints its own name"),
+    ours("acl token list", "we do not support access control"),
+    ours("acl", "we do not support access control"),
+    ours("tls ca create", "we have no certificate authority"),
+    ours("login", "we do not support access control"),
+    ours("logout", "we do not support access control"),
+    ours("connect", "we have no service mesh"),
+    ours("intention check a b", "we have no service mesh"),
+    ours("config list -kind=service-defaults", "we have no configuration entries"),
     line("config"),
 ];

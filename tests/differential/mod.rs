@@ -1,5 +1,5 @@
-//! The real Consul 1.8.7 as the judge: the same goes to it and to us, and what comes back is
-//! compared. `tests/peers/get` fetches it into `$PEERS`.
+//! Differential tests: the real Consul 1.8.7 and our program get the same input, and their outputs
+//! are compared. `tests/peers/get` fetches Consul into `$PEERS`.
 
 mod cli;
 mod config;

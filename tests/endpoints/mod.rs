@@ -1,5 +1,6 @@
-//! The table of Consul's endpoints matches the program: each route has a row, and each supported row has a
-//! route, tests that name it, and requests in `docs/http-api.md` whose examples work.
+//! Checks that the table of Consul's endpoints matches the program. Each route has a row. Each
+//! supported row has a route, tests that mention it, and requests in `docs/http-api.md` whose
+//! examples work.
 
 mod examples;
 mod page;
@@ -16,16 +17,16 @@ use table::LATER_PARTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
-const OUR_OWN: [&str; 6] = [
-    "/metrics",
-    "/v1/internal/state",
+const OWN_ROUTES: [&str; 2] = ["/metrics", "/v1/internal/state"];
+/// The routes of the networks. Consul doesn't have them either, but they have requests.
+const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network/",
     "/v1/internal/network-check",
     "/v1/internal/network-problems",
     "/v1/internal/network-attach/",
 ];
-/// Routes that say of a whole group that it is not there, and all below them; the table has the
-/// rows that matter.
+/// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists
+/// only the important endpoints of each group.
 const GROUPS: [&str; 7] = [
     "/v1/acl/",
     "/v1/internal/acl/",
@@ -40,22 +41,24 @@ fn all() -> impl Iterator<Item = &'static Endpoint> {
     SECTIONS.iter().flat_map(|section| section.rows)
 }
 
-/// Whether a route of the table of routes answers a row's path.
-fn answers(route: &str, path: &str) -> bool {
+/// Whether a route serves the path of a row.
+fn route_matches(route: &str, path: &str) -> bool {
     let sample = path.split('<').next().unwrap_or(path);
-    let fixed = path.rsplit_once('>').is_some_and(|(_, behind)| !behind.is_empty());
-    // A route that ends with a slash takes what is below it, whatever it looks like.
+    let fixed = path.rsplit_once('>').is_some_and(|(_, suffix)| !suffix.is_empty());
+    // A route that ends with a slash serves all paths below it.
     if fixed { route == sample } else { route == sample || route == path }
 }
 
 #[test]
-fn every_route_stands_in_the_table() {
+fn every_route_has_a_row() {
     let mut missing = Vec::new();
-    for route in routes().filter(|route| !OUR_OWN.contains(&route.path)) {
+    let is_own = |path| OWN_ROUTES.contains(&path) || NETWORK_ROUTES.contains(&path);
+    for route in routes().filter(|route| !is_own(route.path)) {
         let has = |row: &Endpoint| {
-            answers(route.path, row.path) && row.methods.split(' ').any(|one| one == route.method)
+            route_matches(route.path, row.path)
+                && row.methods.split(' ').any(|one| one == route.method)
         };
-        // OPTIONS is answered on every path; a row of its own only says more.
+        // Every path responds to OPTIONS. A separate route for it only adds details.
         let group = GROUPS.iter().any(|group| route.path.starts_with(group));
         let grouped = group || route.method == "OPTIONS";
         if !grouped && !all().any(has) {
@@ -66,48 +69,48 @@ fn every_route_stands_in_the_table() {
 }
 
 #[test]
-fn every_yes_has_a_route_and_tests_that_name_it() {
-    let mut wrong = Vec::new();
+fn every_supported_endpoint_has_a_route_and_tests() {
+    let mut failures = Vec::new();
     for row in all() {
         let State::Yes(tests) = row.state else { continue };
         for method in row.methods.split(' ') {
-            let there = |path: &str| answers(path, row.path);
-            if !routes().any(|route| route.method == method && there(route.path)) {
-                wrong.push(format!("{method} {}: no route", row.path));
+            let serves = |path: &str| route_matches(path, row.path);
+            if !routes().any(|route| route.method == method && serves(route.path)) {
+                failures.push(format!("{method} {}: no route", row.path));
             }
         }
         if tests.is_empty() {
-            wrong.push(format!("{}: no test", row.path));
+            failures.push(format!("{}: no test", row.path));
         }
         for test in tests.split_whitespace() {
-            wrong.extend(unnamed(test, row).map(|why| format!("{}: {why}", row.path)));
+            failures.extend(missing_coverage(test, row).map(|why| format!("{}: {why}", row.path)));
         }
     }
-    assert!(wrong.is_empty(), "{} rows are not as they say\n{}\n", wrong.len(), wrong.join("\n"));
+    assert!(failures.is_empty(), "{} rows are wrong\n{}\n", failures.len(), failures.join("\n"));
 }
 
-/// Why a module of tests is none for an endpoint, if so.
-fn unnamed(module: &str, row: &Endpoint) -> Option<String> {
+/// Returns the reason why a test module doesn't cover an endpoint, or `None` if it does.
+fn missing_coverage(module: &str, row: &Endpoint) -> Option<String> {
     let file = root().join("tests").join(module.replace("::", "/")).with_extension("rs");
     let Ok(text) = std::fs::read_to_string(&file) else {
-        return Some(format!("there are no tests {module}"));
+        return Some(format!("the test module {module} does not exist"));
     };
     if !text.contains("#[tokio::test]") && !text.contains("#[test]") {
-        return Some(format!("{module} holds no test"));
+        return Some(format!("{module} contains no test"));
     }
     let begin = row.path.split('<').next().unwrap_or(row.path);
     let rest = row.path.rsplit_once('>').map_or("", |(_, rest)| rest);
     let names = |line: &str| {
-        line.split_once(begin).is_some_and(|(_, behind)| {
-            let more = behind.starts_with(|sign: char| sign.is_alphanumeric() || sign == '-');
-            behind.contains(rest) && (begin.ends_with('/') || !more)
+        line.split_once(begin).is_some_and(|(_, suffix)| {
+            let more = suffix.starts_with(|sign: char| sign.is_alphanumeric() || sign == '-');
+            suffix.contains(rest) && (begin.ends_with('/') || !more)
         })
     };
-    (!text.lines().any(names)).then(|| format!("{module} does not name it"))
+    (!text.lines().any(names)).then(|| format!("{module} does not mention the path"))
 }
 
 #[test]
-fn what_clients_and_operators_need_is_there() {
+fn tiers_1_and_2_are_supported_or_planned() {
     let mut missing = Vec::new();
     for row in all().filter(|row| row.tier != Tier::T3) {
         match row.state {
@@ -116,7 +119,7 @@ fn what_clients_and_operators_need_is_there() {
             State::Later(why) | State::No(why) => missing.push(format!("{}: {why}", row.path)),
         }
     }
-    assert!(missing.is_empty(), "tiers 1 and 2 are not whole: {missing:#?}");
+    assert!(missing.is_empty(), "tiers 1 and 2 are incomplete: {missing:#?}");
 }
 
 fn root() -> PathBuf {
@@ -125,23 +128,32 @@ fn root() -> PathBuf {
 
 #[test]
 fn every_endpoint_has_its_requests() {
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     let requests = || REQUESTS.iter().flat_map(|(_, requests)| *requests);
     for row in all().filter(|row| matches!(row.state, State::Yes(_))) {
         for method in row.methods.split(' ') {
             if !requests().any(|request| request.method == method && request.path == row.path) {
-                wrong.push(format!("{method} {} has no request", row.path));
+                failures.push(format!("{method} {} has no request", row.path));
             }
         }
     }
+    let network_routes = || routes().filter(|route| NETWORK_ROUTES.contains(&route.path));
+    for route in network_routes() {
+        let mut of_method = requests().filter(|request| request.method == route.method);
+        if !of_method.any(|request| route_matches(route.path, request.path)) {
+            failures.push(format!("{} {} has no request", route.method, route.path));
+        }
+    }
     for request in requests() {
+        let is_network = network_routes()
+            .any(|route| route.method == request.method && route_matches(route.path, request.path));
         let known = |row: &Endpoint| {
             row.path == request.path
                 && row.methods.split(' ').any(|method| method == request.method)
         };
-        if !all().any(known) {
-            wrong.push(format!("{} {} has no endpoint", request.method, request.path));
+        if !is_network && !all().any(known) {
+            failures.push(format!("{} {} has no endpoint", request.method, request.path));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }

@@ -1,8 +1,8 @@
-//! The part of `docs/http-api.md` that lists the requests and the endpoints that are missing.
+//! Generates the part of `docs/http-api.md` that lists the requests and the unsupported endpoints.
 
 use std::fmt::Write as _;
 
-use super::requests::{Ends, REQUESTS, Request};
+use super::requests::{Completion, REQUESTS, Request};
 use super::table::{SECTIONS, State};
 
 /// Where the examples send their requests.
@@ -33,7 +33,8 @@ pub(crate) fn endpoints() -> String {
 }
 
 fn entry(request: &Request) -> String {
-    let mut text = format!("\n### {} `{}`\n\n{}", request.method, request.path, request.does);
+    let mut text =
+        format!("\n### {} `{}`\n\n{}", request.method, request.path, request.description);
     if request.reads {
         text.push_str(" Takes the parameters of [reads](#reads).");
     }
@@ -51,7 +52,7 @@ fn entry(request: &Request) -> String {
 /// The example as a command for a shell.
 fn command(request: &Request) -> String {
     let mut command = String::from("curl");
-    if request.ends == Ends::Never {
+    if request.completion == Completion::Streams {
         command.push_str(" -N");
     }
     if request.path == "/v1/snapshot" && request.method == "GET" {

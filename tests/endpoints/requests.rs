@@ -1,20 +1,21 @@
-//! Every request of the HTTP API with its parameters and an example, in the order of `docs/http-api.md`.
+//! Every request of the HTTP API with its parameters and an example, in the order of
+//! `docs/http-api.md`.
 //!
-//! The examples run one after the other against a single server, so a later one may use what an earlier one
+//! The examples run in order against a single server, so a later one may use what an earlier one
 //! wrote.
 
 /// A parameter of a request's query: its name and its meaning.
 type Parameter = (&'static str, &'static str);
 
-/// What happens to the answer of an example.
+/// The expected response of an example.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ends {
-    /// It has this status.
-    With(u16),
-    /// Its head has status 200, and its body goes on until the client hangs up.
-    Never,
-    /// It has status 200, and the server stops afterwards, so the example runs last.
-    TheServer,
+pub(crate) enum Completion {
+    /// The response has this status.
+    Status(u16),
+    /// The status is 200, and the body is streamed until the client disconnects.
+    Streams,
+    /// The status is 200, and the server stops afterwards, so the example runs last.
+    StopsServer,
 }
 
 /// A method and a path, and what they do.
@@ -25,40 +26,49 @@ pub(crate) struct Request {
     /// The path as the table of endpoints has it.
     pub(crate) path: &'static str,
     /// What the request does, in Markdown.
-    pub(crate) does: &'static str,
+    pub(crate) description: &'static str,
     /// Whether it takes the parameters of reads.
     pub(crate) reads: bool,
-    /// Its own parameters.
+    /// The parameters that are specific to this request.
     pub(crate) parameters: &'static [Parameter],
     /// Path and query of the example.
     pub(crate) example: &'static str,
     /// The example's body; `@FILE` is a file's content.
     pub(crate) body: &'static str,
-    /// What the example's answer looks like.
-    pub(crate) ends: Ends,
+    /// The expected response of the example.
+    pub(crate) completion: Completion,
 }
 
 const fn request(
     method: &'static str,
     path: &'static str,
     example: &'static str,
-    does: &'static str,
+    description: &'static str,
 ) -> Request {
-    let ends = Ends::With(200);
-    Request { method, path, does, reads: false, parameters: &[], example, body: "", ends }
+    let completion = Completion::Status(200);
+    Request {
+        method,
+        path,
+        description,
+        reads: false,
+        parameters: &[],
+        example,
+        body: "",
+        completion,
+    }
 }
 
-const fn get(path: &'static str, example: &'static str, does: &'static str) -> Request {
-    request("GET", path, example, does)
+const fn get(path: &'static str, example: &'static str, description: &'static str) -> Request {
+    request("GET", path, example, description)
 }
 
 /// A GET that takes the parameters of reads.
-const fn read(path: &'static str, example: &'static str, does: &'static str) -> Request {
-    Request { reads: true, ..get(path, example, does) }
+const fn read(path: &'static str, example: &'static str, description: &'static str) -> Request {
+    Request { reads: true, ..get(path, example, description) }
 }
 
-const fn put(path: &'static str, example: &'static str, does: &'static str) -> Request {
-    request("PUT", path, example, does)
+const fn put(path: &'static str, example: &'static str, description: &'static str) -> Request {
+    request("PUT", path, example, description)
 }
 
 impl Request {
@@ -70,15 +80,15 @@ impl Request {
         Self { body, ..self }
     }
 
-    const fn ends(self, ends: Ends) -> Self {
-        Self { ends, ..self }
+    const fn completion(self, completion: Completion) -> Self {
+        Self { completion, ..self }
     }
 }
 
-/// The ids that examples show. A run puts the ids in their place that the server made.
+/// The ids that the examples show. The test replaces them by the ids that the server generated.
 pub(crate) const SESSION_ID: &str = "adf4238a-882b-9ddc-4a5d-5b6758e4159e";
 pub(crate) const QUERY_ID: &str = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05";
-/// The gossip key of the server that a run starts.
+/// The gossip key of the test's server.
 pub(crate) const KEY: &str = "WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
 
 const FILTER: Parameter = ("filter", "an expression that selects entries, see *Filters*");
@@ -100,6 +110,7 @@ pub(crate) const REQUESTS: &[(&str, &[Request])] = &[
     ("Prepared queries", QUERIES),
     ("Coordinates", COORDINATES),
     ("Status and operation", OPERATION),
+    ("Networks of containers", NETWORKS),
 ];
 
 const KEYS: &[Request] = &[
@@ -193,7 +204,7 @@ const LOCAL: &[Request] = &[
     )
     .with(&[
         ("hash", "waits until the service's `ContentHash` is different from this one"),
-        ("wait", "how long at most, such as `30s`"),
+        ("wait", "the maximum time to wait, such as `30s`"),
     ]),
     get(
         "/v1/agent/health/service/id/<id>",
@@ -201,14 +212,14 @@ const LOCAL: &[Request] = &[
         "Reads the status of one service: 200 if it is passing, 429 with a warning, 503 if it is critical.",
     )
     .with(&[("format", "`text`: only the status")])
-    .ends(Ends::With(503)),
+    .completion(Completion::Status(503)),
     get(
         "/v1/agent/health/service/name/<name>",
         "/v1/agent/health/service/name/web?format=text",
-        "The same for all services of a name; the worst status counts.",
+        "Reads the status of all local services with this name. The worst status decides.",
     )
     .with(&[("format", "`text`: only the status")])
-    .ends(Ends::With(503)),
+    .completion(Completion::Status(503)),
     put(
         "/v1/agent/check/register",
         "/v1/agent/check/register",
@@ -262,7 +273,7 @@ const AGENT: &[Request] = &[
         "Makes a member that failed leave the cluster at once. An unknown name is an error.",
     )
     .with(&[("prune", "removes it from the list of members too")])
-    .ends(Ends::With(500)),
+    .completion(Completion::Status(500)),
     put(
         "/v1/agent/maintenance",
         "/v1/agent/maintenance?enable=false",
@@ -282,7 +293,7 @@ const AGENT: &[Request] = &[
         "/v1/agent/metrics/stream",
         "Sends the metrics every ten seconds.",
     )
-    .ends(Ends::Never),
+    .completion(Completion::Streams),
     get(
         "/v1/agent/monitor",
         "/v1/agent/monitor?loglevel=warn",
@@ -292,9 +303,9 @@ const AGENT: &[Request] = &[
         ("loglevel", "`trace`, `debug`, `info`, `warn` or `err`"),
         ("logjson", "lines in JSON"),
     ])
-    .ends(Ends::Never),
+    .completion(Completion::Streams),
     put("/v1/agent/leave", "/v1/agent/leave", "Leaves the cluster and stops the agent.")
-        .ends(Ends::TheServer),
+        .completion(Completion::StopsServer),
 ];
 
 const CATALOG: &[Request] = &[
@@ -361,9 +372,9 @@ const EVENTS: &[Request] = &[
         "Sends an event to all agents.",
     )
     .with(&[
-        ("node", "a regular expression for the names of nodes that take it"),
-        ("service", "one for their services"),
-        ("tag", "one for these services' tags"),
+        ("node", "a regular expression for the names of the nodes that receive it"),
+        ("service", "a regular expression for a service that these nodes must have"),
+        ("tag", "a regular expression for a tag of that service"),
     ])
     .body("v2"),
     get(
@@ -374,7 +385,7 @@ const EVENTS: &[Request] = &[
     .with(&[
         ("name", "only events of this name"),
         ("index", "waits for the next event"),
-        ("wait", "how long at most"),
+        ("wait", "the maximum time to wait, such as `30s`"),
     ]),
 ];
 
@@ -399,8 +410,8 @@ const QUERIES: &[Request] = &[
         "/v1/query/nearest-db/execute?limit=3",
         "Runs a stored query, by id or by name.",
     )
-    .with(&[("limit", "the most instances that are wanted"), NEAR]),
-    get("/v1/query/<id>/explain", "/v1/query/nearest-db/explain", "Shows the query that a name leads to."),
+    .with(&[("limit", "the maximum number of instances"), NEAR]),
+    get("/v1/query/<id>/explain", "/v1/query/nearest-db/explain", "Shows the query that a name resolves to."),
     request(
         "DELETE",
         "/v1/query/<id>",
@@ -423,7 +434,7 @@ const OPERATION: &[Request] = &[
     get("/v1/status/peers", "/v1/status/peers", "Lists the addresses of the servers."),
     get("/v1/snapshot", "/v1/snapshot", "Saves the whole state as an archive.")
         .with(&[("stale", "any server may answer")]),
-    put("/v1/snapshot", "/v1/snapshot", "Replaces the whole state by that of an archive, of Consul's too.")
+    put("/v1/snapshot", "/v1/snapshot", "Replaces the whole state by that of an archive. Archives of Consul work too.")
         .body("@backup.snap"),
     get("/v1/operator/raft/configuration", "/v1/operator/raft/configuration", "Lists the servers with their votes.")
         .with(&[("stale", "any server may answer")]),
@@ -433,27 +444,27 @@ const OPERATION: &[Request] = &[
         "/v1/operator/raft/peer?address=10.0.0.7:8300",
         "Removes a dead server. An unknown one is an error.",
     )
-    .with(&[("id", "the server's id"), ("address", "or its address")])
-    .ends(Ends::With(500)),
+    .with(&[("id", "the server's id"), ("address", "the server's address, instead of its id")])
+    .completion(Completion::Status(500)),
     put(
         "/v1/operator/raft/transfer-leader",
         "/v1/operator/raft/transfer-leader",
-        "Makes another server the leader. A lone server has nobody to hand over to, which is an error.",
+        "Makes another server the leader. With a single server this is an error.",
     )
     .with(&[("id", "the id of the new leader")])
-    .ends(Ends::With(500)),
-    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "The same.")
-        .ends(Ends::With(500)),
+    .completion(Completion::Status(500)),
+    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "Makes another server the leader, like PUT.")
+        .completion(Completion::Status(500)),
     get(
         "/v1/operator/autopilot/configuration",
         "/v1/operator/autopilot/configuration",
-        "Reads how the leader looks after the servers.",
+        "Reads the settings of autopilot, which adds and removes servers.",
     ),
-    put("/v1/operator/autopilot/configuration", "/v1/operator/autopilot/configuration", "Changes it.")
+    put("/v1/operator/autopilot/configuration", "/v1/operator/autopilot/configuration", "Changes the settings of autopilot.")
         .with(&[("cas", "writes only if its `ModifyIndex` is this one")])
         .body(r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","ServerStabilizationTime":"10s"}"#),
     get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads whether each server is healthy: 200, or 429 if one isn't."),
-    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the same with more details."),
+    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the health of the servers with more details."),
     request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip key on all members.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
@@ -465,6 +476,55 @@ const OPERATION: &[Request] = &[
     request("DELETE", "/v1/operator/keyring", "/v1/operator/keyring", "Removes a key that isn't in use.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
+];
+
+/// Consul has none of these requests.
+const NETWORKS: &[Request] = &[
+    put(
+        "/v1/internal/network/<name>",
+        "/v1/internal/network/shop",
+        "Creates a [network](networks.md) that containers on all hosts share. The body is optional: \
+         `Subnet` (by default a free one), `IPv6Subnet` or `EnableIPv6` (a free prefix), and \
+         `Internal`, as with `docker network create --internal`.",
+    )
+    .body(r#"{"Subnet":"10.5.0.0/16"}"#),
+    get("/v1/internal/network/", "/v1/internal/network/", "Lists the networks with their subnets."),
+    get(
+        "/v1/internal/network/<name>",
+        "/v1/internal/network/shop",
+        "Reads one network. `Hosts` lists the hosts that use it, with their address blocks. An \
+         unknown name is 404.",
+    ),
+    get(
+        "/v1/internal/network-problems",
+        "/v1/internal/network-problems",
+        "Lists the problems that hosts have found without a test, each with `Problem` and `Cure`.",
+    ),
+    put(
+        "/v1/internal/network-check",
+        "/v1/internal/network-check",
+        "Tests the connections between all hosts with networks, as `portolan network check` does. \
+         This takes some seconds if something is broken. If no host takes part in networks, the \
+         status is 400.",
+    )
+    .completion(Completion::Status(400)),
+    put(
+        "/v1/internal/network-attach/<container>",
+        "/v1/internal/network-attach/web",
+        "Gives a running container of this host one more interface, as `portolan network attach` \
+         does. The body has one of `Network`, `Bridge` and `Macvlan`. It may have `Address`, which \
+         `Bridge` requires; with `Network` also `Aliases`, otherwise `Gateway`, `Mac` and \
+         `Interface`. Only root and users of Docker's socket on this host may send it; others get \
+         403. An unknown container is 404.",
+    )
+    .body(r#"{"Network":"shop","Aliases":["front"]}"#)
+    .completion(Completion::Status(404)),
+    request(
+        "DELETE",
+        "/v1/internal/network/<name>",
+        "/v1/internal/network/shop",
+        "Removes a network. If containers use it, or if it doesn't exist, the status is 400.",
+    ),
 ];
 
 const RELAY: &[Parameter] = &[("relay-factor", "0 to 5; accepted and not needed")];

@@ -1,4 +1,4 @@
-//! Every endpoint of Consul's HTTP API, how much clients need it, and what we have of it.
+//! Lists every endpoint of Consul's HTTP API, how much clients need it, and whether we support it.
 
 use Tier::{T1, T2, T3};
 
@@ -9,18 +9,18 @@ pub(crate) enum Tier {
     T1,
     /// Operators of a production cluster need it.
     T2,
-    /// Needed by few, or part of the mesh.
+    /// Few users need it, or it belongs to the service mesh.
     T3,
 }
 
-/// Whether an endpoint is there.
+/// Whether an endpoint is supported.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum State {
-    /// Yes, and these tests hold it: modules below `tests/`, separated by spaces.
+    /// It is supported and tested by these modules below `tests/`, separated by spaces.
     Yes(&'static str),
-    /// Later, with the part of the product that brings it.
+    /// It is planned, together with this feature.
     Later(&'static str),
-    /// Never, and why.
+    /// It is not planned, for this reason.
     No(&'static str),
 }
 
@@ -29,29 +29,29 @@ pub(crate) enum State {
 pub(crate) struct Endpoint {
     /// Methods, separated by spaces.
     pub(crate) methods: &'static str,
-    /// The path; what stands in angle brackets is the caller's, and may hold slashes at the end.
+    /// The path. A part in angle brackets is a parameter, which may contain slashes if it is last.
     pub(crate) path: &'static str,
-    /// How much it is needed.
+    /// How much clients need the endpoint.
     pub(crate) tier: Tier,
-    /// Whether it is there.
+    /// Whether it is supported.
     pub(crate) state: State,
     /// Whether the real Consul 1.8.7 has it.
-    pub(crate) old: bool,
+    pub(crate) in_consul_1_8: bool,
 }
 
 /// Endpoints of one section of the API.
 pub(crate) struct Section {
-    /// What the section is called.
+    /// The title of the section.
     pub(crate) title: &'static str,
     /// Its endpoints.
     pub(crate) rows: &'static [Endpoint],
 }
 
 const fn row(methods: &'static str, path: &'static str, tier: Tier, state: State) -> Endpoint {
-    Endpoint { methods, path, tier, state, old: true }
+    Endpoint { methods, path, tier, state, in_consul_1_8: true }
 }
 
-/// An endpoint that is there, with its tests.
+/// A supported endpoint, with its tests.
 const fn yes(
     methods: &'static str,
     path: &'static str,
@@ -75,12 +75,12 @@ const fn no(methods: &'static str, path: &'static str, why: &'static str) -> End
 }
 
 impl Endpoint {
-    /// The same, known to be younger than Consul 1.8.7.
+    /// Marks the endpoint as newer than Consul 1.8.7.
     const fn newer(self) -> Self {
-        Self { old: false, ..self }
+        Self { in_consul_1_8: false, ..self }
     }
 
-    /// The path with a name in place of what is the caller's.
+    /// Returns the path with `name` in place of each parameter.
     pub(crate) fn sample(&self, name: &str) -> String {
         let mut path = String::new();
         for part in self.path.split('/').skip(1) {
@@ -91,12 +91,12 @@ impl Endpoint {
     }
 }
 
-/// The parts of the product that later brings what tiers 1 and 2 ask for.
-pub(crate) const LATER_PARTS: [&str; 3] = [ACL, CENTERS, TLS];
+/// The planned features that will bring the missing endpoints of tiers 1 and 2.
+pub(crate) const LATER_PARTS: [&str; 3] = [ACL, DATACENTERS, TLS];
 const ACL: &str = "access control";
-const CENTERS: &str = "several data centers";
+const DATACENTERS: &str = "several data centers";
 const TLS: &str = "TLS";
-const MESH: &str = "service mesh";
+const MESH: &str = "there is no service mesh";
 
 const KV: &str = "api::kv differential::http::kv";
 const TXN: &str = "api::txn differential::http::txn";
@@ -141,7 +141,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             yes("GET", "/v1/catalog/node/<node>", T1, CATALOG),
             yes("GET", "/v1/catalog/node-services/<node>", T1, CATALOG),
             yes("GET", "/v1/catalog/connect/<service>", T3, PROXIES),
-            later("GET", "/v1/catalog/gateway-services/<gateway>", T3, MESH),
+            no("GET", "/v1/catalog/gateway-services/<gateway>", MESH),
         ],
     },
     Section {
@@ -152,7 +152,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             yes("GET", "/v1/health/state/<state>", T1, HEALTH),
             yes("GET", "/v1/health/service/<service>", T1, HEALTH),
             yes("GET", "/v1/health/connect/<service>", T3, PROXIES),
-            later("GET", "/v1/health/ingress/<service>", T3, MESH),
+            no("GET", "/v1/health/ingress/<service>", MESH),
         ],
     },
     Section {
@@ -247,7 +247,7 @@ const ACL_ROWS: &[Endpoint] = &[
     later("GET", "/v1/acl/binding-rules", T3, ACL),
     later("POST", "/v1/acl/login", T3, ACL),
     later("POST", "/v1/acl/logout", T3, ACL),
-    no("PUT", "/v1/acl/create", "removed in Consul 1.11, as are the other old ones"),
+    no("PUT", "/v1/acl/create", "removed in Consul 1.11, like the other legacy ACL endpoints"),
 ];
 
 const MESH_ROWS: &[Endpoint] = &[

@@ -1,4 +1,4 @@
-//! What passes between the hosts of a network, read off the wire and searched for words.
+//! Captures the packets between the hosts of a test network and searches them for given words.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read as _};
@@ -12,17 +12,17 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Network;
 
-/// Every protocol (ETH_P_ALL), in the byte order of the network.
+/// `ETH_P_ALL` (all protocols), in network byte order.
 const EVERY_PROTOCOL: u16 = 3_u16.to_be();
-/// Larger than any packet, even one that is cut up only on its way out.
+/// Larger than any packet, including one that is segmented only when it is sent.
 const PACKET_BYTES_MAX: usize = 128 * 1024;
-/// What the kernel may keep until it is read; it grants less to whom it will.
+/// The requested size of the receive buffer. The kernel may grant less.
 const BUFFER_BYTES: usize = 64 * 1024 * 1024;
-/// How often the reader looks whether it is to stop.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often the reader checks for the stop signal.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of an Ethernet header.
 const ETHERNET: usize = 14;
-/// IP's numbers of the two protocols that our processes use.
+/// The IP protocol numbers of TCP and UDP.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
@@ -32,31 +32,32 @@ pub(crate) struct Capture {
     reader: JoinHandle<Captured>,
 }
 
-/// What was captured of the traffic between hosts.
+/// The result of a capture.
 #[derive(Debug, Default)]
 pub(crate) struct Captured {
-    /// Bytes by protocol and the lower of the two ports: the server's.
+    /// Bytes by protocol and port. The lower of a packet's two ports is treated as the server's.
     pub(crate) bytes: BTreeMap<(&'static str, u16), usize>,
-    /// The words that were seen, and where.
+    /// The words that were found, each with the protocols and ports that carried it.
     pub(crate) found: BTreeMap<String, BTreeSet<(&'static str, u16)>>,
 }
 
 impl Capture {
-    /// Begins to read all that passes the switch, and to look for these words in it. For a thread
-    /// inside the network, as every test on it is. What the test itself sends is left out.
+    /// Starts to capture all traffic on the switch and to search it for `words`. The calling thread
+    /// must be inside the network, as it is in [`super::on_network`]. Packets of the test itself
+    /// are ignored.
     pub(crate) fn start(network: &Network, words: &[String]) -> Self {
         let protocol = Some(Protocol::from(i32::from(EVERY_PROTOCOL)));
         let socket = Socket::new(Domain::PACKET, Type::RAW, protocol).expect("a packet socket");
-        socket.set_recv_buffer_size(BUFFER_BYTES).expect("a buffer");
-        socket.set_read_timeout(Some(LOOK)).expect("a limit");
+        socket.set_recv_buffer_size(BUFFER_BYTES).expect("the buffer size can be set");
+        socket.set_read_timeout(Some(POLL_INTERVAL)).expect("the timeout can be set");
         let hosts = network.hosts().iter().map(super::Host::address).collect();
         let (stop, words) = (Arc::new(AtomicBool::new(false)), words.to_vec());
-        let told = Arc::clone(&stop);
-        let reader = std::thread::spawn(move || read(socket, &told, &hosts, &words));
+        let stop_requested = Arc::clone(&stop);
+        let reader = std::thread::spawn(move || read(socket, &stop_requested, &hosts, &words));
         Self { stop, reader }
     }
 
-    /// Ends the capture; what was seen.
+    /// Stops the capture and returns its result.
     pub(crate) fn stop(self) -> Captured {
         self.stop.store(true, Ordering::Relaxed);
         self.reader.join().expect("the reader did not panic")
@@ -77,21 +78,23 @@ fn read(
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => 0,
             Err(error) => panic!("the capture fails: {error}"),
         };
-        let Some((way, payload)) = between(hosts, &buffer[..length]) else { continue };
-        *captured.bytes.entry(way).or_default() += payload.len();
+        let Some((channel, payload)) = inter_host_payload(hosts, &buffer[..length]) else {
+            continue;
+        };
+        *captured.bytes.entry(channel).or_default() += payload.len();
         for word in words {
             if payload.windows(word.len()).any(|part| part == word.as_bytes()) {
-                captured.found.entry(word.clone()).or_default().insert(way);
+                captured.found.entry(word.clone()).or_default().insert(channel);
             }
         }
     }
     captured
 }
 
-/// What a packet carries, and over which protocol and port, if it goes from host to host.
+/// Returns the protocol, port and payload of a packet, if it goes from one host to another.
 ///
 /// Source: RFC 791, section 3.1.
-fn between<'a>(
+fn inter_host_payload<'a>(
     hosts: &BTreeSet<Ipv4Addr>,
     packet: &'a [u8],
 ) -> Option<((&'static str, u16), &'a [u8])> {

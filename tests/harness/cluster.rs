@@ -1,4 +1,4 @@
-//! Three servers of one cluster, as three child processes.
+//! A cluster of servers (usually three), each a child process.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,29 +6,29 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Agent, Host, Http, Shape, free_address, is_consul, until, within};
+use super::{Agent, Host, Http, Role, free_address, is_consul, until, within};
 
-/// How long a new leader may take to be known everywhere, in any test that does not measure it.
+/// How long all servers may take to agree on a leader, in tests that don't measure this.
 const LEADER_LIMIT: Duration = Duration::from_mins(1);
 
-/// Consul's own fastest timers; ours are as fast by default, so only Consul gets them.
-const QUICK: &str = "performance { raft_multiplier = 1 }";
+/// Consul's fastest Raft timers. Only Consul needs this setting, because our defaults are as fast.
+const FAST_TIMERS: &str = "performance { raft_multiplier = 1 }";
 const MANY_CONNECTIONS: &str = "limits { http_max_conns_per_client = 10000 }";
 
-/// What every server of a cluster is configured with, beside these fragments.
-fn usual<'a>(fragments: &[&'a str]) -> Vec<&'a str> {
-    let quick = is_consul().then_some(QUICK);
+/// Adds the configuration that all test servers share to `fragments`.
+fn with_defaults<'a>(fragments: &[&'a str]) -> Vec<&'a str> {
+    let quick = is_consul().then_some(FAST_TIMERS);
     fragments.iter().copied().chain([MANY_CONNECTIONS]).chain(quick).collect()
 }
 
-/// A cluster of servers that die with it.
+/// A cluster of servers. Dropping it kills them.
 pub(crate) struct Cluster {
     /// The servers, running or not, in the order of their names `c1`, `c2`, …
     pub(crate) servers: Vec<Agent>,
 }
 
 impl Cluster {
-    /// Starts three servers and waits until each of them takes writes.
+    /// Starts three servers and waits until each of them accepts writes.
     pub(crate) async fn start() -> Self {
         Self::start_with(&[]).await
     }
@@ -39,23 +39,23 @@ impl Cluster {
         Self::start_at(&addresses, fragments).await
     }
 
-    /// Starts a server at each of these addresses, which must be this machine's, and waits.
+    /// Starts a server at each of these local addresses, and waits for them.
     pub(crate) async fn start_at(addresses: &[Ipv4Addr], fragments: &[&str]) -> Self {
-        let shape = Shape::Server { expect: addresses.len(), join: addresses.to_vec() };
-        let fragments = usual(fragments);
+        let role = Role::Server { expect: addresses.len(), join: addresses.to_vec() };
+        let fragments = with_defaults(fragments);
         let agent = |(at, address): (usize, &Ipv4Addr)| {
-            Agent::new(&format!("c{}", at + 1), *address, &shape, &fragments)
+            Agent::new(&format!("c{}", at + 1), *address, &role, &fragments)
         };
         Self::start_all(addresses.iter().enumerate().map(agent).collect()).await
     }
 
-    /// As [`Cluster::start_with`], each server taking orders for its failpoints.
-    pub(crate) async fn start_listening(fragments: &[&str]) -> Self {
+    /// Like [`Cluster::start_with`], but each server has a control socket for its failpoints.
+    pub(crate) async fn start_with_failpoints(fragments: &[&str]) -> Self {
         let join: Vec<Ipv4Addr> = (0..3).map(|_| free_address()).collect();
-        let shape = Shape::Server { expect: join.len(), join: join.clone() };
-        let fragments = usual(fragments);
+        let role = Role::Server { expect: join.len(), join: join.clone() };
+        let fragments = with_defaults(fragments);
         let agent = |(at, address): (usize, &Ipv4Addr)| {
-            Agent::new(&format!("c{}", at + 1), *address, &shape, &fragments).with_failpoints()
+            Agent::new(&format!("c{}", at + 1), *address, &role, &fragments).with_failpoints()
         };
         Self::start_all(join.iter().enumerate().map(agent).collect()).await
     }
@@ -63,10 +63,10 @@ impl Cluster {
     /// Starts a server on each of these hosts, and waits.
     pub(crate) async fn start_on(hosts: &[Host], fragments: &[&str]) -> Self {
         let join = hosts.iter().map(Host::address).collect();
-        let shape = Shape::Server { expect: hosts.len(), join };
-        let fragments = usual(fragments);
+        let role = Role::Server { expect: hosts.len(), join };
+        let fragments = with_defaults(fragments);
         let agent = |(at, host): (usize, &Host)| {
-            Agent::on_host(&format!("c{}", at + 1), host, &shape, &fragments)
+            Agent::on_host(&format!("c{}", at + 1), host, &role, &fragments)
         };
         Self::start_all(hosts.iter().enumerate().map(agent).collect()).await
     }
@@ -77,36 +77,36 @@ impl Cluster {
             server.start();
         }
         for server in &mut cluster.servers {
-            server.serving().await;
+            server.wait_until_ready().await;
         }
-        cluster.settled().await;
+        cluster.wait_for_voters().await;
         cluster
     }
 
     /// HTTP clients of all servers, in order.
-    pub(crate) fn https(&self) -> Vec<Http> {
+    pub(crate) fn http_clients(&self) -> Vec<Http> {
         self.servers.iter().map(Agent::http).collect()
     }
 
-    /// The place of the server that leads, agreed upon by all that run.
+    /// Waits until all running servers agree on the leader, and returns its index in `servers`.
     pub(crate) async fn leader(&self) -> usize {
-        let look = || async { self.leader_now().await };
-        until("one leader, known to every running server", LEADER_LIMIT, look).await.0
+        let probe = || async { self.current_leader().await };
+        until("all running servers agree on a leader", LEADER_LIMIT, probe).await.0
     }
 
-    /// The places of the servers that do not lead.
+    /// Returns the indexes of the followers.
     pub(crate) async fn followers(&self) -> Vec<usize> {
         let leader = self.leader().await;
         (0..self.servers.len()).filter(|at| *at != leader).collect()
     }
 
-    /// Waits until every server takes part: these and no others are voters, and all that run
-    /// know the leader. Gives how long that took.
-    pub(crate) async fn settled(&self) -> Duration {
+    /// Waits until the voters are exactly this cluster's servers and all running ones know the
+    /// leader. Returns how long that took.
+    pub(crate) async fn wait_for_voters(&self) -> Duration {
         let all: BTreeSet<String> =
             self.servers.iter().map(|server| format!("{}:8300", server.address())).collect();
-        let look = || async {
-            let leader = self.leader_now().await?;
+        let probe = || async {
+            let leader = self.current_leader().await?;
             let http = self.servers[leader].http();
             let reply = http.try_get("/v1/operator/raft/configuration").await.ok()?;
             if reply.status != 200 {
@@ -117,17 +117,16 @@ impl Cluster {
             let voters = voters.filter_map(|server| server["Address"].as_str().map(str::to_owned));
             (voters.collect::<BTreeSet<_>>() == all).then_some(())
         };
-        until(&format!("{all:?} are the voters"), LEADER_LIMIT, look).await.1
+        until(&format!("{all:?} are the voters"), LEADER_LIMIT, probe).await.1
     }
 
-    /// Starts one more server, which joins the others, and waits until it has a vote. Gives how
-    /// long that took.
+    /// Adds a server and waits until it is a voter. Returns how long that took.
     pub(crate) async fn grow(&mut self, name: &str, fragments: &[&str]) -> Duration {
-        let shape = Shape::Joining { join: self.addresses() };
-        let mut server = Agent::new(name, free_address(), &shape, &usual(fragments));
+        let role = Role::Joining { join: self.addresses() };
+        let mut server = Agent::new(name, free_address(), &role, &with_defaults(fragments));
         server.start();
         self.servers.push(server);
-        self.settled().await
+        self.wait_for_voters().await
     }
 
     /// The addresses of the servers, in order.
@@ -135,12 +134,13 @@ impl Cluster {
         self.servers.iter().map(Agent::address).collect()
     }
 
-    /// The state of every server, once all have applied the same and none moves any more.
+    /// Waits until all servers have applied the same log entries, and returns their state as
+    /// `{"Index", "Hash", "Applied"}`.
     ///
-    /// Each is `{"Index", "Hash", "Applied"}`; panics if two servers at the same index differ,
-    /// and if they do not come to the same index within `limit`.
-    pub(crate) async fn agreed(&self, limit: Duration) -> Value {
-        let look = || async {
+    /// Panics if two servers differ at the same index, or if they don't reach the same index within
+    /// `limit`.
+    pub(crate) async fn wait_for_same_state(&self, limit: Duration) -> Value {
+        let probe = || async {
             let mut states = Vec::new();
             for server in &self.servers {
                 let reply = server.http().try_get("/v1/internal/state").await.ok()?;
@@ -150,29 +150,32 @@ impl Cluster {
                 if pair[0]["Applied"] != pair[1]["Applied"] {
                     return None;
                 }
-                assert_eq!(pair[0], pair[1], "two servers that applied the same differ");
+                assert_eq!(
+                    pair[0], pair[1],
+                    "two servers have different states at the same applied index"
+                );
             }
             states.pop()
         };
-        match within(limit, look).await {
+        match within(limit, probe).await {
             Some(state) => state,
-            None => panic!("the servers do not come to the same state within {limit:?}"),
+            None => panic!("the servers did not converge within {limit:?}"),
         }
     }
 
-    async fn leader_now(&self) -> Option<usize> {
-        let mut named = None;
+    async fn current_leader(&self) -> Option<usize> {
+        let mut reported = None;
         for server in self.servers.iter().filter(|server| server.is_running()) {
             let http = Http::with_limit(server.http().address(), Duration::from_secs(1));
             let reply = http.try_get("/v1/status/leader").await.ok()?;
             let leader = reply.json().as_str()?.to_owned();
-            if named.get_or_insert_with(|| leader.clone()) != &leader {
+            if reported.get_or_insert_with(|| leader.clone()) != &leader {
                 return None;
             }
         }
-        let named = named?;
-        self.servers
-            .iter()
-            .position(|server| server.is_running() && named == format!("{}:8300", server.address()))
+        let reported = reported?;
+        self.servers.iter().position(|server| {
+            server.is_running() && reported == format!("{}:8300", server.address())
+        })
     }
 }

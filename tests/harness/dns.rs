@@ -1,4 +1,4 @@
-//! A small DNS client: one question, one answer, over UDP (with or without EDNS) or TCP.
+//! A small DNS client that sends one query over UDP (with or without EDNS) or TCP.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -9,60 +9,63 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// How long an answer may take before it counts as lost.
+/// How long a response may take before it is treated as lost.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// The largest datagram there can be.
+/// The maximum size of a UDP datagram.
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 
-/// How to carry a question.
+/// The transport of a query.
 #[derive(Clone, Copy)]
-pub(crate) enum Over {
-    /// A plain datagram: at most 512 bytes back.
+pub(crate) enum Transport {
+    /// UDP without EDNS, which limits the response to 512 bytes.
     Udp,
-    /// A datagram that offers room for this many bytes.
+    /// UDP with EDNS and this maximum payload size.
     Edns(u16),
-    /// A stream.
+    /// TCP.
     Tcp,
 }
 
-/// An answer, and how many bytes it took.
-pub(crate) struct Asked {
-    /// What was answered.
+/// A response and its size.
+pub(crate) struct DnsResponse {
+    /// The decoded response.
     pub(crate) message: Message,
     /// Length of the message on the wire.
     pub(crate) bytes: usize,
 }
 
-/// Asks the agent at `address`; `None` if nothing comes back in time.
-pub(crate) async fn ask(
+/// Queries the agent at `address`. Returns `None` if it doesn't respond in time.
+pub(crate) async fn dns_query(
     address: Ipv4Addr,
     name: &str,
     kind: RecordType,
-    over: Over,
-) -> Option<Asked> {
+    transport: Transport,
+) -> Option<DnsResponse> {
     let mut question = Message::query();
-    let name = Name::from_ascii(name).expect("a name that can be written");
+    let name = Name::from_ascii(name).expect("the DNS name is valid");
     question.add_query(Query::query(name, kind));
-    if let Over::Edns(size) = over {
+    if let Transport::Edns(size) = transport {
         let mut edns = Edns::new();
         edns.set_max_payload(size);
         question.set_edns(edns);
     }
-    let bytes = question.to_vec().expect("a question can be encoded");
+    let bytes = question.to_vec().expect("the query can be encoded");
     let at = SocketAddr::from((address, 8600));
     let exchange = async {
-        match over {
-            Over::Udp | Over::Edns(_) => by_datagram(at, &bytes).await,
-            Over::Tcp => by_stream(at, &bytes).await,
+        match transport {
+            Transport::Udp | Transport::Edns(_) => exchange_udp(at, &bytes).await,
+            Transport::Tcp => exchange_tcp(at, &bytes).await,
         }
     };
     let answer = timeout(ANSWER_LIMIT, exchange).await.ok()?.ok()?;
     let message = Message::from_vec(&answer).expect("an answer that can be decoded");
-    assert_eq!(message.metadata.id, question.metadata.id, "the answer to another question");
-    Some(Asked { message, bytes: answer.len() })
+    assert_eq!(
+        message.metadata.id, question.metadata.id,
+        "the response has the id of another query"
+    );
+    Some(DnsResponse { message, bytes: answer.len() })
 }
 
-async fn by_datagram(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_udp(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
     let from = if at.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
     let socket = UdpSocket::bind((from, 0)).await?;
     socket.connect(at).await?;
@@ -73,9 +76,9 @@ async fn by_datagram(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>
     Ok(answer)
 }
 
-async fn by_stream(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
+async fn exchange_tcp(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(at).await?;
-    let length = u16::try_from(question.len()).expect("a question is short");
+    let length = u16::try_from(question.len()).expect("the query is shorter than 64 KiB");
     stream.write_u16(length).await?;
     stream.write_all(question).await?;
     let length = stream.read_u16().await?;
@@ -84,7 +87,7 @@ async fn by_stream(at: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8>> 
     Ok(answer)
 }
 
-impl Asked {
+impl DnsResponse {
     /// The answer section as sorted lines: `SRV 1 1 80 name.`, `A 10.0.0.1`, …
     pub(crate) fn answers(&self) -> Vec<String> {
         lines(&self.message.answers)

@@ -1,4 +1,4 @@
-//! A simulated Docker Engine: the part of its API with which an agent follows containers.
+//! A simulated Docker Engine. It serves the part of the API that an agent uses to watch containers.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 /// A container of the simulated Engine.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Container {
-    /// Its name, from which its id follows.
+    /// The name, from which the id is derived.
     pub(crate) name: String,
     /// Environment variables, each as `NAME=value`.
     pub(crate) variables: Vec<String>,
@@ -29,7 +29,7 @@ pub(crate) struct Container {
     pub(crate) ports: Vec<(u16, u16)>,
     /// The status of its health check.
     pub(crate) health: Option<&'static str>,
-    /// Its first process.
+    /// The process id of its main process.
     pub(crate) process: Option<u32>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Container {
 pub(crate) struct Engine {
     state: Shared,
     folder: TempDir,
-    /// Ends when it is dropped.
+    /// The server task, which is aborted when this is dropped.
     _serving: JoinSet<()>,
 }
 
@@ -47,12 +47,12 @@ type Shared = Arc<Mutex<Containers>>;
 struct Containers {
     /// The answer to `docker inspect` for each container, by id.
     running: BTreeMap<String, Bytes>,
-    followers: Vec<mpsc::Sender<Value>>,
+    subscribers: Vec<mpsc::Sender<Value>>,
 }
 
 impl Container {
     fn id(&self) -> String {
-        // The end of a name tells containers apart, so it comes first in the id.
+        // Names differ mostly at their end, so the id starts with the end of the name.
         let digits = self.name.bytes().rev().flat_map(|byte| [byte >> 4, byte & 15]);
         let digits = digits.filter_map(|digit| char::from_digit(digit.into(), 16));
         digits.chain(std::iter::repeat('0')).take(64).collect()
@@ -113,14 +113,17 @@ impl Engine {
     fn send(&self, container: &Container, event: &str) {
         let event = json!({"Type": "container", "Action": event,
             "Actor": {"ID": container.id(), "Attributes": {"name": container.name}}});
-        self.state.lock().followers.retain(|follower| follower.try_send(event.clone()).is_ok());
+        self.state
+            .lock()
+            .subscribers
+            .retain(|subscriber| subscriber.try_send(event.clone()).is_ok());
     }
 }
 
 impl Drop for Engine {
-    /// Ends the streams of events. Their connections don't end with the listener.
+    /// Closes the event streams, because their connections would outlive the listener.
     fn drop(&mut self) {
-        self.state.lock().followers.clear();
+        self.state.lock().subscribers.clear();
     }
 }
 
@@ -141,7 +144,7 @@ async fn answer(State(state): State<Shared>, request: Request) -> Response {
 
 fn events(state: &Shared) -> Response {
     let (sender, receiver) = mpsc::channel::<Value>(10_000);
-    state.lock().followers.push(sender);
+    state.lock().subscribers.push(sender);
     let lines = futures::stream::unfold(receiver, async |mut receiver| {
         Some((receiver.recv().await?, receiver))
     });

@@ -1,4 +1,4 @@
-//! A small HTTP client: no redirects, no unpacking, and every reply kept whole.
+//! A small HTTP client. It doesn't follow redirects or decompress, and it buffers the whole reply.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,23 +14,23 @@ use tokio::time::{Instant, timeout};
 /// Longer than any blocking read that the tests start.
 const ANSWER_LIMIT: Duration = Duration::from_mins(1);
 
-/// A client of one server's HTTP door.
+/// A client of one agent's HTTP API.
 #[derive(Clone)]
 pub(crate) struct Http {
     at: SocketAddr,
     client: reqwest::Client,
 }
 
-/// What came back.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     /// The status code.
     pub(crate) status: u16,
     /// Headers with names in lower case.
     pub(crate) headers: BTreeMap<String, String>,
-    /// The body as it came.
+    /// The raw body.
     pub(crate) body: Vec<u8>,
-    /// From sending the request to having read the whole body.
+    /// The time from sending the request to the end of the body.
     pub(crate) took: Duration,
 }
 
@@ -50,7 +50,7 @@ impl Http {
         Self { at, client }
     }
 
-    /// The address behind this client.
+    /// The address of the agent.
     pub(crate) fn address(&self) -> SocketAddr {
         self.at
     }
@@ -63,7 +63,7 @@ impl Http {
         headers: &[(&str, &str)],
         body: &str,
     ) -> Result<Reply, reqwest::Error> {
-        let method = Method::from_bytes(method.as_bytes()).expect("a method's name");
+        let method = Method::from_bytes(method.as_bytes()).expect("the HTTP method is valid");
         let mut request = self.client.request(method, format!("http://{}{path}", self.at));
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -84,44 +84,44 @@ impl Http {
         Ok(Reply { status, headers, body, took: began.elapsed() })
     }
 
-    /// GET, where the server may be away.
+    /// Sends a GET to a server that may be down.
     pub(crate) async fn try_get(&self, path: &str) -> Result<Reply, reqwest::Error> {
         self.send("GET", path, &[], "").await
     }
 
-    /// PUT, where the server may be away.
+    /// Sends a PUT to a server that may be down.
     pub(crate) async fn try_put(&self, path: &str, body: &str) -> Result<Reply, reqwest::Error> {
         self.send("PUT", path, &[], body).await
     }
 
-    /// GET that must come back, with whatever status.
+    /// Sends a GET. Panics if there is no response, but accepts any status.
     pub(crate) async fn get(&self, path: &str) -> Reply {
         let reply = self.try_get(path).await;
         reply.unwrap_or_else(|error| panic!("GET {path} at {}: {error}", self.at))
     }
 
-    /// PUT that must come back, with whatever status.
+    /// Sends a PUT. Panics if there is no response, but accepts any status.
     pub(crate) async fn put(&self, path: &str, body: &str) -> Reply {
         let reply = self.try_put(path, body).await;
         reply.unwrap_or_else(|error| panic!("PUT {path} at {}: {error}", self.at))
     }
 
-    /// PUT that must be answered with 200; gives the JSON of the answer, or null.
-    pub(crate) async fn done(&self, path: &str, body: &str) -> Value {
+    /// Sends a PUT and asserts status 200. Returns the JSON body, or null if it is empty.
+    pub(crate) async fn put_ok(&self, path: &str, body: &str) -> Value {
         let reply = self.put(path, body).await;
         assert_eq!(reply.status, 200, "PUT {path} at {}: {}", self.at, reply.text());
         if reply.body.is_empty() { Value::Null } else { reply.json() }
     }
 
-    /// Sends bytes, which must be answered, with whatever status.
+    /// Sends a binary body. Panics if there is no response, but accepts any status.
     pub(crate) async fn send_bytes(&self, method: &str, path: &str, body: Vec<u8>) -> Reply {
-        let method = Method::from_bytes(method.as_bytes()).expect("a method's name");
+        let method = Method::from_bytes(method.as_bytes()).expect("the HTTP method is valid");
         let request = self.client.request(method, format!("http://{}{path}", self.at));
         let reply = Self::received(request.body(body)).await;
         reply.unwrap_or_else(|error| panic!("{path} at {}: {error}", self.at))
     }
 
-    /// Sends a body in one chunk, without its length in the head, on a connection of its own.
+    /// Sends a body with chunked encoding (one chunk, no `Content-Length`) on a new connection.
     pub(crate) async fn send_chunked(&self, method: &str, path: &str, body: &str) -> Reply {
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
@@ -143,7 +143,7 @@ impl Http {
         }
     }
 
-    /// Sends bytes as they are on a connection of their own and reads until it is closed.
+    /// Sends raw bytes on a new connection, and reads until the server closes it.
     pub(crate) async fn raw(&self, bytes: &[u8]) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.at).await?;
         stream.write_all(bytes).await?;
@@ -170,7 +170,7 @@ impl Reply {
         self.headers.get(name).map(String::as_str)
     }
 
-    /// The index that the reply carries; panics without one.
+    /// Returns `X-Consul-Index`. Panics if the header is missing.
     pub(crate) fn index(&self) -> u64 {
         let index = self.header("x-consul-index").and_then(|text| text.parse().ok());
         index.unwrap_or_else(|| panic!("no X-Consul-Index: {} {:?}", self.status, self.headers))

@@ -1,5 +1,8 @@
-//! What every process test stands on: children that die with their test, clusters of them,
-//! clients for both protocols, and waiting with a deadline instead of sleeping.
+//! The harness of the process tests.
+//!
+//! An [`Agent`] is a child process that is killed when its test ends, and a [`Cluster`] is several
+//! of them. [`Http`] and [`dns_query`] are the clients for the two protocols. Tests don't sleep:
+//! they poll with a deadline, see [`until`].
 
 mod capture;
 mod cluster;
@@ -13,12 +16,12 @@ mod writes;
 
 pub(crate) use capture::{Capture, Captured};
 pub(crate) use cluster::Cluster;
-pub(crate) use dns::{Asked, Over, ask};
+pub(crate) use dns::{DnsResponse, Transport, dns_query};
 pub(crate) use engine::{Container, Engine};
 pub(crate) use http::{Http, Reply};
 pub(crate) use network::{Host, Network, on_network};
 pub(crate) use process::{
-    Agent, Shape, command, free_address, is_consul, program, say, setting, skip,
+    Agent, Role, command, free_address, is_consul, print_uncaptured, program, setting, skip,
 };
-pub(crate) use wait::{Turn, alone, beside_few, beside_others, rest, until, within};
-pub(crate) use writes::{Load, Outcome, decoded, surely_refused, write};
+pub(crate) use wait::{Permit, alone, back_off, beside_few, beside_others, until, within};
+pub(crate) use writes::{Load, Outcome, decoded, is_definite_refusal, write};

@@ -1,11 +1,12 @@
-//! Hosts of their own on one switch, in network namespaces, and cuts between them.
+//! A test network: hosts in network namespaces on one bridge (the switch), with partitions on
+//! demand.
 //!
-//! Every namespace is held by a file descriptor of this process and has no name, so that nothing
-//! of a network outlives the test program, however that ends. The test itself runs on a thread
-//! inside the switch's namespace: it reaches every host, and no cut concerns it.
+//! The namespaces are anonymous and held only by file descriptors of this process, so they
+//! disappear when the test program ends, even if it is killed. The test itself runs on a thread in
+//! the switch's namespace. It therefore reaches every host, also during a partition.
 //!
-//! A cut is silent, as that of a cable is: what one host sends to another goes to a hardware
-//! address that nobody has. A route that drops (`blackhole`) would tell the sender at once.
+//! A partition drops packets silently, like a cut cable: the sender gets a neighbour entry with an
+//! unused MAC address. A `blackhole` route would return an error to the sender at once.
 
 use std::fs::File;
 use std::future::Future;
@@ -20,35 +21,36 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::skip;
 
-/// The network inside: `.1` is the first host, `.254` the switch, where the test is.
+/// The subnet of the network. `.1` is the first host, and `.254` is the switch, where the test
+/// runs.
 const SUBNET: [u8; 3] = [10, 77, 0];
 const SWITCH: u8 = 254;
-/// A hardware address of the locally administered kind, which no host has.
-const NOWHERE: &str = "02:00:00:00:00:66";
+/// A locally administered MAC address that no host has.
+const UNUSED_MAC: &str = "02:00:00:00:00:66";
 
-/// How long a datagram may be on its way.
+/// How long a socket waits for a datagram.
 const DATAGRAM_LIMIT: Duration = Duration::from_millis(500);
 
 /// A switch and the hosts on it.
 pub(crate) struct Network {
-    switch: Space,
+    switch: Namespace,
     hosts: Vec<Host>,
 }
 
-/// One host: a place where an agent can run, with an address that the others reach.
+/// A host: a namespace in which an agent can run, and its address.
 #[derive(Debug)]
 pub(crate) struct Host {
-    space: Space,
+    namespace: Namespace,
     address: Ipv4Addr,
 }
 
-/// A network namespace, which lives as long as this, or something that runs in it.
+/// A network namespace. It exists as long as this value or a process in it does.
 #[derive(Debug)]
-struct Space(File);
+struct Namespace(File);
 
-/// Runs a test on a thread inside a network of `hosts` hosts, and waits for its end.
+/// Runs a test on a thread inside a network of `hosts` hosts, and waits for it.
 ///
-/// Where this process may not make namespaces, it says that the test was skipped.
+/// The test is reported as skipped if this process may not create namespaces.
 pub(crate) fn on_network<F, T>(name: &str, hosts: u8, test: T)
 where
     T: FnOnce(Network) -> F + Send + 'static,
@@ -64,7 +66,7 @@ where
         runtime.expect("a runtime").block_on(test(network));
     };
     let named = std::thread::Builder::new().name(name.to_owned());
-    let ended = named.spawn(inside).expect("a thread").join();
+    let ended = named.spawn(inside).expect("the thread runs").join();
     if let Err(panic) = ended {
         std::panic::resume_unwind(panic);
     }
@@ -73,7 +75,7 @@ where
 impl Network {
     fn new(hosts: u8) -> Result<Self, String> {
         assert!(hosts < SWITCH, "the network has too few addresses");
-        let switch = Space::new()?;
+        let switch = Namespace::new()?;
         switch.ip(&[
             "link set lo up".to_owned(),
             "link add br0 type bridge".to_owned(),
@@ -90,25 +92,25 @@ impl Network {
         &self.hosts
     }
 
-    /// From now on nothing that one of `from` sends comes to any of `to`.
+    /// Drops all packets from the hosts in `from` to the hosts in `to`, in this direction only.
     pub(crate) fn cut(&self, from: &[usize], to: &[usize]) {
         for sender in from {
-            let away = to.iter().filter(|receiver| *receiver != sender).map(|receiver| {
+            let commands = to.iter().filter(|receiver| *receiver != sender).map(|receiver| {
                 let address = self.hosts[*receiver].address;
-                format!("neighbour replace {address} lladdr {NOWHERE} nud permanent dev eth0")
+                format!("neighbour replace {address} lladdr {UNUSED_MAC} nud permanent dev eth0")
             });
-            self.hosts[*sender].ip(&away.collect::<Vec<_>>());
+            self.hosts[*sender].ip(&commands.collect::<Vec<_>>());
         }
     }
 
-    /// From now on nothing comes from one of these to any other host, and nothing back.
+    /// Drops all packets between these hosts and the others, in both directions.
     pub(crate) fn isolate(&self, inside: &[usize]) {
         let outside: Vec<usize> = (0..self.hosts.len()).filter(|at| !inside.contains(at)).collect();
         self.cut(inside, &outside);
         self.cut(&outside, inside);
     }
 
-    /// Mends all cuts.
+    /// Removes all partitions.
     pub(crate) fn heal(&self) {
         for host in &self.hosts {
             host.ip(&["neighbour flush nud permanent dev eth0".to_owned()]);
@@ -122,19 +124,19 @@ fn address(host: u8) -> Ipv4Addr {
 }
 
 impl Host {
-    fn new(switch: &Space, number: u8) -> Result<Self, String> {
-        let (space, address) = (Space::new()?, address(number));
-        let other_end = space.path();
+    fn new(switch: &Namespace, number: u8) -> Result<Self, String> {
+        let (namespace, address) = (Namespace::new()?, address(number));
+        let other_end = namespace.path();
         switch.ip(&[
             format!("link add p{number} type veth peer name eth0 netns {}", other_end.display()),
             format!("link set p{number} master br0 up"),
         ])?;
-        space.ip(&[
+        namespace.ip(&[
             "link set lo up".to_owned(),
             format!("address add {address}/24 dev eth0"),
             "link set eth0 up".to_owned(),
         ])?;
-        Ok(Self { space, address })
+        Ok(Self { namespace, address })
     }
 
     /// Its address inside the network.
@@ -142,31 +144,32 @@ impl Host {
         self.address
     }
 
-    /// The file by which its namespace is entered, for as long as this process runs.
-    pub(crate) fn space(&self) -> PathBuf {
-        self.space.path()
+    /// The path with which another program enters the host's namespace. It is valid while this
+    /// process runs.
+    pub(crate) fn namespace(&self) -> PathBuf {
+        self.namespace.path()
     }
 
-    /// A datagram socket on this host, which waits for a datagram a moment and no longer.
+    /// Opens a UDP socket with a short read timeout on this host.
     pub(crate) fn socket(&self) -> UdpSocket {
         let open = || {
-            self.space.enter();
+            self.namespace.enter();
             let socket = UdpSocket::bind((self.address, 0)).expect("a free port");
-            socket.set_read_timeout(Some(DATAGRAM_LIMIT)).expect("a limit");
+            socket.set_read_timeout(Some(DATAGRAM_LIMIT)).expect("the timeout can be set");
             socket
         };
-        std::thread::scope(|scope| scope.spawn(open).join()).expect("a thread")
+        std::thread::scope(|scope| scope.spawn(open).join()).expect("the thread runs")
     }
 
     /// Runs commands of `ip` on this host.
     pub(crate) fn ip(&self, lines: &[String]) {
-        let done = self.space.ip(lines);
+        let done = self.namespace.ip(lines);
         done.unwrap_or_else(|error| panic!("{}: {error}", self.address));
     }
 }
 
-impl Space {
-    /// A new one: a child makes it, and ends once this process holds it too.
+impl Namespace {
+    /// Creates a namespace. A child process unshares it, and exits once this process has opened it.
     fn new() -> Result<Self, String> {
         let child = Command::new("unshare")
             .args(["--net", "sh", "-c", "echo made && read held"])
@@ -176,10 +179,10 @@ impl Space {
             .spawn();
         let mut child = child.map_err(|error| format!("unshare: {error}"))?;
         let mut made = String::new();
-        let out = child.stdout.take().expect("a pipe");
+        let out = child.stdout.take().expect("the stream is piped");
         let read = BufReader::new(out).read_line(&mut made).map_err(|error| error.to_string());
         let held = File::open(format!("/proc/{}/ns/net", child.id()));
-        // Its end of the pipe closes with this wait, which ends the child.
+        // Waiting closes the child's stdin, which makes it exit.
         let ended = child.wait_with_output().map_err(|error| error.to_string())?;
         match (read?, made.trim()) {
             (_, "made") => held.map(Self).map_err(|error| error.to_string()),
@@ -187,18 +190,19 @@ impl Space {
         }
     }
 
-    /// A name for this namespace that other programs can open.
+    /// A path to this namespace that other programs can open.
     fn path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd()))
     }
 
-    /// Moves the calling thread, and what it starts from now on, into this namespace.
+    /// Moves the calling thread into this namespace. Threads and processes that it starts inherit
+    /// that.
     fn enter(&self) {
         let entered = move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network));
-        entered.expect("who made a namespace may enter it");
+        entered.expect("the creator of a namespace may enter it");
     }
 
-    /// Runs commands of `ip` in this namespace, one a line, at one go.
+    /// Runs a batch of `ip` commands in this namespace.
     fn ip(&self, lines: &[String]) -> Result<(), String> {
         let child = Command::new("nsenter")
             .arg(format!("--net={}", self.path().display()))
@@ -209,12 +213,12 @@ impl Space {
             .spawn();
         let mut child = child.map_err(|error| format!("nsenter: {error}"))?;
         let script = lines.join("\n") + "\n";
-        let told = child.stdin.take().expect("a pipe").write_all(script.as_bytes());
+        let written = child.stdin.take().expect("the stream is piped").write_all(script.as_bytes());
         let ended = child.wait_with_output().map_err(|error| error.to_string())?;
         if !ended.status.success() {
-            let said = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-            return Err(format!("ip: {script}{said}"));
+            let stderr = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
+            return Err(format!("ip: {script}{stderr}"));
         }
-        told.map_err(|error| error.to_string())
+        written.map_err(|error| error.to_string())
     }
 }

@@ -1,4 +1,4 @@
-//! One agent as a child process: its address, its folder, its log, its signals and its end.
+//! Runs an agent as a child process, with an address, a folder and a log file of its own.
 
 use std::fs::{File, OpenOptions};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -15,61 +15,61 @@ use super::{Host, Http, until};
 
 /// How many of the last lines of a log are shown when a test fails.
 const LOG_LINES_SHOWN: usize = 60;
-/// How long an agent may take until its HTTP door answers.
+/// How long an agent may take until its HTTP API responds.
 const START_LIMIT: Duration = Duration::from_secs(30);
-/// How long an agent may take to stop in order.
+/// How long a graceful shutdown may take.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// The next host number on this test program's own loopback network.
 static NEXT_HOST: AtomicU32 = AtomicU32::new(1);
 
-/// Whether the program under test is the real Consul, asked once.
+/// Whether the program under test is the real Consul. It is asked only once.
 static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
     let out = Command::new(program()).arg("version").output().expect("the program starts");
     out.stdout.starts_with(b"Consul")
 });
 
-/// The value of an environment variable that steers the tests, if it is set and not empty.
-#[expect(clippy::disallowed_methods, reason = "tests have no configuration but this")]
+/// Returns an environment variable that configures the tests, if it is set and not empty.
+#[expect(clippy::disallowed_methods, reason = "tests are configured only by the environment")]
 pub(crate) fn setting(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// The program under test: ours, or what `PORTOLAN_TEST_BINARY` names.
+/// The program under test: `PORTOLAN_TEST_BINARY` if that is set, otherwise ours.
 pub(crate) fn program() -> PathBuf {
     let ours = || PathBuf::from(env!("CARGO_BIN_EXE_portolan"));
     setting("PORTOLAN_TEST_BINARY").map_or_else(ours, PathBuf::from)
 }
 
-/// Whether the tables are being checked against the real Consul, whose known differences
-/// from us the rows name.
+/// Whether the tests run against the real Consul. They then expect its known differences.
 pub(crate) fn is_consul() -> bool {
     *IS_CONSUL
 }
 
-/// Says on stderr, so that nobody takes it for a pass, that a test could not run here.
+/// Reports on stderr that a test could not run here, so that it isn't mistaken for a pass.
 pub(crate) fn skip(test: &str, why: &str) {
-    say(&format!("SKIPPED: {test}: {why}"));
+    print_uncaptured(&format!("SKIPPED: {test}: {why}"));
 }
 
-/// Says something on stderr that shows even where the test passes: past the test runner's
-/// capture, which would swallow it.
-pub(crate) fn say(text: &str) {
+/// Writes a line to stderr, bypassing the test runner's capture, so that it is shown for passing
+/// tests too.
+pub(crate) fn print_uncaptured(text: &str) {
     let shown = std::io::Write::write_all(&mut std::io::stderr(), format!("{text}\n").as_bytes());
-    shown.expect("stderr takes a line");
+    shown.expect("stderr is writable");
 }
 
-/// Agents that one loopback network has addresses for.
+/// How many agents fit into one loopback /24.
 const HOSTS: u32 = 254;
 /// The networks that one run of the tests may use: 127.64.0.0/10, then 127.128.0.0/10.
 const NETWORKS: [u32; 2] = [0x7f40_0000, 0x7f80_0000];
 
-/// A loopback address that nobody listens on: 127.x.y.z with x.y from this process's id.
+/// Returns an unused loopback address 127.x.y.z. The part x.y is derived from this process's id.
 pub(crate) fn free_address() -> Ipv4Addr {
     let own = (std::process::id() & 0x3fff) << 8;
     loop {
         let next = NEXT_HOST.fetch_add(1, Ordering::Relaxed) - 1;
-        let network = NETWORKS.get(usize::try_from(next / HOSTS).expect("a small number"));
+        let network =
+            NETWORKS.get(usize::try_from(next / HOSTS).expect("the number fits the type"));
         let network = network.expect("one run of the tests may start at most 508 agents");
         let address = Ipv4Addr::from_bits(network | own | (next % HOSTS + 1));
         if [8300, 8500, 8600].iter().all(|port| is_free(address, *port)) {
@@ -84,24 +84,24 @@ fn is_free(address: Ipv4Addr, port: u16) -> bool {
 
 /// Runs the command line with these environment variables. Returns its exit code and all that it
 /// has printed.
-pub(crate) async fn command(words: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
+pub(crate) async fn command(args: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
     let mut command = tokio::process::Command::new(program());
-    let out = command.args(words).env_clear().envs(variables.iter().copied()).output().await;
+    let out = command.args(args).env_clear().envs(variables.iter().copied()).output().await;
     let out = out.expect("the program starts");
     let text = String::from_utf8([out.stdout, out.stderr].concat()).expect("the output is UTF-8");
-    (out.status.code().expect("no signal ends it"), text)
+    (out.status.code().expect("the program was not killed by a signal"), text)
 }
 
 /// Which kind of agent to start.
 #[derive(Clone)]
-pub(crate) enum Shape {
-    /// One process, everything in it, nothing kept.
+pub(crate) enum Role {
+    /// A single in-process server that keeps no data (`-dev`).
     Dev,
-    /// One of several servers: how many there will be, and whom to join.
+    /// A server that bootstraps a cluster of `expect` servers with the members in `join`.
     Server { expect: usize, join: Vec<Ipv4Addr> },
-    /// A server that joins a cluster there is.
+    /// A server that joins an existing cluster.
     Joining { join: Vec<Ipv4Addr> },
-    /// An agent without a server, and whom it joins.
+    /// A client agent, which runs no server, and the members that it joins.
     Client { join: Vec<Ipv4Addr> },
 }
 
@@ -110,8 +110,8 @@ pub(crate) struct Agent {
     name: String,
     program: PathBuf,
     address: Ipv4Addr,
-    /// The network namespace that it runs in, if that is not this process's own.
-    space: Option<PathBuf>,
+    /// The agent's network namespace, if it is different from this process's.
+    namespace: Option<PathBuf>,
     arguments: Vec<String>,
     failpoints: bool,
     /// Environment variables by name.
@@ -121,46 +121,46 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Starts a single node for development and waits until it serves.
+    /// Starts a single node for development and waits until it is ready.
     pub(crate) async fn dev() -> Self {
         Self::dev_with(&[]).await
     }
 
     /// Starts a single node with extra fragments of configuration (HCL), and waits for it.
     pub(crate) async fn dev_with(fragments: &[&str]) -> Self {
-        let mut agent = Self::new("n1", free_address(), &Shape::Dev, fragments);
+        let mut agent = Self::new("n1", free_address(), &Role::Dev, fragments);
         agent.start();
-        agent.serving().await;
+        agent.wait_until_ready().await;
         agent
     }
 
-    /// As [`Agent::dev_with`], of another program with the same command line.
+    /// Like [`Agent::dev_with`], but runs another program with the same command line.
     pub(crate) async fn dev_of(program: PathBuf, fragments: &[&str]) -> Self {
-        let mut agent = Self::new("n1", free_address(), &Shape::Dev, fragments);
+        let mut agent = Self::new("n1", free_address(), &Role::Dev, fragments);
         agent.program = program;
         agent.start();
-        agent.serving().await;
+        agent.wait_until_ready().await;
         agent
     }
 
     /// Prepares an agent without starting it.
-    pub(crate) fn new(name: &str, at: Ipv4Addr, shape: &Shape, fragments: &[&str]) -> Self {
+    pub(crate) fn new(name: &str, at: Ipv4Addr, role: &Role, fragments: &[&str]) -> Self {
         let folder = TempDir::with_prefix("portolan-test-").expect("a temporary folder");
         let mut arguments: Vec<String> =
             vec!["agent".into(), format!("-node={name}"), format!("-bind={at}")];
         arguments.push(format!("-client={at}"));
-        if let Shape::Server { expect, .. } = shape {
+        if let Role::Server { expect, .. } = role {
             arguments.push(format!("-bootstrap-expect={expect}"));
         }
-        match shape {
-            Shape::Dev => arguments.push("-dev".into()),
-            Shape::Server { join, .. } | Shape::Joining { join } | Shape::Client { join } => {
+        match role {
+            Role::Dev => arguments.push("-dev".into()),
+            Role::Server { join, .. } | Role::Joining { join } | Role::Client { join } => {
                 arguments.push(format!("-data-dir={}", folder.path().join("data").display()));
                 arguments.extend(join.iter().map(|peer| format!("-retry-join={peer}")));
                 arguments.push("-retry-interval=1s".into());
             }
         }
-        if matches!(shape, Shape::Server { .. } | Shape::Joining { .. }) {
+        if matches!(role, Role::Server { .. } | Role::Joining { .. }) {
             arguments.push("-server".into());
         }
         let quiet = "disable_update_check = true";
@@ -171,7 +171,7 @@ impl Agent {
             name: name.into(),
             program: program(),
             address: at,
-            space: None,
+            namespace: None,
             arguments,
             failpoints: false,
             variables: Vec::new(),
@@ -181,46 +181,45 @@ impl Agent {
     }
 
     /// Prepares an agent that runs on a host of a network, at its address.
-    pub(crate) fn on_host(name: &str, host: &Host, shape: &Shape, fragments: &[&str]) -> Self {
-        let mut agent = Self::new(name, host.address(), shape, fragments);
-        agent.space = Some(host.space());
+    pub(crate) fn on_host(name: &str, host: &Host, role: &Role, fragments: &[&str]) -> Self {
+        let mut agent = Self::new(name, host.address(), role, fragments);
+        agent.namespace = Some(host.namespace());
         agent
     }
 
-    /// Runs another program with the same command line. For an agent that does not run yet.
+    /// Uses another program with the same command line. Call it before the start.
     pub(crate) fn with_program(mut self, program: PathBuf) -> Self {
         self.program = program;
         self
     }
 
-    /// Adds a fragment of configuration. For an agent that does not run.
+    /// Adds a fragment of configuration. Call it while the agent is stopped.
     pub(crate) fn with_fragment(mut self, fragment: &str) -> Self {
         self.arguments.extend(["-hcl".to_owned(), fragment.to_owned()]);
         self
     }
 
-    /// Sets an environment variable. For an agent that does not run yet.
+    /// Sets an environment variable. Call it before the start.
     pub(crate) fn with_variable(mut self, name: &'static str, value: String) -> Self {
         self.variables.push((name, value));
         self
     }
 
-    /// Replaces the addresses for clients. For an agent that does not run yet.
+    /// Replaces the addresses on which HTTP and DNS listen. Call it before the start.
     pub(crate) fn with_client_addr(mut self, addresses: &str) -> Self {
         self.arguments.push(format!("-client={addresses}"));
         self
     }
 
-    /// Reads this configuration file as well. For an agent that does not run yet.
+    /// Adds a configuration file. Call it before the start.
     pub(crate) fn with_file(mut self, file: &Path) -> Self {
         self.arguments.push(format!("-config-file={}", file.display()));
         self
     }
 
-    /// Moves an agent that does not run to another address, where it looks for `join`. What it has
-    /// on disk stays.
+    /// Gives a stopped agent a new address and new members to join. Its data stays.
     pub(crate) fn move_to(&mut self, at: Ipv4Addr, join: &[Ipv4Addr]) {
-        assert!(self.child.is_none(), "{} runs", self.name);
+        assert!(self.child.is_none(), "{} is still running", self.name);
         let stays = |argument: &String| {
             !["-bind=", "-client=", "-retry-join="].iter().any(|flag| argument.starts_with(flag))
         };
@@ -230,27 +229,28 @@ impl Agent {
         self.address = at;
     }
 
-    /// Takes everything away that an agent, which does not run, has on disk.
+    /// Deletes the data folder of a stopped agent.
     pub(crate) fn wipe(&mut self) {
-        assert!(self.child.is_none(), "{} runs", self.name);
-        std::fs::remove_dir_all(self.folder.path().join("data")).expect("the data can go");
+        assert!(self.child.is_none(), "{} is still running", self.name);
+        std::fs::remove_dir_all(self.folder.path().join("data"))
+            .expect("the data folder can be removed");
     }
 
-    /// What has been logged so far, over all its starts.
+    /// The agent's log, including that of earlier starts.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).expect("the log can be read")
     }
 
-    /// Starts the child, or starts it again on what it left on disk. Does not wait.
+    /// Starts the agent, with the data of its last run if there was one. Does not wait.
     pub(crate) fn start(&mut self) {
-        assert!(self.child.is_none(), "{} runs already", self.name);
+        assert!(self.child.is_none(), "{} is already running", self.name);
         let log = OpenOptions::new().create(true).append(true).open(self.log_path());
         let log = log.expect("the log can be opened");
-        let mut command = match &self.space {
-            // It enters, and becomes the program: the child's id is the agent's.
-            Some(space) => {
+        let mut command = match &self.namespace {
+            // `nsenter` execs the program, so the child's process id is the agent's.
+            Some(namespace) => {
                 let mut enter = tokio::process::Command::new("nsenter");
-                enter.arg(format!("--net={}", space.display())).arg(&self.program);
+                enter.arg(format!("--net={}", namespace.display())).arg(&self.program);
                 enter
             }
             None => tokio::process::Command::new(&self.program),
@@ -261,30 +261,30 @@ impl Agent {
         let child = command
             .args(&self.arguments)
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
-            .env("TMPDIR", self.folder.path()) // a killed `-dev` leaves its data there
+            .env("TMPDIR", self.folder.path()) // a killed `-dev` agent leaves its data there
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a second handle"))
+            .stdout(log.try_clone().expect("the file handle can be cloned"))
             .stderr(log)
             .kill_on_drop(true)
             .spawn();
         self.child = Some(child.expect("the program under test starts"));
     }
 
-    /// Waits until this agent knows a leader, takes a write and is in the catalogue with its check,
-    /// which the leader puts there a moment after it began to lead.
-    pub(crate) async fn serving(&mut self) {
+    /// Waits until this agent knows a leader, accepts a write, and is in the catalog with its
+    /// `serfHealth` check. The leader registers that check shortly after its election.
+    pub(crate) async fn wait_until_ready(&mut self) {
         let http = self.http();
-        let look = || async {
+        let probe = || async {
             let reply = http.try_put("/v1/kv/serving", "yes").await.ok()?;
             let leader = http.try_get("/v1/status/leader").await.ok()?;
             let checks = http.try_get(&format!("/v1/health/node/{}", self.name)).await.ok()?;
-            // The leader enters a node, and the node itself adds what only it knows.
+            // The leader registers the node, and the node then adds its own metadata.
             let node = http.try_get(&format!("/v1/catalog/node/{}", self.name)).await.ok()?;
-            let led = reply.text() == "true" && leader.text().contains("8300");
-            let whole = node.text().contains("consul-network-segment");
-            (led && whole && checks.text().contains("serfHealth")).then_some(())
+            let has_leader = reply.text() == "true" && leader.text().contains("8300");
+            let is_synced = node.text().contains("consul-network-segment");
+            (has_leader && is_synced && checks.text().contains("serfHealth")).then_some(())
         };
-        until(&format!("{} serves", self.name), START_LIMIT, look).await;
+        until(&format!("{} is ready", self.name), START_LIMIT, probe).await;
     }
 
     /// The name of the node.
@@ -292,17 +292,17 @@ impl Agent {
         &self.name
     }
 
-    /// Where all its doors listen.
+    /// The address on which all its ports listen.
     pub(crate) fn address(&self) -> Ipv4Addr {
         self.address
     }
 
-    /// Where it keeps its data, unless it keeps none.
+    /// The data folder. It is unused in development mode.
     pub(crate) fn data_dir(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
-    /// A client for its HTTP door.
+    /// A client for its HTTP API.
     pub(crate) fn http(&self) -> Http {
         Http::new(SocketAddr::from((self.address, 8500)))
     }
@@ -312,65 +312,65 @@ impl Agent {
         self.child.is_some()
     }
 
-    /// Has the child take orders for its failpoints at a socket beside its data. For an agent that
-    /// does not run yet, of a program that has failpoints.
+    /// Gives the agent a control socket for failpoints, next to its data folder. Call it before the
+    /// start. The program must be built with failpoints.
     pub(crate) fn with_failpoints(mut self) -> Self {
         self.failpoints = true;
         self
     }
 
-    /// Whether the child has ended by itself; it is then [`Agent::stopped`] at once.
+    /// Whether the child has exited by itself. If so, [`Agent::wait_for_exit`] returns at once.
     pub(crate) fn has_ended(&mut self) -> bool {
-        let child = self.child.as_mut().expect("it was started");
-        child.try_wait().expect("the child can be asked").is_some()
+        let child = self.child.as_mut().expect("the agent was started");
+        child.try_wait().expect("the child's status can be read").is_some()
     }
 
     /// Kills the child at once and waits until it is gone.
     pub(crate) async fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
+        let mut child = self.child.take().expect("the process is running");
         child.kill().await.expect("the child can be killed");
     }
 
-    /// Asks the child to stop in order (SIGTERM) without waiting for it.
+    /// Sends SIGTERM, which starts a graceful shutdown. Does not wait.
     pub(crate) fn terminate(&self) {
         self.signal("TERM");
     }
 
-    /// Waits until a child that was asked to stop is gone; panics if it takes too long.
-    pub(crate) async fn stopped(&mut self) -> ExitStatus {
-        let mut child = self.child.take().expect("it runs");
+    /// Waits until the child has exited. Panics if that takes too long.
+    pub(crate) async fn wait_for_exit(&mut self) -> ExitStatus {
+        let mut child = self.child.take().expect("the process is running");
         let ended = tokio::time::timeout(STOP_LIMIT, child.wait()).await;
-        let ended = ended.unwrap_or_else(|_| panic!("{} does not stop", self.name));
+        let ended = ended.unwrap_or_else(|_| panic!("{} did not exit in time", self.name));
         ended.expect("the child can be waited for")
     }
 
-    /// Stops the child in its tracks (SIGSTOP): it neither runs nor closes its sockets.
+    /// Pauses the child with SIGSTOP. Its sockets stay open.
     pub(crate) fn pause(&self) {
         self.signal("STOP");
     }
 
-    /// Lets a paused child go on (SIGCONT).
-    pub(crate) fn go_on(&self) {
+    /// Resumes a paused child with SIGCONT.
+    pub(crate) fn resume(&self) {
         self.signal("CONT");
     }
 
-    /// Has the child read its configuration anew (SIGHUP). Does not wait.
+    /// Sends SIGHUP, which reloads the configuration. Does not wait.
     pub(crate) fn reload(&self) {
         self.signal("HUP");
     }
 
     /// The child's process id.
     pub(crate) fn pid(&self) -> u32 {
-        self.child.as_ref().and_then(Child::id).expect("it runs")
+        self.child.as_ref().and_then(Child::id).expect("the process is running")
     }
 
     fn signal(&self, name: &str) {
         let script = format!("kill -{name} {}", self.pid());
         let sent = Command::new("sh").args(["-c", &script]).status().expect("sh starts");
-        assert!(sent.success(), "{} cannot be sent {name}", self.name);
+        assert!(sent.success(), "{} could not be sent SIG{name}", self.name);
     }
 
-    /// Lines of the log that hold this text.
+    /// Returns the log lines that contain `text`.
     pub(crate) fn logged(&self, text: &str) -> Vec<String> {
         self.log().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
@@ -383,7 +383,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
-            // It may have ended by itself; the child is killed on drop in any case.
+            // This fails if the child has already exited. It is killed on drop in any case.
             drop(child.start_kill());
         }
         if std::thread::panicking() {

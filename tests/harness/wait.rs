@@ -1,4 +1,4 @@
-//! Waiting: polling with a deadline, and shares of the machine that keep tests from slowing each other down.
+//! Polling with a deadline, and a semaphore that keeps tests from slowing each other down.
 
 use std::future::Future;
 use std::time::Duration;
@@ -6,61 +6,62 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-/// How long to rest between two looks.
+/// The interval between two polls.
 const POLL: Duration = Duration::from_millis(5);
 
-/// All shares of the machine. A test that waits for many shares isn't overtaken by later tests.
+/// The machine is divided into this many shares. The semaphore is fair, so later tests don't
+/// overtake one that waits for many shares.
 const SHARES: u32 = 12;
 static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
 
 /// Shares of the machine that a test holds until it drops this.
-pub(crate) type Turn = SemaphorePermit<'static>;
+pub(crate) type Permit = SemaphorePermit<'static>;
 
-async fn take(shares: u32) -> Turn {
+async fn acquire(shares: u32) -> Permit {
     MACHINE.acquire_many(shares).await.expect("the semaphore is never closed")
 }
 
-/// Waits until no other test holds a share, and keeps them away. For tests that measure.
-pub(crate) async fn alone() -> Turn {
-    take(SHARES).await
+/// Takes all shares, so that no other test runs meanwhile. Tests that measure time use this.
+pub(crate) async fn alone() -> Permit {
+    acquire(SHARES).await
 }
 
-/// Runs beside two tests of this kind at most. For tests with several servers that wait for elections and
-/// time-outs most of the time.
-pub(crate) async fn beside_few() -> Turn {
-    take(SHARES / 3).await
+/// Takes a third of the shares, so that at most three such tests run at once. It suits tests with
+/// several servers that mostly wait for elections and timeouts.
+pub(crate) async fn beside_few() -> Permit {
+    acquire(SHARES / 3).await
 }
 
 /// Takes one share. Waits while a test that measures, or three tests with several servers, hold all
 /// shares.
-pub(crate) async fn beside_others() -> Turn {
-    take(1).await
+pub(crate) async fn beside_others() -> Permit {
+    acquire(1).await
 }
 
-/// Looks again and again until `look` gives a value; panics with `what` after `limit`.
+/// Polls `probe` until it returns a value, and returns that value and the time it took.
 ///
-/// Returns what was seen and how long it took to see it.
-pub(crate) async fn until<T, F, Fut>(what: &str, limit: Duration, look: F) -> (T, Duration)
+/// Panics after `limit`, with `what` as the description of the condition.
+pub(crate) async fn until<T, F, Fut>(what: &str, limit: Duration, probe: F) -> (T, Duration)
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Option<T>>,
 {
     let began = Instant::now();
-    match within(limit, look).await {
+    match within(limit, probe).await {
         Some(seen) => (seen, began.elapsed()),
-        None => panic!("not within {limit:?}: {what}"),
+        None => panic!("timed out after {limit:?} waiting until: {what}"),
     }
 }
 
-/// Looks again and again until `look` gives a value, or gives up after `limit`.
-pub(crate) async fn within<T, F, Fut>(limit: Duration, mut look: F) -> Option<T>
+/// Polls `probe` until it returns a value. Returns `None` after `limit`.
+pub(crate) async fn within<T, F, Fut>(limit: Duration, mut probe: F) -> Option<T>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Option<T>>,
 {
     let deadline = Instant::now() + limit;
     loop {
-        if let Some(seen) = look().await {
+        if let Some(seen) = probe().await {
             return Some(seen);
         }
         if Instant::now() >= deadline {
@@ -70,7 +71,7 @@ where
     }
 }
 
-/// A short rest for a client that was turned away, so that it does not spin.
-pub(crate) async fn rest() {
+/// Sleeps briefly, so that a client doesn't retry in a busy loop.
+pub(crate) async fn back_off() {
     sleep(POLL).await;
 }

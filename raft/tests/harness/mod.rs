@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 /// How long a test waits for anything.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state of the test's state machine.
 #[derive(Clone, Default, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -74,7 +74,7 @@ impl StateMachine for Map {
             }
             std::fs::write(dir.join("deep/state"), codec::encode(&state)).unwrap();
             std::fs::write(dir.join("empty"), []).unwrap();
-            // Longer than one chunk of a transfer.
+            // This file is longer than one chunk of a snapshot transfer.
             std::fs::write(dir.join("large"), vec![7; 2_500_000]).unwrap();
             Ok(Bytes::from(state.position))
         }))
@@ -94,8 +94,8 @@ impl StateMachine for Map {
     }
 }
 
-/// Answers a request with the sender's number and the request. Agents can also request a long
-/// answer, or one that never comes.
+/// Responds with the sender's id and the request. Agents can also request a long response, or one
+/// that never comes.
 struct Echo {
     /// Requests of agents that wait until they are dropped.
     waiting: Arc<AtomicUsize>,
@@ -116,7 +116,7 @@ impl Inbound for Echo {
                 return tokio::task::spawn_blocking(move || vec![9; bytes]).await.unwrap().into();
             }
             if text == "wait" {
-                let _one = One::more(waiting);
+                let _guard = CountGuard::increment(waiting);
                 return std::future::pending().await;
             }
             Bytes::from(format!("agent {from}:{text}"))
@@ -126,16 +126,16 @@ impl Inbound for Echo {
 }
 
 /// Adds one to a counter until it is dropped.
-struct One(Arc<AtomicUsize>);
+struct CountGuard(Arc<AtomicUsize>);
 
-impl One {
-    fn more(count: Arc<AtomicUsize>) -> One {
+impl CountGuard {
+    fn increment(count: Arc<AtomicUsize>) -> CountGuard {
         count.fetch_add(1, Ordering::SeqCst);
-        One(count)
+        CountGuard(count)
     }
 }
 
-impl Drop for One {
+impl Drop for CountGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
@@ -187,7 +187,8 @@ impl Cluster {
         options
     }
 
-    /// Starts a node at a new address, which it gives to all others. Its state machine is empty.
+    /// Starts a node with an empty state machine at a new address, and gives that address to the
+    /// other nodes.
     pub(crate) async fn start(&mut self, id: NodeId) {
         self.start_with(id, State::default()).await;
     }
@@ -214,11 +215,11 @@ impl Cluster {
     }
 
     /// The summary of a stopped node's folder.
-    pub(crate) async fn account(&self, id: NodeId) -> FolderSummary {
+    pub(crate) async fn summary(&self, id: NodeId) -> FolderSummary {
         let recovery = Recovery::open(&self.dir(id)).await.unwrap();
-        let account = recovery.summary(None).await.unwrap();
+        let summary = recovery.summary(None).await.unwrap();
         recovery.close().await;
-        account
+        summary
     }
 
     /// Recovers a stopped node with the given survivors.
@@ -265,14 +266,14 @@ impl Cluster {
         self.nodes[&id].state.lock().values.clone()
     }
 
-    /// Waits until one of the running nodes is the leader; returns its number.
+    /// Waits until one of the running nodes is the leader, and returns its id.
     pub(crate) async fn leader(&self) -> NodeId {
-        let leads = self.nodes.values().map(|node| {
+        let leaders = self.nodes.values().map(|node| {
             let mut status = node.raft.status();
             async move { status.wait_for(|status| status.is_leader).await.unwrap().node }.boxed()
         });
-        let first = futures::future::select_all(leads);
-        timeout(PATIENCE, first).await.expect("a leader is elected in time").0
+        let first = futures::future::select_all(leaders);
+        timeout(TIMEOUT, first).await.expect("a leader is elected in time").0
     }
 
     /// Proposes an entry on the leader. Tries again if it was certainly not applied.
@@ -291,8 +292,8 @@ impl Cluster {
     /// Waits until the status of a node fulfils a condition.
     pub(crate) async fn until(&self, id: NodeId, wanted: impl FnMut(&Status) -> bool) {
         let mut status = self.node(id).status();
-        let reached = timeout(PATIENCE, status.wait_for(wanted)).await;
-        assert!(reached.is_ok(), "node {id} got no further than {:?}", self.node(id).now());
+        let reached = timeout(TIMEOUT, status.wait_for(wanted)).await;
+        assert!(reached.is_ok(), "node {id} timed out with status {:?}", self.node(id).now());
     }
 }
 

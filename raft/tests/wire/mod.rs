@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::{Cluster, PATIENCE};
+use crate::harness::{Cluster, TIMEOUT};
 
 /// A stand-in for encryption: it combines every byte with the key. Both sides send their key first
 /// and refuse a different one.
@@ -31,7 +31,7 @@ impl Mask {
         let (reader, writer) = stream.into_split();
         Ok(Halves {
             reader: ReadHalf::Wrapped(Box::new(Unmasking { io: reader, key: self.0 })),
-            writer: WriteHalf::Wrapped(Box::new(Masking { io: writer, key: self.0, begun: None })),
+            writer: WriteHalf::Wrapped(Box::new(Masking { io: writer, key: self.0, record: None })),
         })
     }
 }
@@ -71,7 +71,7 @@ struct Masking {
     io: OwnedWriteHalf,
     key: u8,
     /// The bytes of the current record, and how many of them were sent.
-    begun: Option<(Vec<u8>, usize)>,
+    record: Option<(Vec<u8>, usize)>,
 }
 
 impl AsyncWrite for Masking {
@@ -80,8 +80,8 @@ impl AsyncWrite for Masking {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let Some((taken, mut sent)) = self.begun.take() else {
-            self.begun = Some((bytes[..bytes.len().min(5_000)].to_vec(), 0));
+        let Some((taken, mut sent)) = self.record.take() else {
+            self.record = Some((bytes[..bytes.len().min(5_000)].to_vec(), 0));
             cx.waker().wake_by_ref();
             return Poll::Pending;
         };
@@ -92,7 +92,7 @@ impl AsyncWrite for Masking {
             match Pin::new(&mut self.io).poll_write(cx, &masked[sent..end]) {
                 Poll::Ready(count) => sent += count?,
                 Poll::Pending => {
-                    self.begun = Some((taken, sent));
+                    self.record = Some((taken, sent));
                     return Poll::Pending;
                 }
             }
@@ -129,8 +129,8 @@ async fn a_cluster_works_over_encrypted_connections() {
     cluster.until(leader, |status| status.purged + 5 >= taken).await;
     cluster.start(late).await;
     for id in 1..=3 {
-        cluster.node(id).read_barrier(PATIENCE).await.unwrap();
-        assert_eq!(cluster.values(id).len(), 300, "node {id} has it all");
+        cluster.node(id).read_barrier(TIMEOUT).await.unwrap();
+        assert_eq!(cluster.values(id).len(), 300, "node {id} has all values");
     }
     assert_eq!(cluster.nodes[&late].state.lock().restores, 1);
     cluster.stop_all().await;
@@ -145,12 +145,12 @@ async fn a_node_with_another_key_is_refused_and_the_others_go_on() {
     .await;
     cluster.put("a", "1").await;
     for (from, to) in [(3, 1), (1, 3)] {
-        let refused = cluster.node(from).call(to, Bytes::new(), PATIENCE).await;
+        let refused = cluster.node(from).call(to, Bytes::new(), TIMEOUT).await;
         let Err(CallError::NotSent(reason)) = refused else { panic!("{refused:?}") };
         assert!(reason.contains("another key"), "{reason}");
     }
     for id in 1..=2 {
-        cluster.node(id).read_barrier(PATIENCE).await.unwrap();
+        cluster.node(id).read_barrier(TIMEOUT).await.unwrap();
         assert_eq!(cluster.values(id).len(), 1);
     }
     assert!(cluster.values(3).is_empty());
@@ -168,7 +168,7 @@ async fn the_name_of_the_cluster_is_encrypted() {
         let cluster = Cluster::new(1, tune).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         cluster.node(1).redirect(9, Some(listener.local_addr().unwrap().to_string()));
-        let called = cluster.node(1).call(9, Bytes::new(), PATIENCE);
+        let called = cluster.node(1).call(9, Bytes::new(), TIMEOUT);
         let mut bytes = Vec::new();
         let listens = async {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -1,32 +1,32 @@
-//! `/v1/agent/`: the agent itself, its members, metrics, maintenance, what only it can do.
+//! Compares `/v1/agent/`: the agent itself, its members, metrics, maintenance and tokens.
 
 use std::time::Duration;
 
 use crate::harness::until;
 
-use super::ask::{Ask, get, post, put};
+use super::ask::{Request, get, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, FILTER_CHECKED, FILTER_WORDS, NEWER, NO_MESH_SELF, PROMETHEUS,
+    ACL_POLICY, CHECK_FIELDS, FILTER_CHECKED, FILTER_ERROR_TEXT, NEWER, NO_MESH_SELF, PROMETHEUS,
     WAN_FLAG,
 };
 use super::run::{Pair, compare};
 
-const ITSELF: &[Ask] = &[
+const ITSELF: &[Request] = &[
     get("/v1/agent/self")
-        .hiding(&["Version", "DebugConfig", "Stats", "Tags", "Meta", "Coord"])
+        .masking(&["Version", "DebugConfig", "Stats", "Tags", "Meta", "Coord"])
         .differs(&[&NO_MESH_SELF]),
     get("/v1/agent/self?dc=nowhere")
-        .hiding(&["Version", "DebugConfig", "Stats", "Tags", "Meta", "Coord"])
+        .masking(&["Version", "DebugConfig", "Stats", "Tags", "Meta", "Coord"])
         .differs(&[&NO_MESH_SELF]),
-    get("/v1/agent/members").hiding(&["Tags"]),
-    get("/v1/agent/members?wan").hiding(&["Tags"]).differs(&[&WAN_FLAG]),
-    get("/v1/agent/members?wan=1").hiding(&["Tags"]),
-    get("/v1/agent/members?segment=nope").hiding(&["Tags"]),
-    get("/v1/agent/members?segment=_all").hiding(&["Tags"]),
-    get("/v1/agent/host").hiding(&["Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"]),
-    get("/v1/agent/metrics").hiding(&["Timestamp", "Gauges", "Points", "Counters", "Samples"]),
+    get("/v1/agent/members").masking(&["Tags"]),
+    get("/v1/agent/members?wan").masking(&["Tags"]).differs(&[&WAN_FLAG]),
+    get("/v1/agent/members?wan=1").masking(&["Tags"]),
+    get("/v1/agent/members?segment=nope").masking(&["Tags"]),
+    get("/v1/agent/members?segment=_all").masking(&["Tags"]),
+    get("/v1/agent/host").masking(&["Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"]),
+    get("/v1/agent/metrics").masking(&["Timestamp", "Gauges", "Points", "Counters", "Samples"]),
     get("/v1/agent/metrics?format=prometheus").differs(&[&PROMETHEUS]),
-    get("/v1/agent/metrics?format=bogus").hiding(&[
+    get("/v1/agent/metrics?format=bogus").masking(&[
         "Timestamp",
         "Gauges",
         "Points",
@@ -37,11 +37,11 @@ const ITSELF: &[Ask] = &[
     get("/v1/agent/version").differs(&[&NEWER]),
     get("/v1/agent/services"),
     get("/v1/agent/checks"),
-    get("/v1/agent/services?filter=zz%3D%3D").differs(&[&FILTER_WORDS]),
+    get("/v1/agent/services?filter=zz%3D%3D").differs(&[&FILTER_ERROR_TEXT]),
     get("/v1/agent/checks?filter=Bogus==1").differs(&[&FILTER_CHECKED]),
 ];
 
-const MEMBERSHIP: &[Ask] = &[
+const MEMBERSHIP: &[Request] = &[
     put("/v1/agent/join/127.255.255.254:1", ""),
     put("/v1/agent/join/{ip}", ""),
     put("/v1/agent/force-leave/nobody", ""),
@@ -56,27 +56,27 @@ const MEMBERSHIP: &[Ask] = &[
     post("/v1/agent/members", ""),
 ];
 
-const MAINTENANCE: &[Ask] = &[
+const MAINTENANCE: &[Request] = &[
     put("/v1/agent/maintenance", ""),
     put("/v1/agent/maintenance?enable=", ""),
     put("/v1/agent/maintenance?enable=maybe", ""),
     put("/v1/agent/maintenance?enable=false", ""),
     put("/v1/agent/maintenance?enable=true", ""),
     get("/v1/agent/checks"),
-    get("/v1/health/node/n1").soon().unordered(),
+    get("/v1/health/node/n1").eventually().unordered(),
     put("/v1/agent/maintenance?enable=true&reason=other", ""),
     get("/v1/agent/checks"),
     put("/v1/agent/maintenance?enable=0", ""),
     get("/v1/agent/checks"),
     put("/v1/agent/maintenance?enable=1&reason=dry+dock", ""),
-    get("/v1/health/state/critical").soon(),
+    get("/v1/health/state/critical").eventually(),
     put("/v1/agent/check/deregister/_node_maintenance", ""),
     get("/v1/agent/checks"),
     put("/v1/agent/maintenance?enable=false", ""),
-    get("/v1/health/node/n1").soon(),
+    get("/v1/health/node/n1").eventually(),
 ];
 
-const TOKENS: &[Ask] = &[
+const TOKENS: &[Request] = &[
     put("/v1/acl/login", "{}"),
     get("/v1/acl/policy"),
     put("/v1/acl/token/self", ""),
@@ -104,8 +104,8 @@ async fn agent() {
     compare("agent", &rows, &[&ACL_POLICY, &CHECK_FIELDS]).await;
 }
 
-/// What graphs that were made for Consul show.
-const SHOWN_BY_GRAPHS: &[&str] = &[
+/// The metrics that dashboards for Consul use.
+const USED_BY_DASHBOARDS: &[&str] = &[
     "consul_raft_commitTime summary",
     "consul_raft_apply counter",
     "consul_raft_fsm_apply summary",
@@ -129,11 +129,11 @@ const SHOWN_BY_GRAPHS: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn metrics_as_graphs_show_them() {
+async fn metrics_that_dashboards_use() {
     let settings = r#"telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#;
-    let started = Pair::start("metrics_as_graphs_show_them", &[], &[settings]).await;
+    let started = Pair::start("metrics_that_dashboards_use", &[], &[settings]).await;
     let Some(mut pair) = started else { return };
-    let mut told = Vec::new();
+    let mut texts = Vec::new();
     for http in pair.clients() {
         for (path, body) in [
             ("/v1/kv/a", "x"),
@@ -145,22 +145,24 @@ async fn metrics_as_graphs_show_them() {
             assert_eq!(http.put(path, body).await.status, 200, "{path}");
         }
         assert_eq!(http.get("/v1/kv/a").await.status, 200);
-        // Consul looks at its servers every few seconds.
+        // Consul's autopilot checks its servers only every few seconds.
         let whole = || async {
             let text = http.get("/v1/agent/metrics?format=prometheus").await.text();
             text.contains("consul_autopilot_healthy").then_some(text)
         };
-        told.push(until("autopilot has judged", Duration::from_secs(30), whole).await.0);
+        texts.push(
+            until("autopilot has reported its health", Duration::from_secs(30), whole).await.0,
+        );
     }
-    for name in SHOWN_BY_GRAPHS {
+    for name in USED_BY_DASHBOARDS {
         let has = |text: &String| text.contains(&format!("# TYPE {name}\n"));
-        pair.same(name, &has(&told[0]), &has(&told[1]));
-        assert!(has(&told[0]), "the real Consul has {name}");
+        pair.same(name, &has(&texts[0]), &has(&texts[1]));
+        assert!(has(&texts[0]), "the real Consul has {name}");
     }
     pair.end();
 }
 
-/// What clients read out of the agent's description of itself.
+/// The fields of `/v1/agent/self` that clients read.
 const READ_BY_CLIENTS: &[&str] = &[
     "/Config/Datacenter",
     "/Config/NodeName",
@@ -198,8 +200,10 @@ const READ_BY_CLIENTS: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn agent_as_clients_read_it() {
-    let Some(mut pair) = Pair::start("agent_as_clients_read_it", &[], &[]).await else { return };
+async fn agent_fields_that_clients_read() {
+    let Some(mut pair) = Pair::start("agent_fields_that_clients_read", &[], &[]).await else {
+        return;
+    };
     let [theirs, ours] = pair.clients();
     let (theirs, ours) = (theirs.get("/v1/agent/self").await, ours.get("/v1/agent/self").await);
     let (theirs, ours) = (theirs.json(), ours.json());

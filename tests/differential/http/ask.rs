@@ -1,120 +1,121 @@
-//! A row of a table: one request for both programs, and what their answers may differ in.
+//! A row of a table: one request for both programs, and the allowed differences of their responses.
 
-use super::intended::Intended;
+use super::intended::KnownDifference;
 
-/// What a request carries.
+/// The body of a request.
 #[derive(Clone, Copy)]
 pub(super) enum Payload {
-    /// This text; empty is no body.
+    /// This text. An empty text means no body.
     Text(&'static str),
-    /// As many `x` as said, with their number in the head.
+    /// This many bytes `x`, with `Content-Length`.
     Fill(usize),
-    /// As many `x` as said, in chunks, without their number in the head.
+    /// This many bytes `x`, with chunked encoding.
     Chunked(usize),
 }
 
-/// A request that goes to both. Names in braces stand for values kept by earlier rows, `{ip}` for
-/// the address of the program that is asked.
+/// A request for both programs. `{name}` is replaced by a value that an earlier row saved, and
+/// `{ip}` by the address of the program that receives the request.
 #[derive(Clone, Copy)]
-pub(super) struct Ask {
+pub(super) struct Request {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
     pub(super) body: Payload,
     pub(super) sent: &'static [(&'static str, &'static str)],
-    pub(super) keep: Option<(&'static str, Keep)>,
-    pub(super) soon: bool,
+    pub(super) save: Option<(&'static str, SaveFrom)>,
+    pub(super) eventually: bool,
     pub(super) unordered: bool,
-    pub(super) hidden: &'static [&'static str],
-    pub(super) differs: &'static [&'static Intended],
+    pub(super) masked_fields: &'static [&'static str],
+    pub(super) differs: &'static [&'static KnownDifference],
 }
 
-/// Where a kept value stands in the answer.
+/// The part of a response from which a value is saved.
 #[derive(Clone, Copy)]
-pub(super) enum Keep {
+pub(super) enum SaveFrom {
     /// At this JSON pointer of the body.
     At(&'static str),
     /// In this header.
     Header(&'static str),
 }
 
-const fn ask(method: &'static str, path: &'static str, body: Payload) -> Ask {
-    Ask {
+const fn request(method: &'static str, path: &'static str, body: Payload) -> Request {
+    Request {
         method,
         path,
         body,
         sent: &[],
-        keep: None,
-        soon: false,
+        save: None,
+        eventually: false,
         unordered: false,
-        hidden: &[],
+        masked_fields: &[],
         differs: &[],
     }
 }
 
-/// A request that reads.
-pub(super) const fn get(path: &'static str) -> Ask {
-    ask("GET", path, Payload::Text(""))
+/// A GET request.
+pub(super) const fn get(path: &'static str) -> Request {
+    request("GET", path, Payload::Text(""))
 }
 
-/// A request that writes this body.
-pub(super) const fn put(path: &'static str, body: &'static str) -> Ask {
-    ask("PUT", path, Payload::Text(body))
+/// A PUT request with a body.
+pub(super) const fn put(path: &'static str, body: &'static str) -> Request {
+    request("PUT", path, Payload::Text(body))
 }
 
-/// A request that makes something of this body.
-pub(super) const fn post(path: &'static str, body: &'static str) -> Ask {
-    ask("POST", path, Payload::Text(body))
+/// A POST request with a body.
+pub(super) const fn post(path: &'static str, body: &'static str) -> Request {
+    request("POST", path, Payload::Text(body))
 }
 
-/// A request that deletes.
-pub(super) const fn delete(path: &'static str) -> Ask {
-    ask("DELETE", path, Payload::Text(""))
+/// A DELETE request.
+pub(super) const fn delete(path: &'static str) -> Request {
+    request("DELETE", path, Payload::Text(""))
 }
 
 /// A request with any method and body.
-pub(super) const fn other(method: &'static str, path: &'static str, body: Payload) -> Ask {
-    ask(method, path, body)
+pub(super) const fn other(method: &'static str, path: &'static str, body: Payload) -> Request {
+    request(method, path, body)
 }
 
-impl Ask {
-    /// Headers to send.
-    pub(super) const fn sending(self, sent: &'static [(&'static str, &'static str)]) -> Self {
+impl Request {
+    /// Sets the request headers.
+    pub(super) const fn with_headers(self, sent: &'static [(&'static str, &'static str)]) -> Self {
         Self { sent, ..self }
     }
 
-    /// Keeps a value of the JSON that comes back, for later rows and for the comparison: it shows
-    /// as `{name}` wherever it comes up again.
-    pub(super) const fn keeps(self, name: &'static str, pointer: &'static str) -> Self {
-        Self { keep: Some((name, Keep::At(pointer))), ..self }
+    /// Saves a value of the JSON response for later rows. The comparison masks it as `{name}`
+    /// wherever it appears again.
+    pub(super) const fn saves(self, name: &'static str, pointer: &'static str) -> Self {
+        Self { save: Some((name, SaveFrom::At(pointer))), ..self }
     }
 
-    /// Keeps the index that comes back.
-    pub(super) const fn keeps_index(self, name: &'static str) -> Self {
-        Self { keep: Some((name, Keep::Header("x-consul-index"))), ..self }
+    /// Saves the index of the response.
+    pub(super) const fn saves_index(self, name: &'static str) -> Self {
+        Self { save: Some((name, SaveFrom::Header("x-consul-index"))), ..self }
     }
 
-    /// Keeps what a header says.
-    pub(super) const fn keeps_header(self, name: &'static str, header: &'static str) -> Self {
-        Self { keep: Some((name, Keep::Header(header))), ..self }
+    /// Saves the value of a header.
+    pub(super) const fn saves_header(self, name: &'static str, header: &'static str) -> Self {
+        Self { save: Some((name, SaveFrom::Header(header))), ..self }
     }
 
-    /// Asks again for a while until both answer alike: what was written travels to the catalogue.
-    pub(super) const fn soon(self) -> Self {
-        Self { soon: true, ..self }
+    /// Retries for a while until both responses match, because local registrations reach the
+    /// catalog asynchronously.
+    pub(super) const fn eventually(self) -> Self {
+        Self { eventually: true, ..self }
     }
 
-    /// The order of lists does not count.
+    /// Ignores the order of lists.
     pub(super) const fn unordered(self) -> Self {
         Self { unordered: true, ..self }
     }
 
-    /// The values of these fields are compared by kind only.
-    pub(super) const fn hiding(self, hidden: &'static [&'static str]) -> Self {
-        Self { hidden, ..self }
+    /// Compares only the types of these fields, not their values.
+    pub(super) const fn masking(self, masked_fields: &'static [&'static str]) -> Self {
+        Self { masked_fields, ..self }
     }
 
-    /// The answers differ on purpose, in each of these ways, and in no other.
-    pub(super) const fn differs(self, differs: &'static [&'static Intended]) -> Self {
+    /// Declares intended differences. Each of them must appear, and no other may.
+    pub(super) const fn differs(self, differs: &'static [&'static KnownDifference]) -> Self {
         Self { differs, ..self }
     }
 }

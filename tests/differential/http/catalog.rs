@@ -1,13 +1,13 @@
-//! `/v1/catalog/`: registering, every way of reading it back, deregistering.
+//! Compares `/v1/catalog/`: registering, all ways of reading, and deregistering.
 
-use super::ask::{Ask, Payload, get, other, post, put};
+use super::ask::{Payload, Request, get, other, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, FILTER_WORDS, FRESH, JSON_WORDS, NAME_HOLDER, NODE_ID_STAYS,
-    OTHER_CENTER, PORTS, QUERY_BACKEND, WHOLE_ID, WRITE_INDEX,
+    ACL_POLICY, CHECK_FIELDS, FILTER_ERROR_TEXT, FRESH, JSON_ERROR_TEXT, NAME_HOLDER,
+    NODE_ID_STAYS, OTHER_DATACENTER, PORTS, QUERY_BACKEND, WHOLE_ID, WRITE_INDEX,
 };
 use super::run::{compare, compare_also_at_agents};
 
-const REFUSED: &[Ask] = &[
+const REFUSED: &[Request] = &[
     put("/v1/catalog/register", ""),
     put("/v1/catalog/register", "nope"),
     put("/v1/catalog/register", "null"),
@@ -26,7 +26,7 @@ const REFUSED: &[Ask] = &[
     ),
     put("/v1/catalog/register", r#"{"Node":"e1","Address":"10.0.0.1","Datacenter":"nowhere"}"#),
     put("/v1/catalog/register?dc=nowhere", r#"{"Node":"e1","Address":"10.0.0.1"}"#)
-        .differs(&[&OTHER_CENTER]),
+        .differs(&[&OTHER_DATACENTER]),
     put("/v1/catalog/register", r#"{"Node":"e1","Address":"10.0.0.1","Service":{"ID":"x"}}"#),
     put(
         "/v1/catalog/register",
@@ -53,7 +53,7 @@ const REFUSED: &[Ask] = &[
     post("/v1/catalog/register", "{}"),
 ];
 
-const REGISTERED: &[Ask] = &[
+const REGISTERED: &[Request] = &[
     put("/v1/catalog/register", r#"{"Node":"e1","Address":"10.0.0.1"}"#),
     put(
         "/v1/catalog/register",
@@ -115,11 +115,11 @@ const REGISTERED: &[Ask] = &[
     ),
 ];
 
-const READ: &[Ask] = &[
+const READ: &[Request] = &[
     get("/v1/catalog/datacenters"),
     get("/v1/catalog/datacenters?pretty"),
     get("/v1/catalog/datacenters?dc=nowhere"),
-    get("/v1/catalog/nodes").soon().hiding(&["Meta", "TaggedAddresses"]),
+    get("/v1/catalog/nodes").eventually().masking(&["Meta", "TaggedAddresses"]),
     get("/v1/catalog/nodes?node-meta=rack:r1"),
     get("/v1/catalog/nodes?node-meta=rack:r1&node-meta=own-key:v"),
     get("/v1/catalog/nodes?node-meta=rack:r2"),
@@ -128,7 +128,8 @@ const READ: &[Ask] = &[
     get("/v1/catalog/nodes?filter=Node==e2"),
     get("/v1/catalog/nodes?filter=Node==\"e2\""),
     get("/v1/catalog/nodes?filter=Meta.rack==r1"),
-    get("/v1/catalog/nodes?filter=Meta.rack+is+empty+and+Node+!=+n1").differs(&[&FILTER_WORDS]),
+    get("/v1/catalog/nodes?filter=Meta.rack+is+empty+and+Node+!=+n1")
+        .differs(&[&FILTER_ERROR_TEXT]),
     get("/v1/catalog/nodes?filter=Meta+is+empty+and+Node+!=+n1"),
     get("/v1/catalog/nodes?filter=Address+matches+%60%5E10%60"),
     get("/v1/catalog/nodes?filter=Node==nowhere"),
@@ -182,20 +183,20 @@ const READ: &[Ask] = &[
     get("/v1/health/checks/web"),
 ];
 
-const BLOCKING: &[Ask] = &[
-    get("/v1/catalog/nodes?filter=Node==e2").keeps_index("i"),
+const BLOCKING: &[Request] = &[
+    get("/v1/catalog/nodes?filter=Node==e2").saves_index("i"),
     get("/v1/catalog/nodes?filter=Node==\"e2\""),
     get("/v1/catalog/nodes?index={i}&wait=20ms&filter=Node==e2"),
     get("/v1/catalog/nodes?filter=Node==\"e2\""),
-    get("/v1/catalog/services").unordered().keeps_index("i"),
+    get("/v1/catalog/services").unordered().saves_index("i"),
     get("/v1/catalog/services?index={i}&wait=20ms").unordered(),
-    get("/v1/catalog/service/web").unordered().keeps_index("i"),
+    get("/v1/catalog/service/web").unordered().saves_index("i"),
     get("/v1/catalog/service/web?index={i}&wait=20ms&stale").unordered(),
-    get("/v1/catalog/service/none").keeps_index("i"),
+    get("/v1/catalog/service/none").saves_index("i"),
     get("/v1/catalog/service/none?index={i}&wait=20ms"),
-    get("/v1/catalog/node/e1").keeps_index("i"),
+    get("/v1/catalog/node/e1").saves_index("i"),
     get("/v1/catalog/node/e1?index={i}&wait=20ms&consistent"),
-    get("/v1/catalog/node/none").keeps_index("i"),
+    get("/v1/catalog/node/none").saves_index("i"),
     get("/v1/catalog/node/none?index={i}&wait=20ms"),
     get("/v1/catalog/node-services/e1?index={i}&wait=20ms"),
     get("/v1/catalog/service/web?cached").unordered(),
@@ -207,26 +208,28 @@ const BLOCKING: &[Ask] = &[
     get("/v1/catalog/datacenters?cached"),
     get("/v1/catalog/nodes?cached&filter=Node==e2"),
     get("/v1/catalog/nodes?filter=Node==\"e2\""),
-    get("/v1/catalog/service/web?cached").unordered().sending(&[("cache-control", "max-age=60")]),
     get("/v1/catalog/service/web?cached")
         .unordered()
-        .sending(&[("cache-control", "must-revalidate")])
+        .with_headers(&[("cache-control", "max-age=60")]),
+    get("/v1/catalog/service/web?cached")
+        .unordered()
+        .with_headers(&[("cache-control", "must-revalidate")])
         .differs(&[&FRESH]),
-    get("/v1/catalog/service/web?cached").sending(&[("cache-control", "max-age=x")]),
-    get("/v1/catalog/service/web").unordered().sending(&[("cache-control", "max-age=x")]),
+    get("/v1/catalog/service/web?cached").with_headers(&[("cache-control", "max-age=x")]),
+    get("/v1/catalog/service/web").unordered().with_headers(&[("cache-control", "max-age=x")]),
     get("/v1/catalog/service/web?stale&max_stale=10s").unordered(),
     get("/v1/catalog/service/web?max_stale=10s").unordered(),
     get("/v1/catalog/service/web?max_stale=").unordered(),
     get("/v1/catalog/service/web?leader").unordered(),
 ];
 
-const DEREGISTERED: &[Ask] = &[
+const DEREGISTERED: &[Request] = &[
     put("/v1/catalog/deregister", ""),
     put("/v1/catalog/deregister", "nope"),
     put("/v1/catalog/deregister", "{}"),
     put("/v1/catalog/deregister", r#"{"Node":"e1","Bogus":1}"#),
     put("/v1/catalog/deregister", r#"{"Node":"e1","Datacenter":"nowhere"}"#),
-    put("/v1/catalog/deregister?dc=nowhere", r#"{"Node":"none"}"#).differs(&[&OTHER_CENTER]),
+    put("/v1/catalog/deregister?dc=nowhere", r#"{"Node":"none"}"#).differs(&[&OTHER_DATACENTER]),
     put("/v1/catalog/deregister", r#"{"Node":"e1","CheckID":"c2"}"#),
     put("/v1/catalog/deregister", r#"{"Node":"e1","CheckID":"c2"}"#),
     put("/v1/catalog/deregister", r#"{"node":"e1","serviceid":"web1"}"#),
@@ -250,13 +253,13 @@ async fn catalog() {
     compare_also_at_agents(
         "catalog",
         &rows,
-        &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_WORDS],
+        &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_ERROR_TEXT],
     )
     .await;
 }
 
-/// Ids count without regard to case, names of services do not.
-const CASES: &[Ask] = &[
+/// Ids are case-insensitive, but names of services are not.
+const CASES: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"Ca","Address":"10.0.0.1","Service":{"ID":"Web1","Service":"ww",
@@ -275,12 +278,12 @@ const CASES: &[Ask] = &[
     get("/v1/catalog/node/ca"),
     get("/v1/catalog/node-services/ca"),
     get("/v1/health/node/ca"),
-    get("/v1/catalog/services").soon(),
+    get("/v1/catalog/services").eventually(),
     get("/v1/catalog/service/ww"),
     get("/v1/health/service/WW").differs(&[&QUERY_BACKEND]),
     put("/v1/txn", r#"[{"Service":{"Verb":"get","Node":"ca","Service":{"ID":"WEB1"}}}]"#),
     put("/v1/txn", r#"[{"Check":{"Verb":"get","Check":{"Node":"CA","CheckID":"CHK"}}}]"#),
-    put("/v1/session/create", r#"{"Node":"Ca","NodeChecks":["CHK"]}"#).keeps("s", "/ID"),
+    put("/v1/session/create", r#"{"Node":"Ca","NodeChecks":["CHK"]}"#).saves("s", "/ID"),
     put("/v1/catalog/deregister", r#"{"Node":"Ca","CheckID":"ChK"}"#),
     get("/v1/session/info/{s}"),
     put("/v1/catalog/deregister", r#"{"Node":"Ca","ServiceID":"WEB1"}"#),
@@ -288,8 +291,8 @@ const CASES: &[Ask] = &[
     get("/v1/health/node/ca"),
 ];
 
-/// Metadata of a service, and fields that are of other forms and versions.
-const WORDS: &[Ask] = &[
+/// Service metadata, and fields from other formats and versions.
+const EXTRA_FIELDS: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"m","Address":"10.0.0.1","Service":{"Service":"x","Meta":{"a b":"1"}}}"#,
@@ -339,19 +342,20 @@ const WORDS: &[Ask] = &[
     get("/v1/catalog/service/x?ns=x&passing=zz"),
     get("/v1/catalog/service/x?passing=zz"),
     get("/v1/catalog/service/%ff"),
-    get("/v1/catalog/service/x").sending(&[("cache-control", "max-age=-1")]),
-    get("/v1/catalog/service/x").sending(&[("x-consul-namespace", "default")]),
+    get("/v1/catalog/service/x").with_headers(&[("cache-control", "max-age=-1")]),
+    get("/v1/catalog/service/x").with_headers(&[("x-consul-namespace", "default")]),
 ];
 
 #[tokio::test]
-async fn catalog_words() {
-    let rows = [CASES, WORDS].concat();
-    let wide = &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_WORDS];
-    compare("catalog_words", &rows, wide).await;
+async fn catalog_case_and_extra_fields() {
+    let rows = [CASES, EXTRA_FIELDS].concat();
+    let global = &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_ERROR_TEXT];
+    compare("catalog_case_and_extra_fields", &rows, global).await;
 }
 
-/// One name, another id: a node that is alive keeps its name; one id, another name: a new name.
-const RENAMED: &[Ask] = &[
+/// A live node keeps its name when another id registers it. A known id with a new name renames the
+/// node.
+const RENAMED: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"r1","ID":"33333333-3333-3333-3333-333333333333",

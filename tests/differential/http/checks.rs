@@ -1,10 +1,11 @@
-//! `/v1/agent/check/`: checks of every kind, their verdicts and their end.
+//! Compares `/v1/agent/check/`: registering checks of every type, updating their status, and
+//! deregistering.
 
-use super::ask::{Ask, Payload, get, other, put};
-use super::intended::{ACL_POLICY, CHECK_FIELDS, DEREGISTER_UNKNOWN, FILE_FIELDS, JSON_WORDS};
+use super::ask::{Payload, Request, get, other, put};
+use super::intended::{ACL_POLICY, CHECK_FIELDS, DEREGISTER_UNKNOWN, FILE_FIELDS, JSON_ERROR_TEXT};
 use super::run::compare;
 
-const REFUSED: &[Ask] = &[
+const REFUSED: &[Request] = &[
     put("/v1/agent/check/register", ""),
     put("/v1/agent/check/register", "nope"),
     put("/v1/agent/check/register", "{}"),
@@ -47,7 +48,7 @@ const REFUSED: &[Ask] = &[
     get("/v1/agent/checks"),
 ];
 
-const REGISTERED: &[Ask] = &[
+const REGISTERED: &[Request] = &[
     put("/v1/agent/check/register", r#"{"Name":"ttl","TTL":"60s"}"#),
     put(
         "/v1/agent/check/register",
@@ -90,16 +91,16 @@ const REGISTERED: &[Ask] = &[
     put("/v1/agent/check/register", r#"{"Name":"alias-node","AliasNode":"n1"}"#),
     get("/v1/agent/checks?filter=Type==ttl"),
     get("/v1/agent/checks?filter=Type!=ttl+and+Type!=alias"),
-    // Which of several failing checks an alias names is chance in Consul.
-    get("/v1/agent/checks?filter=Type==alias").soon().hiding(&["Output"]),
+    // In Consul, an alias names a random one of several failing checks.
+    get("/v1/agent/checks?filter=Type==alias").eventually().masking(&["Output"]),
     get("/v1/agent/checks?filter=CheckID==lost"),
     get("/v1/agent/checks?filter=Name==named"),
-    get("/v1/health/checks/web").soon(),
-    get("/v1/health/node/n1?filter=Type==ttl").soon().unordered(),
-    get("/v1/health/node/n1?filter=Type==http+or+Type==tcp+or+Type==grpc").soon().unordered(),
+    get("/v1/health/checks/web").eventually(),
+    get("/v1/health/node/n1?filter=Type==ttl").eventually().unordered(),
+    get("/v1/health/node/n1?filter=Type==http+or+Type==tcp+or+Type==grpc").eventually().unordered(),
 ];
 
-const VERDICTS: &[Ask] = &[
+const STATUS_UPDATES: &[Request] = &[
     put("/v1/agent/check/pass/ttl", ""),
     get("/v1/agent/checks?filter=CheckID==ttl"),
     put("/v1/agent/check/pass/ttl?note=all+well", ""),
@@ -108,7 +109,7 @@ const VERDICTS: &[Ask] = &[
     get("/v1/agent/checks?filter=CheckID==ttl"),
     put("/v1/agent/check/fail/ttl?note=no", ""),
     get("/v1/agent/checks?filter=CheckID==ttl"),
-    get("/v1/health/state/critical?filter=CheckID==ttl").soon(),
+    get("/v1/health/state/critical?filter=CheckID==ttl").eventually(),
     put("/v1/agent/check/pass/nope", ""),
     put("/v1/agent/check/warn/nope", ""),
     put("/v1/agent/check/fail/nope", ""),
@@ -135,7 +136,7 @@ const VERDICTS: &[Ask] = &[
     get("/v1/agent/check/update/ttl"),
 ];
 
-const AGAIN: &[Ask] = &[
+const AGAIN: &[Request] = &[
     put("/v1/agent/check/register", r#"{"Name":"ttl","TTL":"90s"}"#),
     get("/v1/agent/checks?filter=CheckID==ttl"),
     put(
@@ -153,17 +154,17 @@ const AGAIN: &[Ask] = &[
     put("/v1/agent/service/deregister/web", ""),
     get("/v1/agent/checks?filter=CheckID==%60of-web%60"),
     get("/v1/agent/checks?filter=Type==ttl"),
-    get("/v1/health/node/n1?filter=Type==ttl").soon().unordered(),
+    get("/v1/health/node/n1?filter=Type==ttl").eventually().unordered(),
 ];
 
 #[tokio::test]
 async fn agent_check() {
-    let rows = [REFUSED, REGISTERED, VERDICTS, AGAIN].concat();
-    compare("agent_check", &rows, &[&ACL_POLICY, &CHECK_FIELDS, &JSON_WORDS]).await;
+    let rows = [REFUSED, REGISTERED, STATUS_UPDATES, AGAIN].concat();
+    compare("agent_check", &rows, &[&ACL_POLICY, &CHECK_FIELDS, &JSON_ERROR_TEXT]).await;
 }
 
-/// An output that is longer than what is kept of it.
-const LONG_OUTPUT: &[Ask] = &[
+/// Outputs that exceed the size limit of a check.
+const LONG_OUTPUT: &[Request] = &[
     put("/v1/agent/check/register", r#"{"Name":"ttl","TTL":"60s"}"#),
     put("/v1/agent/check/register", r#"{"Name":"short","TTL":"60s","OutputMaxSize":10}"#),
     put("/v1/agent/check/update/short", r#"{"Status":"passing","Output":"0123456789abcdef"}"#),

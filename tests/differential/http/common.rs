@@ -1,20 +1,20 @@
-//! What holds for every endpoint, asked of each of them: requests are made from the table of
-//! endpoints, good ones and bad ones.
+//! Compares the behaviour that all endpoints share. Valid and invalid requests are generated from
+//! the table of endpoints.
 
 use crate::endpoints::{Endpoint, SECTIONS, State};
 
-use super::ask::{Ask, Payload, get, other};
+use super::ask::{Payload, Request, get, other};
 use super::intended::{
-    ACL_POLICY, ARCHIVE_WORDS, DEREGISTER_UNKNOWN, FILTER_WORDS, GZIP_SHORT, Intended, JSON_WORDS,
-    NAMES_STAY, NO_MESH_SELF, NO_UI, ONE_BODY, OPERATOR_WORDS, OTHER_CENTER, PANICS, QUERY_ALLOW,
-    QUERY_BACKEND, QUERY_PANICS, SERVICES_FILTER, STRICT, TXN_JSON_WORDS, UNKNOWN_PATH,
-    WRITE_INDEX,
+    ACL_POLICY, ARCHIVE_ERROR_TEXT, DEREGISTER_UNKNOWN, FILTER_ERROR_TEXT, GZIP_SHORT,
+    JSON_ERROR_TEXT, KnownDifference, NO_MESH_SELF, NO_NAME_REDIRECT, NO_UI, ONE_BODY,
+    OPERATOR_ERROR_TEXT, OTHER_DATACENTER, PANICS, QUERY_ALLOW, QUERY_BACKEND, QUERY_PANICS,
+    SERVICES_FILTER, STRICT, TXN_JSON_ERROR_TEXT, UNKNOWN_PATH, WRITE_INDEX,
 };
 use super::run::compare;
 
-/// What a path carries where it takes a name: nobody has it.
-const NOBODY: &str = "nobody";
-/// A read is asked again with each of these.
+/// The name that is put into paths. No object has it.
+const UNKNOWN_NAME: &str = "nobody";
+/// Each read is repeated with each of these queries.
 const READ_WITH: [&str; 16] = [
     "",
     "pretty",
@@ -33,10 +33,10 @@ const READ_WITH: [&str; 16] = [
     "unknown=1&unknown=2",
     "%zz",
 ];
-/// A write is asked again with each of these bodies.
+/// Each write is repeated with each of these bodies.
 const WRITE_WITH: [&str; 7] = ["", "{", "[]", "null", "\"text\"", "{\"Bogus\":1}", "\u{0}\u{1}"];
-/// Values that describe a machine or a moment; other tables look at those that matter.
-const OF_THE_MOMENT: &[&str] = &[
+/// Fields that depend on the machine or the time. Other tables check the important ones.
+const VOLATILE_FIELDS: &[&str] = &[
     "DebugConfig",
     "Stats",
     "Tags",
@@ -63,25 +63,30 @@ const OF_THE_MOMENT: &[&str] = &[
     "TaggedAddresses",
     "Coordinates",
 ];
-/// Writes that end the agent, and addresses that are looked up for a long while.
+/// Writes that are skipped, because they stop the agent or resolve an address for a long time.
 const NOT_WRITTEN: [&str; 2] = ["/v1/agent/leave", "/v1/agent/join/<address>"];
-/// Reads that do not end, or whose bytes have a table of their own.
+/// Reads that are skipped, because they never end or have their own table.
 const NOT_READ: [&str; 2] = ["/v1/agent/monitor", "/v1/snapshot"];
 
 /// The endpoints that both sides are meant to have.
 fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
     let all = SECTIONS.iter().flat_map(|section| section.rows);
-    all.filter(|row| row.old && matches!(row.state, State::Yes(_)))
+    all.filter(|row| row.in_consul_1_8 && matches!(row.state, State::Yes(_)))
 }
 
-fn asked(method: &'static str, path: String, query: &str, body: &'static str) -> Ask {
-    let differs = known(method, &path, query, body);
+fn generated(method: &'static str, path: String, query: &str, body: &'static str) -> Request {
+    let differs = known_differences(method, &path, query, body);
     let path = if query.is_empty() { path } else { format!("{path}?{query}") };
-    other(method, path.leak(), Payload::Text(body)).hiding(OF_THE_MOMENT).differs(differs)
+    other(method, path.leak(), Payload::Text(body)).masking(VOLATILE_FIELDS).differs(differs)
 }
 
-/// What a request that is made here differs in.
-fn known(method: &str, path: &str, query: &str, body: &str) -> &'static [&'static Intended] {
+/// Returns the intended differences of a generated request.
+fn known_differences(
+    method: &str,
+    path: &str,
+    query: &str,
+    body: &str,
+) -> &'static [&'static KnownDifference] {
     let strict = ["stale&consistent", "max_stale=xx"].contains(&query);
     match (method, path) {
         ("PUT", "/v1/agent/service/deregister/nobody" | "/v1/agent/check/deregister/nobody")
@@ -105,103 +110,104 @@ fn known(method: &str, path: &str, query: &str, body: &str) -> &'static [&'stati
         | (_, "/v1/operator/keyring")
             if query == "dc=nowhere" =>
         {
-            &[&OTHER_CENTER]
+            &[&OTHER_DATACENTER]
         }
         ("PUT", "/v1/snapshot") if query.is_empty() && ["", "{\"Bogus\":1}"].contains(&body) => {
-            &[&ARCHIVE_WORDS]
+            &[&ARCHIVE_ERROR_TEXT]
         }
         _ => &[],
     }
 }
 
-/// Methods that no route takes, and the two that every path answers.
-fn methods(row: &Endpoint) -> Vec<Ask> {
+/// Generates requests with methods that the route doesn't support, and with OPTIONS and HEAD.
+fn methods(row: &Endpoint) -> Vec<Request> {
     let others = ["OPTIONS", "HEAD", "PATCH", "TRACE", "BREW"].into_iter();
     let verbs = ["GET", "PUT", "POST", "DELETE"].into_iter();
     let verbs = verbs.filter(|verb| !row.methods.split(' ').any(|one| one == *verb));
-    let path = row.sample(NOBODY);
-    others.chain(verbs).map(|method| asked(method, path.clone(), "", "")).collect()
+    let path = row.sample(UNKNOWN_NAME);
+    others.chain(verbs).map(|method| generated(method, path.clone(), "", "")).collect()
 }
 
-fn reads(row: &Endpoint) -> Vec<Ask> {
+fn reads(row: &Endpoint) -> Vec<Request> {
     if !row.methods.split(' ').any(|one| one == "GET") || NOT_READ.contains(&row.path) {
         return Vec::new();
     }
-    let path = row.sample(NOBODY);
-    let with = |query: &&str| asked("GET", path.clone(), query, "");
-    let mut asks: Vec<Ask> = READ_WITH.iter().map(with).collect();
+    let path = row.sample(UNKNOWN_NAME);
+    let with = |query: &&str| generated("GET", path.clone(), query, "");
+    let mut requests: Vec<Request> = READ_WITH.iter().map(with).collect();
     let bad_header = [("cache-control", "max-age=x")];
-    let asking = asked("GET", path.clone(), "", "").sending(Box::leak(Box::new(bad_header)));
-    asks.push(match row.path {
+    let with_bad_header =
+        generated("GET", path.clone(), "", "").with_headers(Box::leak(Box::new(bad_header)));
+    requests.push(match row.path {
         "/v1/agent/service/<id>" | "/v1/event/list" | "/v1/coordinate/datacenters" => {
-            asking.differs(&[&STRICT])
+            with_bad_header.differs(&[&STRICT])
         }
-        "/v1/catalog/datacenters" => asking.differs(&[&ONE_BODY]),
-        _ => asking,
+        "/v1/catalog/datacenters" => with_bad_header.differs(&[&ONE_BODY]),
+        _ => with_bad_header,
     });
-    let slash = asked("GET", format!("{path}/"), "", "");
-    asks.push(if is_leaf(row) { slash.differs(&[&UNKNOWN_PATH]) } else { slash });
-    asks.push(asked("GET", format!("/{path}"), "", ""));
-    asks.push(asked("GET", row.sample("%01"), "", ""));
-    asks
+    let slash = generated("GET", format!("{path}/"), "", "");
+    requests.push(if is_leaf(row) { slash.differs(&[&UNKNOWN_PATH]) } else { slash });
+    requests.push(generated("GET", format!("/{path}"), "", ""));
+    requests.push(generated("GET", row.sample("%01"), "", ""));
+    requests
 }
 
-/// Whether nothing lies below a path.
+/// Whether no endpoint lies below this path.
 fn is_leaf(row: &Endpoint) -> bool {
     let below = format!("{}/<", row.path);
     let all = || SECTIONS.iter().flat_map(|section| section.rows);
     !row.path.contains('<') && !all().any(|other| other.path.starts_with(&below))
 }
 
-fn writes(row: &Endpoint) -> Vec<Ask> {
-    let mut asks = Vec::new();
+fn writes(row: &Endpoint) -> Vec<Request> {
+    let mut requests = Vec::new();
     let methods = ["PUT", "POST", "DELETE"].into_iter();
     for method in methods.filter(|method| row.methods.split(' ').any(|one| one == *method)) {
         if NOT_WRITTEN.contains(&row.path) {
             continue;
         }
-        let path = row.sample(NOBODY);
-        asks.extend(WRITE_WITH.map(|body| asked(method, path.clone(), "", body)));
-        asks.extend(
+        let path = row.sample(UNKNOWN_NAME);
+        requests.extend(WRITE_WITH.map(|body| generated(method, path.clone(), "", body)));
+        requests.extend(
             ["dc=nowhere", "stale&consistent", "%zz"]
-                .map(|query| asked(method, path.clone(), query, "{}")),
+                .map(|query| generated(method, path.clone(), query, "{}")),
         );
-        asks.push(asked(method, format!("/{path}"), "", ""));
+        requests.push(generated(method, format!("/{path}"), "", ""));
     }
-    asks
+    requests
 }
 
 #[tokio::test]
 async fn methods_of_every_endpoint() {
-    let rows: Vec<Ask> = endpoints().flat_map(methods).collect();
+    let rows: Vec<Request> = endpoints().flat_map(methods).collect();
     compare("common::methods_of_every_endpoint", &rows, &[&ACL_POLICY]).await;
 }
 
 #[tokio::test]
 async fn reads_of_every_endpoint() {
-    let mut rows: Vec<Ask> = endpoints().flat_map(reads).collect();
-    // After some seconds each agent publishes its coordinates, at a time of its own.
+    let mut rows: Vec<Request> = endpoints().flat_map(reads).collect();
+    // Read coordinates first: after some seconds, each agent publishes its own at a different time.
     rows.sort_by_key(|row| !row.path.starts_with("/v1/coordinate/"));
     compare(
         "common::reads_of_every_endpoint",
         &rows,
-        &[&ACL_POLICY, &FILTER_WORDS, &QUERY_BACKEND],
+        &[&ACL_POLICY, &FILTER_ERROR_TEXT, &QUERY_BACKEND],
     )
     .await;
 }
 
 #[tokio::test]
 async fn writes_of_every_endpoint() {
-    let rows: Vec<Ask> = endpoints().flat_map(writes).collect();
+    let rows: Vec<Request> = endpoints().flat_map(writes).collect();
     compare(
         "common::writes_of_every_endpoint",
         &rows,
-        &[&ACL_POLICY, &WRITE_INDEX, &JSON_WORDS, &TXN_JSON_WORDS, &OPERATOR_WORDS],
+        &[&ACL_POLICY, &WRITE_INDEX, &JSON_ERROR_TEXT, &TXN_JSON_ERROR_TEXT, &OPERATOR_ERROR_TEXT],
     )
     .await;
 }
 
-const PATHS: &[Ask] = &[
+const PATHS: &[Request] = &[
     get("/").differs(&[&NO_UI]),
     get("/v1").differs(&[&UNKNOWN_PATH]),
     get("/v1/").differs(&[&UNKNOWN_PATH]),
@@ -221,14 +227,16 @@ const PATHS: &[Ask] = &[
     get("//v1/kv/a"),
     get("/v1//kv/a?raw&x=1"),
     get("/v1/kv/%2e%2e/a").differs(&[&UNKNOWN_PATH]),
-    get("/v1/kv/a%2F%2Fb").differs(&[&NAMES_STAY]),
+    get("/v1/kv/a%2F%2Fb").differs(&[&NO_NAME_REDIRECT]),
     get("/v1/kv/a?pretty=false"),
-    get("/v1/kv/a").sending(&[("x-consul-token", "anything")]),
-    get("/v1/kv/a").sending(&[("authorization", "Bearer anything")]),
-    get("/v1/catalog/services").sending(&[("accept-encoding", "gzip")]).differs(&[&GZIP_SHORT]),
-    get("/v1/catalog/services").sending(&[("accept-encoding", "identity")]),
-    get("/v1/kv/a").sending(&[("x-consul-index", "5")]),
-    get("/v1/kv/a").sending(&[("cache-control", "no-cache")]),
+    get("/v1/kv/a").with_headers(&[("x-consul-token", "anything")]),
+    get("/v1/kv/a").with_headers(&[("authorization", "Bearer anything")]),
+    get("/v1/catalog/services")
+        .with_headers(&[("accept-encoding", "gzip")])
+        .differs(&[&GZIP_SHORT]),
+    get("/v1/catalog/services").with_headers(&[("accept-encoding", "identity")]),
+    get("/v1/kv/a").with_headers(&[("x-consul-index", "5")]),
+    get("/v1/kv/a").with_headers(&[("cache-control", "no-cache")]),
     get("/v1/catalog/services?pretty"),
     get("/v1/catalog/services?pretty=false"),
     get("/ui/").differs(&[&NO_UI]),

@@ -1,14 +1,14 @@
-//! `/v1/event/`: firing, and the list of what was seen.
+//! Compares `/v1/event/`: firing and listing events.
 
-use super::ask::{Ask, Payload, get, other, post, put};
+use super::ask::{Payload, Request, get, other, post, put};
 use super::intended::ACL_POLICY;
 use super::run::compare;
 
-const EVENTS: &[Ask] = &[
+const EVENTS: &[Request] = &[
     get("/v1/event/list"),
     put("/v1/event/fire/", ""),
     put("/v1/event/fire/deploy", ""),
-    get("/v1/event/list").soon(),
+    get("/v1/event/list").eventually(),
     put("/v1/event/fire/deploy", "1.2.3"),
     put("/v1/event/fire/filtered?node=n.*&service=web&tag=v1", "x"),
     put("/v1/event/fire/nobody?node=%5Eother%24", "x"),
@@ -23,8 +23,8 @@ const EVENTS: &[Ask] = &[
     other("PUT", "/v1/event/fire/large", Payload::Fill(300)),
     other("PUT", "/v1/event/fire/large", Payload::Fill(600)),
     other("PUT", "/v1/event/fire/large", Payload::Fill(100_000)),
-    get("/v1/event/list").soon(),
-    get("/v1/event/list?name=deploy").soon().keeps_index("i"),
+    get("/v1/event/list").eventually(),
+    get("/v1/event/list?name=deploy").eventually().saves_index("i"),
     get("/v1/event/list?name=none"),
     get("/v1/event/list?name="),
     get("/v1/event/list?node=n1"),

@@ -1,10 +1,10 @@
-//! `/v1/health/`: checks of nodes and services, states, instances with their checks.
+//! Compares `/v1/health/`: checks by node, service and state, and instances with their checks.
 
-use super::ask::{Ask, get, post, put};
+use super::ask::{Request, get, post, put};
 use super::intended::{ACL_POLICY, CHECK_FIELDS, CHECK_FOLLOWS, FRESH, QUERY_BACKEND, WRITE_INDEX};
 use super::run::compare_also_at_agents;
 
-const REGISTERED: &[Ask] = &[
+const REGISTERED: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"h1","Address":"10.0.0.1","NodeMeta":{"rack":"r1"},
@@ -33,7 +33,7 @@ const REGISTERED: &[Ask] = &[
     ),
 ];
 
-const READ: &[Ask] = &[
+const READ: &[Request] = &[
     get("/v1/health/node/h1").unordered(),
     get("/v1/health/node/H1").unordered(),
     get("/v1/health/node/h1?filter=ServiceID==web1"),
@@ -79,7 +79,7 @@ const READ: &[Ask] = &[
     get("/v1/health/service/web?filter=Service.Port==80&passing"),
     get("/v1/health/service/none"),
     get("/v1/health/service/"),
-    get("/v1/health/service/consul").soon().hiding(&["Meta", "TaggedAddresses"]),
+    get("/v1/health/service/consul").eventually().masking(&["Meta", "TaggedAddresses"]),
     get("/v1/health/connect/web"),
     get("/v1/health/connect/none"),
     get("/v1/health/connect/"),
@@ -88,13 +88,13 @@ const READ: &[Ask] = &[
     put("/v1/health/state/any", ""),
 ];
 
-const BLOCKING: &[Ask] = &[
-    get("/v1/health/service/web?passing").keeps_index("i"),
+const BLOCKING: &[Request] = &[
+    get("/v1/health/service/web?passing").saves_index("i"),
     get("/v1/health/service/web?passing&index={i}&wait=20ms"),
     get("/v1/health/service/web?passing&index={i}&wait=20ms&stale"),
-    get("/v1/health/service/none").keeps_index("i"),
+    get("/v1/health/service/none").saves_index("i"),
     get("/v1/health/service/none?index={i}&wait=20ms"),
-    get("/v1/health/node/h1").unordered().keeps_index("i"),
+    get("/v1/health/node/h1").unordered().saves_index("i"),
     get("/v1/health/node/h1?index={i}&wait=20ms").unordered(),
     get("/v1/health/checks/web?index={i}&wait=20ms").unordered(),
     get("/v1/health/state/warning?index={i}&wait=20ms&consistent"),
@@ -102,18 +102,18 @@ const BLOCKING: &[Ask] = &[
     get("/v1/health/service/web?passing&cached"),
     get("/v1/health/service/web?passing&cached&index={i}&wait=20ms").differs(&[&FRESH]),
     get("/v1/health/service/web?cached&stale"),
-    get("/v1/health/service/web?passing&cached").sending(&[("cache-control", "max-age=60")]),
+    get("/v1/health/service/web?passing&cached").with_headers(&[("cache-control", "max-age=60")]),
     get("/v1/health/service/web?passing&cached")
-        .sending(&[("cache-control", "max-age=1,stale-if-error=60")]),
+        .with_headers(&[("cache-control", "max-age=1,stale-if-error=60")]),
     get("/v1/health/service/web?passing&cached")
-        .sending(&[("cache-control", "no-cache")])
+        .with_headers(&[("cache-control", "no-cache")])
         .differs(&[&FRESH]),
     get("/v1/health/node/h1?cached").unordered(),
     get("/v1/health/state/any?cached").unordered(),
     get("/v1/health/checks/web?cached").unordered(),
 ];
 
-const CHANGES: &[Ask] = &[
+const CHANGES: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"h1","Address":"10.0.0.1","Check":{"CheckID":"node",

@@ -1,480 +1,482 @@
-//! Where we answer otherwise than Consul 1.8.7 on purpose: each difference has a name, a reason and
-//! the places of an answer that it covers. A row that names one fails when it no longer differs so.
+//! The intended differences from Consul 1.8.7. Each has a name, a reason, and the parts of a
+//! response that it covers. A row that declares one fails if the difference disappears.
 
 use super::compare::Difference;
 
-/// A difference that is wanted.
+/// An intended difference from Consul.
 #[derive(Debug)]
-pub(super) struct Intended {
-    /// What it is called in reports.
+pub(super) struct KnownDifference {
+    /// The name in reports.
     pub(super) name: &'static str,
-    /// Why it is so.
+    /// The reason for the difference.
     pub(super) reason: &'static str,
-    /// Patterns of places: `*` is one name, `**` any number of them, and a pattern covers all
-    /// below what it names. One that begins with methods in brackets holds for these only.
-    pub(super) places: &'static [&'static str],
-    /// What stands in our body, where the body differs; empty, if that says itself: then a status
-    /// of 500 or above is not covered, for that may as well be a fault.
+    /// Patterns of the covered locations. `*` matches one name, and `**` any number of names. A
+    /// pattern also covers everything below it. Methods in brackets at its start restrict it to
+    /// these methods.
+    pub(super) locations: &'static [&'static str],
+    /// Text that our body must contain if the bodies differ. If it is empty, any body is covered,
+    /// but a status of 500 or above is not, because that could be a bug.
     pub(super) ours: &'static str,
-    /// Likewise in theirs.
+    /// Text that Consul's body must contain.
     pub(super) theirs: &'static str,
 }
 
-impl Intended {
-    /// Whether a difference is this one.
+impl KnownDifference {
+    /// Whether this covers an observed difference.
     pub(super) fn covers(&self, method: &str, difference: &Difference) -> bool {
-        let Difference { place, theirs, ours } = difference;
-        let parts: Vec<&str> = place.split('/').collect();
+        let Difference { location, theirs, ours } = difference;
+        let parts: Vec<&str> = location.split('/').collect();
         let both = || theirs.contains(self.theirs) && ours.contains(self.ours);
-        let said = match place.as_str() {
+        let text_matches = match location.as_str() {
             "status" => !self.ours.is_empty() || !ours.starts_with('5'),
-            place => !place.starts_with("body") || both(),
+            location => !location.starts_with("body") || both(),
         };
-        said && self.places.iter().any(|pattern| {
-            let (methods, pattern) = pattern.split_once("] ").unwrap_or(("", pattern));
-            let methods = methods.trim_start_matches('[');
-            let for_method = methods.is_empty() || methods.split(' ').any(|one| one == method);
-            for_method && fits(&pattern.split('/').collect::<Vec<_>>(), &parts)
-        })
+        text_matches
+            && self.locations.iter().any(|pattern| {
+                let (methods, pattern) = pattern.split_once("] ").unwrap_or(("", pattern));
+                let methods = methods.trim_start_matches('[');
+                let for_method = methods.is_empty() || methods.split(' ').any(|one| one == method);
+                for_method && matches_pattern(&pattern.split('/').collect::<Vec<_>>(), &parts)
+            })
     }
 }
 
-fn fits(pattern: &[&str], place: &[&str]) -> bool {
-    match (pattern, place) {
+fn matches_pattern(pattern: &[&str], location: &[&str]) -> bool {
+    match (pattern, location) {
         ([], _) => true,
-        (["**", rest @ ..], place) => (0..=place.len()).any(|skip| {
-            let place = place.get(skip..).unwrap_or_default();
-            fits(rest, place)
+        (["**", rest @ ..], location) => (0..=location.len()).any(|skip| {
+            let location = location.get(skip..).unwrap_or_default();
+            matches_pattern(rest, location)
         }),
-        ([first, rest @ ..], [part, place @ ..]) => {
-            (*first == "*" || first == part) && fits(rest, place)
+        ([first, rest @ ..], [part, location @ ..]) => {
+            (*first == "*" || first == part) && matches_pattern(rest, location)
         }
         (_, []) => false,
     }
 }
 
-/// The whole answer is another one.
+/// The whole response may differ.
 const ANSWER: &[&str] = &["status", "header", "body"];
 
-/// On every answer.
-pub(super) const ACL_POLICY: Intended = Intended {
+/// Applies to every response.
+pub(super) const ACL_POLICY: KnownDifference = KnownDifference {
     name: "default policy in a header",
-    reason: "Consul since 1.9 says its default policy on every answer",
-    places: &["header/x-consul-default-acl-policy"],
+    reason: "Consul since 1.9 sends its default policy with every response",
+    locations: &["header/x-consul-default-acl-policy"],
     ours: "",
     theirs: "",
 };
 
-/// On answers to writes.
-pub(super) const WRITE_INDEX: Intended = Intended {
+/// Applies to responses to writes.
+pub(super) const WRITE_INDEX: KnownDifference = KnownDifference {
     name: "index of a write",
-    reason: "an extension: who wrote knows the index to wait behind",
-    places: &["[PUT DELETE POST] header/x-consul-index"],
+    reason: "an extension: the writer gets the index to use in a blocking read",
+    locations: &["[PUT DELETE POST] header/x-consul-index"],
     ours: "",
     theirs: "",
 };
 
-/// In every check.
-pub(super) const CHECK_FIELDS: Intended = Intended {
+/// Applies to every check.
+pub(super) const CHECK_FIELDS: KnownDifference = KnownDifference {
     name: "fields of a check",
     reason: "Consul since 1.10 shows Interval, Timeout and ExposedPort",
-    places: &["body/**/Interval", "body/**/Timeout", "body/**/ExposedPort"],
+    locations: &["body/**/Interval", "body/**/Timeout", "body/**/ExposedPort"],
     ours: "",
     theirs: "",
 };
 
-/// Deregistering what is not there.
-pub(super) const DEREGISTER_UNKNOWN: Intended = Intended {
+/// Deregistering an unknown service or check.
+pub(super) const DEREGISTER_UNKNOWN: KnownDifference = KnownDifference {
     name: "deregistering the unknown",
-    reason: "404 with a hint, as Consul since 1.11; 1.8 says 200 and hides a mistake",
-    places: ANSWER,
+    reason: "404 with a hint, like Consul since 1.11; 1.8 returns 200 and hides a mistake",
+    locations: ANSWER,
     ours: "ID is passed, not the",
     theirs: "",
 };
 
 /// A plain write to a key that is or was locked.
-pub(super) const LOCK_INDEX: Intended = Intended {
+pub(super) const LOCK_INDEX: KnownDifference = KnownDifference {
     name: "lock count of a key",
-    reason: "a plain write keeps it, so that it never goes back and can serve as a fence",
-    places: &["body/*/LockIndex"],
+    reason: "a plain write keeps it, so that it never decreases and can serve as a fencing token",
+    locations: &["body/*/LockIndex"],
     ours: "",
     theirs: "",
 };
 
-/// More operations than Consul 1.8 takes.
-pub(super) const TXN_OPERATIONS: Intended = Intended {
+/// More operations than Consul 1.8 accepts.
+pub(super) const TXN_OPERATIONS: KnownDifference = KnownDifference {
     name: "operations of a transaction",
-    reason: "128 of them, as Consul since 1.14; 1.8 takes 64",
-    places: ANSWER,
+    reason: "we accept 128, like Consul since 1.14; 1.8 accepts 64",
+    locations: ANSWER,
     ours: "{\"Results\":[{\"KV\":",
     theirs: "",
 };
 
-/// A short answer to who takes gzip.
-pub(super) const GZIP_SHORT: Intended = Intended {
-    name: "short answers are not packed",
-    reason: "gzip makes less than a kilobyte longer, not shorter",
-    places: &["header/content-encoding", "body"],
+/// A short response to a client that accepts gzip.
+pub(super) const GZIP_SHORT: KnownDifference = KnownDifference {
+    name: "short responses are not compressed",
+    reason: "gzip enlarges bodies of less than a kilobyte",
+    locations: &["header/content-encoding", "body"],
     ours: "consul",
     theirs: "",
 };
 
-/// What a parser of JSON says of a body that is none, or has a field of another kind.
-pub(super) const JSON_WORDS: Intended = Intended {
-    name: "words of the JSON parser",
-    reason: "Go's parser names its own types and states behind the same beginning",
-    places: &["body"],
+/// The parser's error for a body that isn't JSON, or has a field of the wrong type.
+pub(super) const JSON_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of the JSON parser",
+    reason: "the prefix is the same, but Go's parser then names its own types and states",
+    locations: &["body"],
     ours: "\"Request decode failed: ",
     theirs: "\"Request decode failed: ",
 };
 
-/// The same of a transaction.
-pub(super) const TXN_JSON_WORDS: Intended = Intended {
-    name: "words of the JSON parser in a transaction",
-    reason: JSON_WORDS.reason,
-    places: &["body"],
+/// The parser's error for the body of a transaction.
+pub(super) const TXN_JSON_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of the JSON parser in a transaction",
+    reason: JSON_ERROR_TEXT.reason,
+    locations: &["body"],
     ours: "\"Failed to parse body: ",
     theirs: "\"Failed to parse body: ",
 };
 
-/// What is wrong with a filter.
-pub(super) const FILTER_WORDS: Intended = Intended {
-    name: "words about a filter",
-    reason: "we name the position and what is expected there in short words",
-    places: &["body"],
+/// The error for an invalid filter.
+pub(super) const FILTER_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of a filter",
+    reason: "we briefly name the position and what is expected there",
+    locations: &["body"],
     ours: "\"Failed to create boolean expression evaluator: at byte ",
     theirs: "\"Failed to create boolean expression evaluator: ",
 };
 
-/// A filter of the services' names.
-pub(super) const SERVICES_FILTER: Intended = Intended {
+/// A filter on the list of services.
+pub(super) const SERVICES_FILTER: KnownDifference = KnownDifference {
     name: "services are filtered",
-    reason: "Consul since 1.17 filters here, 1.8 passes the filter over",
-    places: ANSWER,
+    reason: "Consul since 1.17 filters here; 1.8 ignores the filter",
+    locations: ANSWER,
     ours: "Failed to create boolean expression evaluator",
     theirs: "consul",
 };
 
-/// What is wrong with a regular expression.
-pub(super) const REGEX_WORDS: Intended = Intended {
-    name: "words about a regular expression",
-    reason: "Go's parser and ours word the same mistake in their own ways",
-    places: &["body"],
+/// The error for an invalid regular expression.
+pub(super) const REGEX_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of a regular expression",
+    reason: "Go's parser and ours describe the same mistake differently",
+    locations: &["body"],
     ours: "error parsing regexp: ",
     theirs: "error parsing regexp: ",
 };
 
 /// `Allow` below `/v1/query/`.
-pub(super) const QUERY_ALLOW: Intended = Intended {
+pub(super) const QUERY_ALLOW: KnownDifference = KnownDifference {
     name: "methods of a prepared query",
-    reason: "one route takes all below, and OPTIONS is named as everywhere else",
-    places: &["header/allow"],
+    reason: "one route serves all these paths, and OPTIONS is listed as everywhere else",
+    locations: &["header/allow"],
     ours: "",
     theirs: "",
 };
 
-/// The kind of a check that only has a definition.
-pub(super) const CHECK_TYPE: Intended = Intended {
+/// The type of a check that only has a definition.
+pub(super) const CHECK_TYPE: KnownDifference = KnownDifference {
     name: "type of a check",
-    reason: "a check that does not say its type has the one that its definition shows",
-    places: &["body/**/Type"],
+    reason: "a check without a type gets the type of its definition",
+    locations: &["body/**/Type"],
     ours: "tcp",
     theirs: "\"\"",
 };
 
 /// The name of a node in its coordinate.
-pub(super) const REGISTERED_NAME: Intended = Intended {
+pub(super) const REGISTERED_NAME: KnownDifference = KnownDifference {
     name: "a node's registered name",
-    reason: "we answer with the name as it is registered, 1.8 as it was asked for",
-    places: &["body/*/Node"],
+    reason: "we return the name as it was registered; 1.8 returns it as it was requested",
+    locations: &["body/*/Node"],
     ours: "far",
     theirs: "FAR",
 };
 
-/// How a read of health was answered.
-pub(super) const QUERY_BACKEND: Intended = Intended {
-    name: "how a read was answered",
-    reason: "Consul since 1.10 says in a header whether it blocked or streamed",
-    places: &["header/x-consul-query-backend"],
+/// The query backend header of health reads.
+pub(super) const QUERY_BACKEND: KnownDifference = KnownDifference {
+    name: "query backend header",
+    reason: "Consul since 1.10 reports in a header whether it blocked or streamed",
+    locations: &["header/x-consul-query-backend"],
     ours: "",
     theirs: "",
 };
 
 /// A body for an operator's endpoint that does not decode.
-pub(super) const OPERATOR_WORDS: Intended = Intended {
-    name: "words of the JSON parser for operators",
-    reason: JSON_WORDS.reason,
-    places: &["body"],
+pub(super) const OPERATOR_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of the JSON parser for operator endpoints",
+    reason: JSON_ERROR_TEXT.reason,
+    locations: &["body"],
     ours: "\"Bad request: ",
     theirs: "\"Bad request: ",
 };
 
-/// A node by the beginning of its id.
-pub(super) const WHOLE_ID: Intended = Intended {
+/// Looking up a node by a prefix of its id.
+pub(super) const WHOLE_ID: KnownDifference = KnownDifference {
     name: "a node by its whole id",
-    reason: "the beginning of an id names one node today and two tomorrow",
-    places: &["body"],
+    reason: "a prefix that is unique today may match two nodes tomorrow",
+    locations: &["body"],
     ours: "null",
     theirs: "22222222",
 };
 
-/// A kept answer where the caller wants a fresh one.
-pub(super) const FRESH: Intended = Intended {
-    name: "fresh rather than kept",
-    reason: "must-revalidate asks again, and an index asks of the same kept answer",
-    places: &["header/x-cache", "header/age"],
+/// A cached response where the client requests a fresh one.
+pub(super) const FRESH: KnownDifference = KnownDifference {
+    name: "cache revalidation",
+    reason: "must-revalidate refreshes the entry, and a blocking read uses the same entry",
+    locations: &["header/x-cache", "header/age"],
     ours: "",
     theirs: "",
 };
 
 /// `?wan` without a value.
-pub(super) const WAN_FLAG: Intended = Intended {
+pub(super) const WAN_FLAG: KnownDifference = KnownDifference {
     name: "?wan without a value",
-    reason: "it asks for the wide pool as any other switch would; 1.8 wants a value",
-    places: &["body/*/Name", "body/*/Port"],
+    reason: "it selects the WAN members, like any other flag; 1.8 needs a value",
+    locations: &["body/*/Name", "body/*/Port"],
     ours: "",
     theirs: "",
 };
 
-/// A wrong filter of nothing.
-pub(super) const FILTER_CHECKED: Intended = Intended {
-    name: "a wrong filter of nothing",
+/// An invalid filter on an empty list.
+pub(super) const FILTER_CHECKED: KnownDifference = KnownDifference {
+    name: "an invalid filter on an empty list",
     reason: "it is refused whether or not there is something to filter",
-    places: ANSWER,
+    locations: ANSWER,
     ours: "is not valid",
     theirs: "{}",
 };
 
-/// A key whose bytes are no UTF-8.
-pub(super) const KEYS_ARE_TEXT: Intended = Intended {
+/// A key that is not valid UTF-8.
+pub(super) const KEYS_ARE_TEXT: KnownDifference = KnownDifference {
     name: "keys are text",
-    reason: "a key that is no UTF-8 could not be shown in JSON, so it is refused",
-    places: ANSWER,
+    reason: "a key that is not UTF-8 could not be shown in JSON, so it is refused",
+    locations: ANSWER,
     ours: "",
     theirs: "",
 };
 
 /// A path that Consul redirects to another name.
-pub(super) const NAMES_STAY: Intended = Intended {
-    name: "a name stays what it is",
-    reason: "clients repeat a write at the address of a redirect, which names another key",
-    places: ANSWER,
+pub(super) const NO_NAME_REDIRECT: KnownDifference = KnownDifference {
+    name: "no redirect changes a name",
+    reason: "clients would repeat a write at the target of the redirect, which is another key",
+    locations: ANSWER,
     ours: "",
     theirs: "",
 };
 
 /// The web interface.
-pub(super) const NO_UI: Intended = Intended {
+pub(super) const NO_UI: KnownDifference = KnownDifference {
     name: "no web interface",
-    reason: "there is none yet, so nothing leads to it",
-    places: ANSWER,
+    reason: "there is none yet, so no path redirects to it",
+    locations: ANSWER,
     ours: "Invalid URL path",
     theirs: "",
 };
 
-/// A number of nanoseconds.
-pub(super) const WHOLE_MILLIS: Intended = Intended {
+/// A lock delay in nanoseconds.
+pub(super) const WHOLE_MILLIS: KnownDifference = KnownDifference {
     name: "delays in milliseconds",
     reason: "a lock delay is kept in whole milliseconds, rounded up",
-    places: &["body/*/LockDelay"],
+    locations: &["body/*/LockDelay"],
     ours: "1000000",
     theirs: "1000",
 };
 
 /// A lock delay below zero.
-pub(super) const NO_DELAY: Intended = Intended {
+pub(super) const NO_DELAY: KnownDifference = KnownDifference {
     name: "delays below zero",
-    reason: "such a delay is none in both, and is shown as none here",
-    places: &["body/*/LockDelay"],
+    reason: "both programs apply no delay, and we also show none",
+    locations: &["body/*/LockDelay"],
     ours: "0",
     theirs: "-",
 };
 
 /// A list of checks that is `null`.
-pub(super) const NO_CHECKS: Intended = Intended {
+pub(super) const NO_CHECKS: KnownDifference = KnownDifference {
     name: "a list of no checks",
     reason: "it is empty, whether it was given as `null` or as an empty list",
-    places: &["body/*/NodeChecks"],
+    locations: &["body/*/NodeChecks"],
     ours: "[]",
     theirs: "null",
 };
 
-/// A port that there is none of.
-pub(super) const PORTS: Intended = Intended {
-    name: "ports are ports",
-    reason: "nobody can connect to one below 0 or above 65535, and DNS could not tell it",
-    places: ANSWER,
+/// A port outside the valid range.
+pub(super) const PORTS: KnownDifference = KnownDifference {
+    name: "ports are validated",
+    reason: "no client can connect to a port below 0 or above 65535, and DNS cannot encode it",
+    locations: ANSWER,
     ours: "Invalid service port",
     theirs: "",
 };
 
 /// Registering for another data center in the query.
-pub(super) const OTHER_CENTER: Intended = Intended {
+pub(super) const OTHER_DATACENTER: KnownDifference = KnownDifference {
     name: "another data center",
-    reason: "1.8 passes over ?dc here and does at home what was meant for elsewhere",
-    places: ANSWER,
+    reason: "1.8 ignores ?dc here and applies the request to the local data center",
+    locations: ANSWER,
     ours: "No path to datacenter",
     theirs: "",
 };
 
 /// A registration without an id for a node that has one.
-pub(super) const NODE_ID_STAYS: Intended = Intended {
+pub(super) const NODE_ID_STAYS: KnownDifference = KnownDifference {
     name: "a node's id stays",
-    reason: "a registration that names no id takes away none",
-    places: &["body/Node/ID"],
+    reason: "a registration without an id does not remove the existing id",
+    locations: &["body/Node/ID"],
     ours: "4444",
     theirs: "\"\"",
 };
 
 /// The holder of a node's name.
-pub(super) const NAME_HOLDER: Intended = Intended {
-    name: "who holds a name",
+pub(super) const NAME_HOLDER: KnownDifference = KnownDifference {
+    name: "the holder of a node name",
     reason: "we name the holder by its id alone",
-    places: &["body"],
+    locations: &["body"],
     ours: "is reserved by node {node-id}",
     theirs: "is reserved by node {node-id} with name",
 };
 
 /// A proxy of the mesh.
-pub(super) const PROXY_AS_DATA: Intended = Intended {
+pub(super) const PROXY_AS_DATA: KnownDifference = KnownDifference {
     name: "proxies are data",
-    reason: "without a mesh a proxy's description is kept as it came, nothing added or checked",
-    places: &["body/**/Proxy", "body/**/ServiceProxy"],
+    reason: "without a mesh, a proxy definition is stored as given, without defaults or validation",
+    locations: &["body/**/Proxy", "body/**/ServiceProxy"],
     ours: "",
     theirs: "",
 };
 
 /// A proxy that could not work.
-pub(super) const PROXY_UNCHECKED: Intended = Intended {
+pub(super) const PROXY_UNCHECKED: KnownDifference = KnownDifference {
     name: "a proxy that could not work",
     reason: PROXY_AS_DATA.reason,
-    places: ANSWER,
+    locations: ANSWER,
     ours: "",
     theirs: "Connect proxy",
 };
 
 /// An endpoint of later versions.
-pub(super) const NEWER: Intended = Intended {
+pub(super) const NEWER: KnownDifference = KnownDifference {
     name: "endpoints of later versions",
     reason: "Consul has them since 1.10 or later",
-    places: ANSWER,
+    locations: ANSWER,
     ours: "HumanVersion",
     theirs: "",
 };
 
-/// Taking away what only we took.
-pub(super) const CLEANED_UP: Intended = Intended {
-    name: "taking away what only we took",
-    reason: "Consul says 200 to that as well, because it does so to everything",
-    places: ANSWER,
+/// Deregistering a service that only we accepted.
+pub(super) const CLEANED_UP: KnownDifference = KnownDifference {
+    name: "deregistering a service that only we accepted",
+    reason: "Consul returns 200 too, because it does so for any id",
+    locations: ANSWER,
     ours: "",
     theirs: "",
 };
 
 /// The checks of `/v1/agent/health/`.
-pub(super) const LOCAL_CHECKS: Intended = Intended {
+pub(super) const LOCAL_CHECKS: KnownDifference = KnownDifference {
     name: "checks of local health",
-    reason: "they are shown as everywhere else; 1.8 has a form of its own here, without types",
-    places: &["body/**/Definition", "body/**/Type", "body/**/ServiceTags"],
+    reason: "we show them as everywhere else; 1.8 has a special format here, without types",
+    locations: &["body/**/Definition", "body/**/Type", "body/**/ServiceTags"],
     ours: "",
     theirs: "",
 };
 
 /// A check of a service that was renamed.
-pub(super) const CHECK_FOLLOWS: Intended = Intended {
+pub(super) const CHECK_FOLLOWS: KnownDifference = KnownDifference {
     name: "a check follows its service",
-    reason: "it says the present name and tags of its service, and is found by them",
-    places: &["body"],
+    reason: "it shows the current name and tags of its service, and is found by them",
+    locations: &["body"],
     ours: "",
     theirs: "",
 };
 
-/// Nonsense in the parameters of a read that needs none.
-pub(super) const STRICT: Intended = Intended {
-    name: "nonsense is refused everywhere",
-    reason: "1.8 looks at the parameters of a read here only in part",
-    places: ANSWER,
+/// Invalid parameters on a read that doesn't use them.
+pub(super) const STRICT: KnownDifference = KnownDifference {
+    name: "invalid parameters are refused everywhere",
+    reason: "1.8 validates only some of the read parameters here",
+    locations: ANSWER,
     ours: "",
     theirs: "",
 };
 
 /// Two bodies in one answer.
-pub(super) const ONE_BODY: Intended = Intended {
+pub(super) const ONE_BODY: KnownDifference = KnownDifference {
     name: "one body",
-    reason: "1.8 writes the answer behind the error",
-    places: &["body"],
+    reason: "1.8 appends the result to the error",
+    locations: &["body"],
     ours: "",
     theirs: "dc1",
 };
 
 /// Metrics for Prometheus.
-pub(super) const PROMETHEUS: Intended = Intended {
+pub(super) const PROMETHEUS: KnownDifference = KnownDifference {
     name: "Prometheus needs no setting",
-    reason: "the metrics are there anyway",
-    places: ANSWER,
+    reason: "the metrics are collected anyway",
+    locations: ANSWER,
     ours: "# HELP",
     theirs: "Prometheus is not enabled",
 };
 
 /// Fields of configuration files over HTTP.
-pub(super) const FILE_FIELDS: Intended = Intended {
+pub(super) const FILE_FIELDS: KnownDifference = KnownDifference {
     name: "fields of files over HTTP",
-    reason: "names that a file takes are taken over HTTP as well",
-    places: ANSWER,
+    reason: "the HTTP API accepts the field names of configuration files too",
+    locations: ANSWER,
     ours: "",
     theirs: "unknown field",
 };
 
 /// The agent's description of itself.
-pub(super) const NO_MESH_SELF: Intended = Intended {
+pub(super) const NO_MESH_SELF: KnownDifference = KnownDifference {
     name: "no mesh in the agent's description",
     reason: "there is no Envoy to support",
-    places: &["body/xDS"],
+    locations: &["body/xDS"],
     ours: "no such field",
     theirs: "",
 };
 
-/// What a damaged archive is told.
-pub(super) const ARCHIVE_WORDS: Intended = Intended {
-    name: "words of the unpacker",
-    reason: "Go's gzip and tar word damage in their own ways",
-    places: &["body"],
+/// The error for a damaged archive.
+pub(super) const ARCHIVE_ERROR_TEXT: KnownDifference = KnownDifference {
+    name: "error text of a damaged archive",
+    reason: "Go's gzip and tar describe damage differently",
+    locations: &["body"],
     ours: "failed to ",
     theirs: "failed to ",
 };
 
-/// A coordinate that Consul's handler panics at.
-pub(super) const PANICS: Intended = Intended {
+/// A coordinate that makes Consul's handler panic.
+pub(super) const PANICS: KnownDifference = KnownDifference {
     name: "a coordinate that Consul panics at",
-    reason: "Consul closes the connection without an answer; we say what is wrong",
-    places: ANSWER,
+    reason: "Consul closes the connection without a response; we return an error",
+    locations: ANSWER,
     ours: "incompatible coordinate",
     theirs: "no answer",
 };
 
-/// A prepared query that Consul's handler panics at.
-pub(super) const QUERY_PANICS: Intended = Intended {
+/// A prepared query that makes Consul's handler panic.
+pub(super) const QUERY_PANICS: KnownDifference = KnownDifference {
     name: "a prepared query that Consul panics at",
     reason: PANICS.reason,
-    places: ANSWER,
+    locations: ANSWER,
     ours: "Must be bound to a session",
     theirs: "no answer",
 };
 
-/// An operation of a transaction that Consul's handler panics at.
-pub(super) const TXN_PANICS: Intended = Intended {
+/// An operation of a transaction that makes Consul's handler panic.
+pub(super) const TXN_PANICS: KnownDifference = KnownDifference {
     name: "an operation that Consul panics at",
-    reason: "Consul closes the connection without an answer; we pass over what asks for nothing",
-    places: ANSWER,
+    reason: "Consul closes the connection without a response; we ignore an empty operation",
+    locations: ANSWER,
     ours: "\"Results\":[]",
     theirs: "no answer",
 };
 
-/// A path that no route takes.
-pub(super) const UNKNOWN_PATH: Intended = Intended {
+/// A path that matches no route.
+pub(super) const UNKNOWN_PATH: KnownDifference = KnownDifference {
     name: "hint for an unknown path",
-    reason: "Consul since 1.11 says in the 404 what is wrong",
-    places: &["header/content-type", "body"],
+    reason: "Consul since 1.11 explains the 404 in its body",
+    locations: &["header/content-type", "body"],
     ours: "Invalid URL path: not a recognized HTTP API endpoint",
     theirs: "",
 };
@@ -485,7 +487,7 @@ mod tests {
 
     #[test]
     fn patterns_cover_what_they_name() {
-        for (pattern, method, place, want) in [
+        for (pattern, method, location, want) in [
             ("status", "GET", "status", true),
             ("status", "GET", "body", false),
             ("header", "GET", "header/x", true),
@@ -498,28 +500,32 @@ mod tests {
             ("[PUT DELETE] header/x", "PUT", "header/x", true),
             ("[PUT DELETE] header/x", "GET", "header/x", false),
         ] {
-            let places: &'static [&'static str] = vec![pattern].leak();
-            let one = Intended { name: "", reason: "", places, ours: "o", theirs: "" };
+            let locations: &'static [&'static str] = vec![pattern].leak();
+            let one = KnownDifference { name: "", reason: "", locations, ours: "o", theirs: "" };
             let differs = |ours: &str| Difference {
-                place: place.to_owned(),
+                location: location.to_owned(),
                 theirs: String::new(),
                 ours: ours.to_owned(),
             };
-            assert_eq!(one.covers(method, &differs("ours")), want, "{pattern} {method} {place}");
+            assert_eq!(one.covers(method, &differs("ours")), want, "{pattern} {method} {location}");
             let other = one.covers(method, &differs("x"));
-            assert_eq!(other, want && !place.starts_with("body"), "{pattern} {method} {place}");
+            assert_eq!(
+                other,
+                want && !location.starts_with("body"),
+                "{pattern} {method} {location}"
+            );
         }
     }
 
     #[test]
-    fn a_fault_of_ours_is_covered_only_by_its_text() {
+    fn a_server_error_is_covered_only_if_its_text_is_given() {
         let status = |ours: &str| Difference {
-            place: "status".to_owned(),
+            location: "status".to_owned(),
             theirs: "404".to_owned(),
             ours: ours.to_owned(),
         };
         assert!(KEYS_ARE_TEXT.covers("GET", &status("400")));
         assert!(!KEYS_ARE_TEXT.covers("GET", &status("500")));
-        assert!(OTHER_CENTER.covers("GET", &status("500")));
+        assert!(OTHER_DATACENTER.covers("GET", &status("500")));
     }
 }

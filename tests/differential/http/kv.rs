@@ -1,16 +1,16 @@
-//! `/v1/kv/`: reading, writing, checking and setting, trees, locks.
+//! Compares `/v1/kv/`: reads, writes, check-and-set, prefixes and locks.
 
-use super::ask::{Ask, Payload, delete, get, other, post, put};
-use super::intended::{ACL_POLICY, KEYS_ARE_TEXT, LOCK_INDEX, NAMES_STAY, WRITE_INDEX};
+use super::ask::{Payload, Request, delete, get, other, post, put};
+use super::intended::{ACL_POLICY, KEYS_ARE_TEXT, LOCK_INDEX, NO_NAME_REDIRECT, WRITE_INDEX};
 use super::run::compare_also_at_agents;
 
-const READ_AND_WRITE: &[Ask] = &[
+const READ_AND_WRITE: &[Request] = &[
     get("/v1/kv/absent"),
     get("/v1/kv/absent?raw"),
     get("/v1/kv/absent?recurse"),
     get("/v1/kv/absent?keys"),
     put("/v1/kv/a", "one"),
-    get("/v1/kv/a").keeps_index("a"),
+    get("/v1/kv/a").saves_index("a"),
     get("/v1/kv/a?raw"),
     get("/v1/kv/a?raw="),
     get("/v1/kv/a?raw=false"),
@@ -60,16 +60,16 @@ const READ_AND_WRITE: &[Ask] = &[
     get("/v1/kv/flags"),
 ];
 
-const BAD: &[Ask] = &[
+const BAD: &[Request] = &[
     get("/v1/kv/"),
     put("/v1/kv/", "x"),
     delete("/v1/kv/"),
     put("/v1/kv", "x"),
     get("/v1/kv"),
     delete("/v1/kv"),
-    put("/v1/kv//x", "x").differs(&[&NAMES_STAY]),
+    put("/v1/kv//x", "x").differs(&[&NO_NAME_REDIRECT]),
     get("/v1/kv/a//b?raw"),
-    delete("/v1/kv/a//b").differs(&[&NAMES_STAY]),
+    delete("/v1/kv/a//b").differs(&[&NO_NAME_REDIRECT]),
     get("/v1/kv/a%00b"),
     put("/v1/kv/a%0Ab", "x"),
     get("/v1/kv/a%7Fb"),
@@ -96,7 +96,7 @@ const BAD: &[Ask] = &[
     other("GET", "/v1/kv/a", Payload::Text("a body that a read has no use for")),
 ];
 
-const CHECK_AND_SET: &[Ask] = &[
+const CHECK_AND_SET: &[Request] = &[
     put("/v1/kv/cas?cas=abc", "x"),
     put("/v1/kv/cas?cas=-1", "x"),
     put("/v1/kv/cas?cas=", "x"),
@@ -104,12 +104,12 @@ const CHECK_AND_SET: &[Ask] = &[
     get("/v1/kv/cas"),
     put("/v1/kv/cas?cas=0", "one"),
     put("/v1/kv/cas?cas=0", "two"),
-    get("/v1/kv/cas?raw").keeps_index("cas"),
+    get("/v1/kv/cas?raw").saves_index("cas"),
     put("/v1/kv/cas?cas={cas}", "three"),
     put("/v1/kv/cas?cas={cas}", "four"),
-    get("/v1/kv/cas?raw").keeps_index("cas"),
+    get("/v1/kv/cas?raw").saves_index("cas"),
     put("/v1/kv/cas?cas={cas}&flags=7", "five"),
-    get("/v1/kv/cas").keeps_index("cas"),
+    get("/v1/kv/cas").saves_index("cas"),
     delete("/v1/kv/cas?cas=0"),
     delete("/v1/kv/cas?cas=1"),
     delete("/v1/kv/cas?cas="),
@@ -119,7 +119,7 @@ const CHECK_AND_SET: &[Ask] = &[
     get("/v1/kv/cas"),
 ];
 
-const TREES: &[Ask] = &[
+const TREES: &[Request] = &[
     put("/v1/kv/t/a", "1"),
     put("/v1/kv/t/b/c", "2"),
     put("/v1/kv/t/b/d", "3"),
@@ -139,7 +139,7 @@ const TREES: &[Ask] = &[
     get("/v1/kv/t/nothing?keys"),
     get("/v1/kv/t/nothing?recurse"),
     get("/v1/kv/?keys&separator=/"),
-    get("/v1/kv/?recurse=false").hiding(&["LockIndex"]),
+    get("/v1/kv/?recurse=false").masking(&["LockIndex"]),
     delete("/v1/kv/t/b?recurse"),
     get("/v1/kv/t?keys"),
     delete("/v1/kv/t?recurse"),
@@ -153,15 +153,15 @@ const TREES: &[Ask] = &[
     get("/v1/kv/"),
 ];
 
-const LOCKS: &[Ask] = &[
+const LOCKS: &[Request] = &[
     put("/v1/kv/lock?acquire=", "x"),
     put("/v1/kv/lock?release=", "x"),
     put("/v1/kv/lock?acquire=nope", "x"),
     put("/v1/kv/lock?release=nope", "x"),
     put("/v1/kv/lock?acquire=11111111-1111-1111-1111-111111111111", "x"),
     put("/v1/kv/lock?release=11111111-1111-1111-1111-111111111111", "x"),
-    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).keeps("s1", "/ID"),
-    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).keeps("s2", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).saves("s1", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).saves("s2", "/ID"),
     put("/v1/kv/lock?release={s1}", "x"),
     put("/v1/kv/lock?acquire={s1}", "held"),
     get("/v1/kv/lock"),
@@ -189,9 +189,9 @@ const LOCKS: &[Ask] = &[
     put("/v1/session/destroy/{s1}", ""),
 ];
 
-const BLOCKING: &[Ask] = &[
+const BLOCKING: &[Request] = &[
     put("/v1/kv/b/1", "x"),
-    get("/v1/kv/b/1").keeps_index("b"),
+    get("/v1/kv/b/1").saves_index("b"),
     get("/v1/kv/b/1?index={b}&wait=20ms"),
     get("/v1/kv/b/1?index={b}&wait=20ms&stale"),
     get("/v1/kv/b/1?index={b}&wait=20ms&consistent"),

@@ -1,10 +1,11 @@
-//! HTTP against the real Consul 1.8.7: tables of requests, a file for each section of the API.
+//! Compares the HTTP API with the real Consul 1.8.7. Each section of the API has a file with tables
+//! of requests.
 //!
-//! Each test starts both programs with one name and the same settings, sends its rows to both in
-//! order, and compares status, headers and bodies; what is unique to a run is masked on both
-//! sides. A difference that is wanted has a name and a reason in `intended.rs`, its row says so,
-//! and it must still be there. With `PORTOLAN_TEST_BINARY` naming the real Consul too, it is
-//! compared with itself, which shows what the masks miss.
+//! Each test starts both programs with the same name and settings, sends its rows to both in order,
+//! and compares status, headers and bodies. Values that are unique to a run are masked on both
+//! sides. An intended difference has a name and a reason in `intended.rs`; its row declares it, and
+//! fails if it disappears. If `PORTOLAN_TEST_BINARY` is the real Consul too, it is compared with
+//! itself, which shows what the masks miss.
 
 mod agent;
 mod ask;

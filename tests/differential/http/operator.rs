@@ -1,13 +1,13 @@
-//! `/v1/operator/`: the servers, autopilot, the keyring.
+//! Compares `/v1/operator/`: the Raft configuration, autopilot and the keyring.
 
-use super::ask::{Ask, Payload, delete, get, other, post, put};
-use super::intended::{ACL_POLICY, OPERATOR_WORDS, WRITE_INDEX};
+use super::ask::{Payload, Request, delete, get, other, post, put};
+use super::intended::{ACL_POLICY, OPERATOR_ERROR_TEXT, WRITE_INDEX};
 use super::run::compare;
 
-const RAFT: &[Ask] = &[
-    get("/v1/operator/raft/configuration").hiding(&["ProtocolVersion"]),
-    get("/v1/operator/raft/configuration?stale").hiding(&["ProtocolVersion"]),
-    get("/v1/operator/raft/configuration?pretty").hiding(&["ProtocolVersion"]),
+const RAFT: &[Request] = &[
+    get("/v1/operator/raft/configuration").masking(&["ProtocolVersion"]),
+    get("/v1/operator/raft/configuration?stale").masking(&["ProtocolVersion"]),
+    get("/v1/operator/raft/configuration?pretty").masking(&["ProtocolVersion"]),
     get("/v1/operator/raft/configuration?dc=nowhere"),
     put("/v1/operator/raft/configuration", ""),
     delete("/v1/operator/raft/peer"),
@@ -20,7 +20,7 @@ const RAFT: &[Ask] = &[
     get("/v1/operator/raft/peer"),
 ];
 
-const AUTOPILOT: &[Ask] = &[
+const AUTOPILOT: &[Request] = &[
     get("/v1/operator/autopilot/configuration"),
     get("/v1/operator/autopilot/configuration?stale"),
     get("/v1/operator/autopilot/configuration?dc=nowhere"),
@@ -40,7 +40,7 @@ const AUTOPILOT: &[Ask] = &[
         "MaxTrailingLogs":300,"MinQuorum":3,"ServerStabilizationTime":"20s","RedundancyZoneTag":"",
         "DisableUpgradeMigration":false,"UpgradeVersionTag":""}"#,
     ),
-    get("/v1/operator/autopilot/configuration").keeps("a", "/ModifyIndex"),
+    get("/v1/operator/autopilot/configuration").saves("a", "/ModifyIndex"),
     put("/v1/operator/autopilot/configuration?cas=abc", r#"{"CleanupDeadServers":true}"#),
     put("/v1/operator/autopilot/configuration?cas=1", r#"{"CleanupDeadServers":true}"#),
     put(
@@ -51,7 +51,7 @@ const AUTOPILOT: &[Ask] = &[
     get("/v1/operator/autopilot/configuration"),
     put("/v1/operator/autopilot/configuration?dc=nowhere", "{}"),
     delete("/v1/operator/autopilot/configuration"),
-    get("/v1/operator/autopilot/health").soon().hiding(&[
+    get("/v1/operator/autopilot/health").eventually().masking(&[
         "Version",
         "LastTerm",
         "LastIndex",
@@ -62,7 +62,7 @@ const AUTOPILOT: &[Ask] = &[
     put("/v1/operator/autopilot/health", ""),
 ];
 
-const KEYRING: &[Ask] = &[
+const KEYRING: &[Request] = &[
     get("/v1/operator/keyring"),
     get("/v1/operator/keyring?relay-factor=x"),
     get("/v1/operator/keyring?relay-factor=6"),
@@ -81,5 +81,5 @@ const KEYRING: &[Ask] = &[
 #[tokio::test]
 async fn operator() {
     let rows = [RAFT, AUTOPILOT, KEYRING].concat();
-    compare("operator", &rows, &[&ACL_POLICY, &WRITE_INDEX, &OPERATOR_WORDS]).await;
+    compare("operator", &rows, &[&ACL_POLICY, &WRITE_INDEX, &OPERATOR_ERROR_TEXT]).await;
 }

@@ -1,12 +1,12 @@
-//! `/v1/query`: prepared queries, templates, executing and explaining.
+//! Compares `/v1/query`: prepared queries, templates, executing and explaining.
 
-use super::ask::{Ask, Payload, delete, get, other, post, put};
+use super::ask::{Payload, Request, delete, get, other, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, JSON_WORDS, QUERY_ALLOW, REGEX_WORDS, WRITE_INDEX,
+    ACL_POLICY, CHECK_FIELDS, JSON_ERROR_TEXT, QUERY_ALLOW, REGEX_ERROR_TEXT, WRITE_INDEX,
 };
 use super::run::compare;
 
-const REFUSED: &[Ask] = &[
+const REFUSED: &[Request] = &[
     get("/v1/query"),
     get("/v1/query/"),
     post("/v1/query", ""),
@@ -30,7 +30,7 @@ const REFUSED: &[Ask] = &[
         "/v1/query",
         r#"{"Name":"q","Template":{"Type":"name_prefix_match","Regexp":"("},"Service":{"Service":"web"}}"#,
     )
-    .differs(&[&REGEX_WORDS]),
+    .differs(&[&REGEX_ERROR_TEXT]),
     post(
         "/v1/query",
         r#"{"Name":"q","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${match(1)"}}"#,
@@ -67,7 +67,7 @@ const REFUSED: &[Ask] = &[
     other("PUT", "/v1/query/x/explain", Payload::Text("")),
 ];
 
-const MADE: &[Ask] = &[
+const CREATED: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"q1","Address":"10.0.0.1","NodeMeta":{"rack":"r1"},
@@ -86,7 +86,7 @@ const MADE: &[Ask] = &[
         "Service":{"ID":"web3","Service":"web","Port":82,"Tags":["v3"]},
         "Check":{"CheckID":"c","Name":"c","Status":"critical","ServiceID":"web3"}}"#,
     ),
-    post("/v1/query", r#"{"Name":"all","Service":{"Service":"web"}}"#).keeps("all", "/ID"),
+    post("/v1/query", r#"{"Name":"all","Service":{"Service":"web"}}"#).saves("all", "/ID"),
     get("/v1/query/{all}"),
     get("/v1/query/{all}?pretty"),
     get("/v1/query").unordered(),
@@ -97,11 +97,11 @@ const MADE: &[Ask] = &[
         "datacenters":["dc2"]},"onlypassing":true,"ignorecheckids":["c"],"near":"_agent",
         "tags":["a","!v3"],"nodemeta":{"rack":"r1"},"servicemeta":{"k":"v"}},"dns":{"ttl":"10s"}}"#,
     )
-    .keeps("full", "/ID"),
+    .saves("full", "/ID"),
     get("/v1/query/{full}"),
     get("/v1/query").unordered(),
     get("/v1/query?stale").unordered(),
-    get("/v1/query").unordered().keeps_index("i"),
+    get("/v1/query").unordered().saves_index("i"),
     get("/v1/query?index={i}&wait=20ms").unordered(),
     get("/v1/query/{all}?index={i}&wait=20ms"),
     put(
@@ -117,9 +117,9 @@ const MADE: &[Ask] = &[
     get("/v1/query/{full}"),
 ];
 
-const EXECUTED: &[Ask] = &[
+const EXECUTED: &[Request] = &[
     put("/v1/catalog/register", r#"{"Node":"q4","Address":"10.0.0.4","Service":{"Service":"bare"}}"#),
-    post("/v1/query", r#"{"Name":"bare","Service":{"Service":"bare"}}"#).keeps("bare", "/ID"),
+    post("/v1/query", r#"{"Name":"bare","Service":{"Service":"bare"}}"#).saves("bare", "/ID"),
     get("/v1/query/bare/execute"),
     put("/v1/catalog/register", r#"{"Node":"q4","Address":"10.0.0.4","Check":{"Name":"c","Status":"passing"}}"#),
     get("/v1/query/bare/execute"),
@@ -134,7 +134,7 @@ const EXECUTED: &[Ask] = &[
     get("/v1/query/{all}/execute").unordered(),
     get("/v1/query/{all}/execute?pretty").unordered(),
     get("/v1/query/full/execute"),
-    get("/v1/query/all/execute?limit=1").hiding(&["Nodes"]),
+    get("/v1/query/all/execute?limit=1").masking(&["Nodes"]),
     get("/v1/query/all/execute?limit=0").unordered(),
     get("/v1/query/all/execute?limit=x"),
     get("/v1/query/all/execute?limit=-1").unordered(),
@@ -153,30 +153,30 @@ const EXECUTED: &[Ask] = &[
     get("/v1/query/all/explain"),
     get("/v1/query/{all}/explain"),
     get("/v1/query/none/execute"),
-    post("/v1/query", r#"{"Name":"tags","Service":{"Service":"web","Tags":["a","!v2"]}}"#).keeps("t", "/ID"),
+    post("/v1/query", r#"{"Name":"tags","Service":{"Service":"web","Tags":["a","!v2"]}}"#).saves("t", "/ID"),
     get("/v1/query/tags/execute"),
-    post("/v1/query", r#"{"Name":"meta","Service":{"Service":"web","NodeMeta":{"rack":"r1"}}}"#).keeps("m", "/ID"),
+    post("/v1/query", r#"{"Name":"meta","Service":{"Service":"web","NodeMeta":{"rack":"r1"}}}"#).saves("m", "/ID"),
     get("/v1/query/meta/execute"),
-    post("/v1/query", r#"{"Name":"smeta","Service":{"Service":"web","ServiceMeta":{"k":"v"}}}"#).keeps("sm", "/ID"),
+    post("/v1/query", r#"{"Name":"smeta","Service":{"Service":"web","ServiceMeta":{"k":"v"}}}"#).saves("sm", "/ID"),
     get("/v1/query/smeta/execute"),
     post("/v1/query", r#"{"Name":"ignore","Service":{"Service":"web","IgnoreCheckIDs":["c"],"OnlyPassing":true}}"#)
-        .keeps("ig", "/ID"),
+        .saves("ig", "/ID"),
     get("/v1/query/ignore/execute").unordered(),
     post("/v1/query", r#"{"Name":"away","Service":{"Service":"none","Failover":{"Datacenters":["dc9"]}}}"#)
-        .keeps("aw", "/ID"),
+        .saves("aw", "/ID"),
     get("/v1/query/away/execute"),
 ];
 
-const TEMPLATES: &[Ask] = &[
+const TEMPLATES: &[Request] = &[
     post("/v1/query", r#"{"Name":"geo-","Template":{"Type":"name_prefix_match"},
-        "Service":{"Service":"${name.suffix}","Tags":["${name.full}","${name.prefix}"]}}"#).keeps("g", "/ID"),
+        "Service":{"Service":"${name.suffix}","Tags":["${name.full}","${name.prefix}"]}}"#).saves("g", "/ID"),
     get("/v1/query/geo-web/explain"),
     get("/v1/query/geo-web/execute"),
     get("/v1/query/geo-/explain"),
     post("/v1/query", r#"{"Name":"geo-x-","Template":{"Type":"name_prefix_match",
         "Regexp":"^geo-x-(.*?)-([^\\-]+?)$","RemoveEmptyTags":true},
         "Service":{"Service":"${match(1)}","Tags":["${match(2)}","${match(7)}","${agent.segment}"]}}"#)
-        .keeps("gx", "/ID"),
+        .saves("gx", "/ID"),
     get("/v1/query/geo-x-web-v1/explain"),
     get("/v1/query/geo-x-web-v1/execute"),
     get("/v1/query/geo-x-/explain"),
@@ -184,7 +184,7 @@ const TEMPLATES: &[Ask] = &[
     get("/v1/query/{gx}/execute"),
     get("/v1/query/unknown/explain"),
     post("/v1/query", r#"{"Name":"","Template":{"Type":"name_prefix_match"},"Service":{"Service":"${name.full}"}}"#)
-        .keeps("any", "/ID"),
+        .saves("any", "/ID"),
     get("/v1/query/web/explain"),
     get("/v1/query/web/execute").unordered(),
     post("/v1/query", r#"{"Template":{"Type":"name_prefix_match"},"Service":{"Service":"x"}}"#),
@@ -193,9 +193,9 @@ const TEMPLATES: &[Ask] = &[
     get("/v1/query/web/explain"),
 ];
 
-const BOUND: &[Ask] = &[
-    put("/v1/session/create", "").keeps("s", "/ID"),
-    post("/v1/query", r#"{"Session":"{s}","Service":{"Service":"web"}}"#).keeps("b", "/ID"),
+const WITH_SESSION: &[Request] = &[
+    put("/v1/session/create", "").saves("s", "/ID"),
+    post("/v1/query", r#"{"Session":"{s}","Service":{"Service":"web"}}"#).saves("b", "/ID"),
     get("/v1/query/{b}"),
     get("/v1/query/{b}/execute").unordered(),
     put("/v1/session/destroy/{s}", ""),
@@ -208,6 +208,6 @@ const BOUND: &[Ask] = &[
 
 #[tokio::test]
 async fn query() {
-    let rows = [REFUSED, MADE, EXECUTED, TEMPLATES, BOUND].concat();
-    compare("query", &rows, &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_WORDS]).await;
+    let rows = [REFUSED, CREATED, EXECUTED, TEMPLATES, WITH_SESSION].concat();
+    compare("query", &rows, &[&ACL_POLICY, &WRITE_INDEX, &CHECK_FIELDS, &JSON_ERROR_TEXT]).await;
 }

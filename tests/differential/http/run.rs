@@ -1,4 +1,5 @@
-//! The runner: starts both programs, sends each row to both, reports all that differs at once.
+//! Runs the tables: it starts both programs, sends each row to both, and reports all differences
+//! together.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,91 +9,93 @@ use std::time::Duration;
 use futures::future::join;
 
 use crate::harness::{
-    Agent, Http, Reply, Shape, Turn, beside_others, free_address, is_consul, program, rest, say,
-    skip, until,
+    Agent, Http, Permit, Reply, Role, back_off, beside_others, free_address, is_consul,
+    print_uncaptured, program, skip, until,
 };
 use crate::real_clients::peers;
 
-use super::ask::{Ask, Keep, Payload};
-use super::compare::{Answer, Difference, Kept, differences};
-use super::intended::Intended;
+use super::ask::{Payload, Request, SaveFrom};
+use super::compare::{Answer, Difference, Saved, differences};
+use super::intended::KnownDifference;
 
-/// How long a row that may take a while is asked again.
-const SOON: Duration = Duration::from_secs(5);
-/// How long both may take to know themselves.
+/// How long a row that is marked with `eventually` is retried.
+const RETRY_LIMIT: Duration = Duration::from_secs(5);
+/// How long the agents may take to register themselves.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// One of the two programs: its agent, a client for it, and what rows kept of its answers.
+/// One of the two programs: its agent, a client for it, and the values that rows saved from its
+/// responses.
 struct Side {
     agent: Agent,
     http: Http,
-    kept: Kept,
-    /// The server that the agent asks, where it is none itself.
+    saved: Saved,
+    /// The agent's server, if it is a client agent.
     _server: Option<Agent>,
 }
 
-/// What is asked.
+/// The kind of agent that receives the requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Where {
+enum Target {
     /// A single server.
     Server,
-    /// An agent without a server, in front of one.
+    /// A client agent with one server.
     Agent,
 }
 
-/// Both programs, and what was seen so far.
+/// Both programs, and the results so far.
 pub(super) struct Pair {
     section: &'static str,
-    wide: &'static [&'static Intended],
+    global: &'static [&'static KnownDifference],
     theirs: Side,
     ours: Side,
-    asked: usize,
-    wrong: Vec<String>,
+    request_count: usize,
+    failures: Vec<String>,
     seen: BTreeMap<&'static str, (usize, &'static str)>,
-    /// Tests that measure wait until this one is done.
-    _turn: Turn,
+    /// Keeps tests that measure time from running meanwhile.
+    _permit: Permit,
 }
 
-/// Sends a section's rows to both programs, in order, and panics with all that differs.
+/// Sends a section's rows to both programs in order, and panics with all unexpected differences.
 ///
-/// `wide` are the differences that any row of the section may show; each must show somewhere.
+/// Any row may show the differences in `global`, and each of them must appear at least once.
 pub(super) async fn compare(
     section: &'static str,
-    rows: &[Ask],
-    wide: &'static [&'static Intended],
+    rows: &[Request],
+    global: &'static [&'static KnownDifference],
 ) {
-    let Some(mut pair) = Pair::start(section, wide, &[]).await else { return };
-    pair.ask_all(rows).await;
+    let Some(mut pair) = Pair::start(section, global, &[]).await else { return };
+    pair.send_all(rows).await;
     pair.end();
 }
 
-/// As [`compare`], and then once more with agents without a server, each in front of a server of
-/// its own program.
+/// Runs [`compare`], and then repeats it with client agents, each with a server of the same
+/// program.
 pub(super) async fn compare_also_at_agents(
     section: &'static str,
-    rows: &[Ask],
-    wide: &'static [&'static Intended],
+    rows: &[Request],
+    global: &'static [&'static KnownDifference],
 ) {
-    compare(section, rows, wide).await;
-    let Some(mut pair) = Pair::start_at(Where::Agent, section, wide, &[]).await else { return };
-    pair.ask_all(rows).await;
+    compare(section, rows, global).await;
+    let Some(mut pair) = Pair::start_at(Target::Agent, section, global, &[]).await else { return };
+    pair.send_all(rows).await;
     pair.end();
 }
 
 impl Pair {
-    /// Starts both with the same name and the same settings; `None`, said loudly, without Consul.
+    /// Starts both programs with the same name and settings. Reports a skip and returns `None` if
+    /// the real Consul is missing.
     pub(super) async fn start(
         section: &'static str,
-        wide: &'static [&'static Intended],
+        global: &'static [&'static KnownDifference],
         settings: &[&str],
     ) -> Option<Self> {
-        Self::start_at(Where::Server, section, wide, settings).await
+        Self::start_at(Target::Server, section, global, settings).await
     }
 
     async fn start_at(
-        place: Where,
+        target: Target,
         section: &'static str,
-        wide: &'static [&'static Intended],
+        global: &'static [&'static KnownDifference],
         settings: &[&str],
     ) -> Option<Self> {
         let consul: PathBuf = peers().join("usr/bin/consul");
@@ -101,12 +104,12 @@ impl Pair {
             skip(&format!("differential::http::{section}"), &why);
             return None;
         }
-        let turn = beside_others().await;
+        let permit = beside_others().await;
         let both =
-            join(Side::start(place, consul, settings), Side::start(place, program(), settings));
+            join(Side::start(target, consul, settings), Side::start(target, program(), settings));
         let (theirs, ours) = both.await;
-        let (asked, wrong, seen) = (0, Vec::new(), BTreeMap::new());
-        Some(Self { section, wide, theirs, ours, asked, wrong, seen, _turn: turn })
+        let (request_count, failures, seen) = (0, Vec::new(), BTreeMap::new());
+        Some(Self { section, global, theirs, ours, request_count, failures, seen, _permit: permit })
     }
 
     /// The clients of the real Consul and of ours.
@@ -120,94 +123,102 @@ impl Pair {
     }
 
     /// Sends the rows, in order.
-    pub(super) async fn ask_all(&mut self, rows: &[Ask]) {
+    pub(super) async fn send_all(&mut self, rows: &[Request]) {
         for row in rows {
-            let found = self.ask(row).await;
-            self.judge(row, found);
+            let found = self.send_to_both(row).await;
+            self.record(row, found);
         }
     }
 
-    /// Sends a row to both and gives what differs; again, if the row says so.
-    async fn ask(&mut self, row: &Ask) -> Vec<Difference> {
-        let deadline = tokio::time::Instant::now() + SOON;
+    /// Sends a row to both programs and returns the differences. Retries if the row allows it.
+    async fn send_to_both(&mut self, row: &Request) -> Vec<Difference> {
+        let deadline = tokio::time::Instant::now() + RETRY_LIMIT;
         loop {
             let (theirs, ours) = join(self.theirs.answer(row), self.ours.answer(row)).await;
             let found = differences(&theirs, &ours);
-            let wanted = |one: &Difference| self.intent(row, one).is_some();
+            let wanted = |one: &Difference| self.known_difference(row, one).is_some();
             let settled = found.iter().all(wanted);
-            if settled || !row.soon || tokio::time::Instant::now() > deadline {
+            if settled || !row.eventually || tokio::time::Instant::now() > deadline {
                 return found;
             }
-            rest().await;
+            back_off().await;
         }
     }
 
-    /// Why a difference is as we want it, if it is.
-    fn intent(&self, row: &Ask, difference: &Difference) -> Option<&'static Intended> {
+    /// Returns the intended difference that covers an observed one, if any does.
+    fn known_difference(
+        &self,
+        row: &Request,
+        difference: &Difference,
+    ) -> Option<&'static KnownDifference> {
         if is_consul() {
             return None;
         }
-        let mut all = row.differs.iter().chain(self.wide).copied();
+        let mut all = row.differs.iter().chain(self.global).copied();
         all.find(|one| one.covers(row.method, difference))
     }
 
-    /// Takes down what is not intended, and what was intended and is not there.
-    fn judge(&mut self, row: &Ask, found: Vec<Difference>) {
-        self.asked += 1;
+    /// Records unexpected differences, and intended ones that are missing.
+    fn record(&mut self, row: &Request, found: Vec<Difference>) {
+        self.request_count += 1;
         let mut lines = Vec::new();
-        let mut met: Vec<&str> = Vec::new();
+        let mut matched: Vec<&str> = Vec::new();
         for one in found {
-            if let Some(intended) = self.intent(row, &one) {
-                met.push(intended.name);
+            if let Some(intended) = self.known_difference(row, &one) {
+                matched.push(intended.name);
                 continue;
             }
-            let Difference { place, theirs, ours } = one;
-            lines.push(format!("    {place}\n      consul: {theirs}\n      ours:   {ours}"));
+            let Difference { location, theirs, ours } = one;
+            lines.push(format!("    {location}\n      consul: {theirs}\n      ours:   {ours}"));
         }
-        let stale = row.differs.iter().filter(|one| !met.contains(&one.name) && !is_consul());
+        let stale = row.differs.iter().filter(|one| !matched.contains(&one.name) && !is_consul());
         lines.extend(stale.map(|one| format!("    no longer differs as \"{}\" says", one.name)));
-        for intended in row.differs.iter().chain(self.wide) {
-            if met.contains(&intended.name) {
+        for intended in row.differs.iter().chain(self.global) {
+            if matched.contains(&intended.name) {
                 self.seen.entry(intended.name).or_insert((0, intended.reason)).0 += 1;
             }
         }
         if !lines.is_empty() {
-            let head = format!("  {} {}{}", row.method, row.path, shown(row.body));
-            self.wrong.push(format!("{head}\n{}", lines.join("\n")));
+            let head = format!("  {} {}{}", row.method, row.path, display(row.body));
+            self.failures.push(format!("{head}\n{}", lines.join("\n")));
         }
     }
 
-    /// Takes down a difference that a test found by itself.
+    /// Compares two values that a test obtained itself, and records a difference.
     pub(super) fn same<T: PartialEq + std::fmt::Debug>(
         &mut self,
         what: &str,
         theirs: &T,
         ours: &T,
     ) {
-        self.asked += 1;
+        self.request_count += 1;
         if theirs != ours {
-            self.wrong.push(format!("  {what}\n      consul: {theirs:?}\n      ours:   {ours:?}"));
+            self.failures
+                .push(format!("  {what}\n      consul: {theirs:?}\n      ours:   {ours:?}"));
         }
     }
 
     /// Prints the intended differences that were seen, and panics if there are others.
     pub(super) fn end(mut self) {
-        let mut list = format!("differential::http::{}: {} asked", self.section, self.asked);
+        let mut list =
+            format!("differential::http::{}: {} requests", self.section, self.request_count);
         for (name, (times, reason)) in &self.seen {
-            write!(list, "\n  differs on purpose, {times}x: {name}: {reason}").expect("memory");
+            write!(list, "\n  differs on purpose, {times}x: {name}: {reason}")
+                .expect("writing to a String never fails");
         }
-        say(&list);
-        let wide = self.wide.iter().filter(|one| !self.seen.contains_key(one.name));
-        let gone = wide.map(|one| format!("  nothing differs as \"{}\" says", one.name));
+        print_uncaptured(&list);
+        let global = self.global.iter().filter(|one| !self.seen.contains_key(one.name));
+        let gone = global.map(|one| format!("  nothing differs as \"{}\" says", one.name));
         let gone: Vec<String> = gone.filter(|_| !is_consul()).collect();
-        self.wrong.extend(gone);
-        let (section, failed, asked) = (self.section, self.wrong.len(), self.asked);
-        let text = self.wrong.join("\n");
-        assert!(failed == 0, "{section}: {failed} of {asked} are answered otherwise\n{text}\n");
+        self.failures.extend(gone);
+        let (section, failed, request_count) =
+            (self.section, self.failures.len(), self.request_count);
+        let text = self.failures.join("\n");
+        assert!(failed == 0, "{section}: {failed} of {request_count} responses differ\n{text}\n");
     }
 }
 
-fn shown(body: Payload) -> String {
+fn display(body: Payload) -> String {
     match body {
         Payload::Text("") => String::new(),
         Payload::Text(text) => format!(" {text}"),
@@ -216,79 +227,80 @@ fn shown(body: Payload) -> String {
     }
 }
 
-/// An agent without a server, and the server that it asks.
-async fn in_front_of_a_server(program: &Path, settings: &[&str]) -> (Agent, Agent) {
+/// Starts a client agent and its server.
+async fn client_agent_with_server(program: &Path, settings: &[&str]) -> (Agent, Agent) {
     let quick = "performance { raft_multiplier = 1 }";
     let settings: Vec<&str> = settings.iter().copied().chain([quick]).collect();
     let at = free_address();
-    let shape = Shape::Server { expect: 1, join: Vec::new() };
-    let server = Agent::new("s1", at, &shape, &settings);
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let server = Agent::new("s1", at, &role, &settings);
     let mut server = server.with_program(program.to_owned());
     server.start();
-    let shape = Shape::Client { join: vec![at] };
-    let agent = Agent::new("n1", free_address(), &shape, &settings);
+    let role = Role::Client { join: vec![at] };
+    let agent = Agent::new("n1", free_address(), &role, &settings);
     let mut agent = agent.with_program(program.to_owned());
     agent.start();
-    agent.serving().await;
+    agent.wait_until_ready().await;
     (agent, server)
 }
 
 impl Side {
-    async fn start(place: Where, program: PathBuf, settings: &[&str]) -> Self {
-        let (agent, server) = match place {
-            Where::Server => (Agent::dev_of(program, settings).await, None),
-            Where::Agent => {
-                let (agent, server) = in_front_of_a_server(&program, settings).await;
+    async fn start(target: Target, program: PathBuf, settings: &[&str]) -> Self {
+        let (agent, server) = match target {
+            Target::Server => (Agent::dev_of(program, settings).await, None),
+            Target::Agent => {
+                let (agent, server) = client_agent_with_server(&program, settings).await;
                 (agent, Some(server))
             }
         };
         let http = agent.http();
-        // Both write their own node, and judge it, in their own time; the rows want that done.
+        // Both programs register their own node and evaluate its health asynchronously. The rows
+        // rely on that.
         let known = || async {
             let health = http.try_get("/v1/health/node/n1").await.ok()?;
             let services = http.try_get("/v1/catalog/node/n1").await.ok()?;
-            let judged = http.try_get("/v1/operator/autopilot/health").await.ok()?;
-            let there = judged.status == 200
+            let autopilot = http.try_get("/v1/operator/autopilot/health").await.ok()?;
+            let is_ready = autopilot.status == 200
                 && health.text().contains("serfHealth")
                 && services.text().contains("consul-network-segment");
-            there.then_some(())
+            is_ready.then_some(())
         };
-        until("the node is in its own catalogue", START_LIMIT, known).await;
-        let mut kept = Kept::from([("ip".to_owned(), agent.address().to_string())]);
+        until("the node is in its own catalog", START_LIMIT, known).await;
+        let mut saved = Saved::from([("ip".to_owned(), agent.address().to_string())]);
         if let Some(server) = &server {
-            kept.insert("server-ip".to_owned(), server.address().to_string());
+            saved.insert("server-ip".to_owned(), server.address().to_string());
         }
         let own = http.get("/v1/agent/self").await.json();
         let id = own["Config"]["NodeID"].as_str().expect("the node has an id");
-        kept.insert("node-id".to_owned(), id.to_owned());
-        Self { agent, http, kept, _server: server }
+        saved.insert("node-id".to_owned(), id.to_owned());
+        Self { agent, http, saved, _server: server }
     }
 
-    async fn answer(&mut self, row: &Ask) -> Answer {
+    async fn answer(&mut self, row: &Request) -> Answer {
         let reply = self.send(row).await;
-        if let Some((name, place)) = row.keep {
-            let value = match place {
-                Keep::Header(header) => reply.header(header).map(str::to_owned),
-                Keep::At(pointer) => serde_json::from_slice::<serde_json::Value>(&reply.body)
+        if let Some((name, location)) = row.save {
+            let value = match location {
+                SaveFrom::Header(header) => reply.header(header).map(str::to_owned),
+                SaveFrom::At(pointer) => serde_json::from_slice::<serde_json::Value>(&reply.body)
                     .ok()
                     .and_then(|json| json.pointer(pointer).cloned())
                     .map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned)),
             };
-            // A value that did not come shows as a difference of this row or of those that use it.
-            self.kept.insert(name.to_owned(), value.unwrap_or_else(|| "none".to_owned()));
+            // A missing value shows up as a difference in this row or in the rows that use it.
+            self.saved.insert(name.to_owned(), value.unwrap_or_else(|| "none".to_owned()));
         }
-        Answer::of(&reply, row, &self.kept)
+        Answer::of(&reply, row, &self.saved)
     }
 
-    async fn send(&self, row: &Ask) -> Reply {
-        let path = self.filled(row.path);
+    async fn send(&self, row: &Request) -> Reply {
+        let path = self.substitute(row.path);
         let sent: Vec<(&str, String)> =
-            row.sent.iter().map(|(name, value)| (*name, self.filled(value))).collect();
+            row.sent.iter().map(|(name, value)| (*name, self.substitute(value))).collect();
         let sent: Vec<(&str, &str)> =
             sent.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let reply = match row.body {
             Payload::Text(text) => {
-                self.http.send(row.method, &path, &sent, &self.filled(text)).await
+                self.http.send(row.method, &path, &sent, &self.substitute(text)).await
             }
             Payload::Fill(bytes) => {
                 self.http.send(row.method, &path, &sent, &"x".repeat(bytes)).await
@@ -297,15 +309,15 @@ impl Side {
                 return self.http.send_chunked(row.method, &path, &"x".repeat(bytes)).await;
             }
         };
-        // Consul's handlers panic at some bodies, which closes the connection without a word.
+        // Consul's handlers panic on some bodies, which closes the connection without a response.
         reply.unwrap_or_else(|error| {
             let body = format!("no answer{}", if error.is_timeout() { " in time" } else { "" });
-            Reply { status: 0, headers: BTreeMap::new(), body: body.into(), took: SOON }
+            Reply { status: 0, headers: BTreeMap::new(), body: body.into(), took: RETRY_LIMIT }
         })
     }
 
-    fn filled(&self, text: &str) -> String {
-        self.kept.iter().fold(text.to_owned(), |text, (name, value)| {
+    fn substitute(&self, text: &str) -> String {
+        self.saved.iter().fold(text.to_owned(), |text, (name, value)| {
             text.replace(&format!("{{{name}}}"), value)
         })
     }

@@ -1,13 +1,14 @@
-//! `/v1/agent/service/`: registering with every field, hashes, maintenance, health, and the end.
+//! Compares `/v1/agent/service/`: registering with every field, hashes, maintenance, health and
+//! deregistering.
 
-use super::ask::{Ask, Payload, get, other, post, put};
+use super::ask::{Payload, Request, get, other, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, CHECK_FOLLOWS, CLEANED_UP, DEREGISTER_UNKNOWN, FILTER_WORDS,
-    JSON_WORDS, LOCAL_CHECKS, PORTS, PROXY_AS_DATA, PROXY_UNCHECKED, QUERY_BACKEND,
+    ACL_POLICY, CHECK_FIELDS, CHECK_FOLLOWS, CLEANED_UP, DEREGISTER_UNKNOWN, FILTER_ERROR_TEXT,
+    JSON_ERROR_TEXT, LOCAL_CHECKS, PORTS, PROXY_AS_DATA, PROXY_UNCHECKED, QUERY_BACKEND,
 };
 use super::run::compare_also_at_agents;
 
-const REFUSED: &[Ask] = &[
+const REFUSED: &[Request] = &[
     put("/v1/agent/service/register", ""),
     put("/v1/agent/service/register", "nope"),
     put("/v1/agent/service/register", "null"),
@@ -61,7 +62,7 @@ const REFUSED: &[Ask] = &[
     get("/v1/agent/services"),
 ];
 
-const REGISTERED: &[Ask] = &[
+const REGISTERED: &[Request] = &[
     put("/v1/agent/service/register", r#"{"Name":"bare"}"#),
     put(
         "/v1/agent/service/register",
@@ -105,16 +106,16 @@ const REGISTERED: &[Ask] = &[
     put("/v1/agent/service/register", r#"{"Name":"zero","Port":-0,"Check":{"TTL":"0s"}}"#),
 ];
 
-const READ: &[Ask] = &[
+const READ: &[Request] = &[
     get("/v1/agent/services").differs(&[&PROXY_AS_DATA]),
     get("/v1/agent/services?pretty").differs(&[&PROXY_AS_DATA]),
     get("/v1/agent/services?filter=Service==web"),
     get("/v1/agent/services?filter=Port==80+or+Port==6"),
     get("/v1/agent/services?filter=Meta.k==v"),
     get("/v1/agent/services?filter=a+in+Tags"),
-    get("/v1/agent/services?filter=Bogus==1").differs(&[&FILTER_WORDS]),
+    get("/v1/agent/services?filter=Bogus==1").differs(&[&FILTER_ERROR_TEXT]),
     get("/v1/agent/service/bare"),
-    get("/v1/agent/service/web1").keeps_header("hash", "x-consul-contenthash"),
+    get("/v1/agent/service/web1").saves_header("hash", "x-consul-contenthash"),
     get("/v1/agent/service/web1?hash={hash}&wait=20ms"),
     get("/v1/agent/service/web1?hash=other&wait=20ms"),
     get("/v1/agent/service/web1?hash={hash}&wait=abc"),
@@ -128,19 +129,19 @@ const READ: &[Ask] = &[
     get("/v1/agent/checks"),
     get("/v1/agent/checks?filter=ServiceName==many"),
     get("/v1/agent/checks?filter=Status==critical+and+ServiceID!=many"),
-    get("/v1/catalog/service/web").soon(),
-    get("/v1/catalog/service/six").soon(),
-    get("/v1/catalog/service/native").soon(),
-    get("/v1/catalog/service/proxy").soon().differs(&[&PROXY_AS_DATA]),
-    get("/v1/health/checks/many").soon().unordered(),
-    get("/v1/health/service/snake").soon().hiding(&["Meta", "TaggedAddresses"]).unordered(),
-    get("/v1/catalog/services").soon().unordered(),
+    get("/v1/catalog/service/web").eventually(),
+    get("/v1/catalog/service/six").eventually(),
+    get("/v1/catalog/service/native").eventually(),
+    get("/v1/catalog/service/proxy").eventually().differs(&[&PROXY_AS_DATA]),
+    get("/v1/health/checks/many").eventually().unordered(),
+    get("/v1/health/service/snake").eventually().masking(&["Meta", "TaggedAddresses"]).unordered(),
+    get("/v1/catalog/services").eventually().unordered(),
 ];
 
-const HEALTH: &[Ask] = &[
+const HEALTH: &[Request] = &[
     get("/v1/agent/health/service/id/bare"),
     get("/v1/agent/health/service/id/bare?format=text"),
-    get("/v1/agent/health/service/id/bare").sending(&[("accept", "text/plain")]),
+    get("/v1/agent/health/service/id/bare").with_headers(&[("accept", "text/plain")]),
     get("/v1/agent/health/service/id/web1").differs(&[&LOCAL_CHECKS]),
     get("/v1/agent/health/service/id/web1?format=text"),
     get("/v1/agent/health/service/id/many").unordered().differs(&[&LOCAL_CHECKS]),
@@ -161,7 +162,7 @@ const HEALTH: &[Ask] = &[
     get("/v1/agent/health/service/id/web1?format=text"),
 ];
 
-const MAINTENANCE: &[Ask] = &[
+const MAINTENANCE: &[Request] = &[
     put("/v1/agent/service/maintenance/web1", ""),
     put("/v1/agent/service/maintenance/web1?enable=maybe", ""),
     put("/v1/agent/service/maintenance/?enable=true", ""),
@@ -171,17 +172,17 @@ const MAINTENANCE: &[Ask] = &[
     put("/v1/agent/service/maintenance/web1?enable=true", ""),
     get("/v1/agent/checks?filter=ServiceID==web1"),
     get("/v1/agent/health/service/id/web1?format=text"),
-    get("/v1/agent/health/service/id/web1").hiding(&["Checks"]),
+    get("/v1/agent/health/service/id/web1").masking(&["Checks"]),
     put("/v1/agent/service/maintenance/web1?enable=true&reason=again", ""),
     put("/v1/agent/service/maintenance/bare?enable=true&reason=dry+dock", ""),
-    get("/v1/health/checks/bare").soon(),
+    get("/v1/health/checks/bare").eventually(),
     put("/v1/agent/service/maintenance/bare?enable=false", ""),
     put("/v1/agent/service/maintenance/web1?enable=false", ""),
-    get("/v1/health/checks/bare").soon(),
+    get("/v1/health/checks/bare").eventually(),
     get("/v1/agent/checks?filter=ServiceID==web1"),
 ];
 
-const AGAIN: &[Ask] = &[
+const AGAIN: &[Request] = &[
     put("/v1/agent/service/register", r#"{"ID":"web1","Name":"web","Port":90}"#),
     get("/v1/agent/service/web1"),
     get("/v1/agent/checks?filter=ServiceID==web1").differs(&[&CHECK_FOLLOWS]),
@@ -201,11 +202,11 @@ const AGAIN: &[Ask] = &[
     put("/v1/agent/service/register?replace-existing-checks=true", r#"{"Name":"many"}"#),
     get("/v1/agent/checks?filter=ServiceName==many"),
     put("/v1/agent/service/register", r#"{"ID":"web1","Name":"renamed"}"#),
-    get("/v1/catalog/service/renamed").soon(),
-    get("/v1/catalog/service/web").soon(),
+    get("/v1/catalog/service/renamed").eventually(),
+    get("/v1/catalog/service/web").eventually(),
 ];
 
-const DEREGISTERED: &[Ask] = &[
+const DEREGISTERED: &[Request] = &[
     put("/v1/agent/service/deregister/", ""),
     put("/v1/agent/service/deregister/nope", "").differs(&[&DEREGISTER_UNKNOWN]),
     put("/v1/agent/service/deregister/web1", ""),
@@ -214,8 +215,8 @@ const DEREGISTERED: &[Ask] = &[
     put("/v1/agent/service/deregister/web1", "").differs(&[&DEREGISTER_UNKNOWN]),
     put("/v1/agent/service/deregister/many", ""),
     put("/v1/agent/service/deregister/snake", ""),
-    get("/v1/catalog/service/renamed").soon(),
-    get("/v1/health/node/n1").soon(),
+    get("/v1/catalog/service/renamed").eventually(),
+    get("/v1/health/node/n1").eventually(),
     get("/v1/agent/checks"),
     get("/v1/agent/service/deregister/bare"),
 ];
@@ -226,7 +227,7 @@ async fn agent_service() {
     compare_also_at_agents(
         "agent_service",
         &rows,
-        &[&ACL_POLICY, &CHECK_FIELDS, &JSON_WORDS, &QUERY_BACKEND],
+        &[&ACL_POLICY, &CHECK_FIELDS, &JSON_ERROR_TEXT, &QUERY_BACKEND],
     )
     .await;
 }

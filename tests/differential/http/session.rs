@@ -1,19 +1,19 @@
-//! `/v1/session/`: what a session is made of, its life and its end.
+//! Compares `/v1/session/`: creating, reading, renewing and destroying sessions.
 
-use super::ask::{Ask, Payload, get, other, post, put};
+use super::ask::{Payload, Request, get, other, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, JSON_WORDS, NO_CHECKS, NO_DELAY, WHOLE_MILLIS, WRITE_INDEX,
+    ACL_POLICY, CHECK_FIELDS, JSON_ERROR_TEXT, NO_CHECKS, NO_DELAY, WHOLE_MILLIS, WRITE_INDEX,
 };
 use super::run::compare_also_at_agents;
 
-const MAKING: &[Ask] = &[
+const CREATE: &[Request] = &[
     get("/v1/session/list"),
     get("/v1/session/node/n1"),
     get("/v1/session/node/"),
     get("/v1/session/info/"),
-    put("/v1/session/create", "").keeps("a", "/ID"),
+    put("/v1/session/create", "").saves("a", "/ID"),
     get("/v1/session/info/{a}"),
-    put("/v1/session/create", "{}").keeps("b", "/ID"),
+    put("/v1/session/create", "{}").saves("b", "/ID"),
     put("/v1/session/create", "null"),
     put("/v1/session/create", "[]"),
     put("/v1/session/create", r#""x""#),
@@ -25,47 +25,47 @@ const MAKING: &[Ask] = &[
         "/v1/session/create",
         r#"{"name":"small","lockdelay":"3s","behavior":"delete","ttl":"10s"}"#,
     )
-    .keeps("c", "/ID"),
+    .saves("c", "/ID"),
     get("/v1/session/info/{c}"),
     put(
         "/v1/session/create",
         r#"{"Name":"all","Node":"n1","LockDelay":"5s","Behavior":"release",
         "TTL":"1h","Checks":["serfHealth"]}"#,
     )
-    .keeps("d", "/ID"),
+    .saves("d", "/ID"),
     get("/v1/session/info/{d}"),
-    put("/v1/session/create", r#"{"NodeChecks":[]}"#).keeps("e", "/ID"),
+    put("/v1/session/create", r#"{"NodeChecks":[]}"#).saves("e", "/ID"),
     get("/v1/session/info/{e}"),
-    put("/v1/session/create", r#"{"Checks":[]}"#).keeps("f", "/ID"),
+    put("/v1/session/create", r#"{"Checks":[]}"#).saves("f", "/ID"),
     get("/v1/session/info/{f}"),
     put("/v1/session/create", r#"{"ServiceChecks":[{"ID":"nope"}]}"#),
-    put("/v1/session/create", r#"{"NodeChecks":["serfHealth","serfHealth"]}"#).keeps("g", "/ID"),
+    put("/v1/session/create", r#"{"NodeChecks":["serfHealth","serfHealth"]}"#).saves("g", "/ID"),
     get("/v1/session/info/{g}"),
     put("/v1/session/create?dc=nowhere", ""),
-    put("/v1/session/create?dc=dc1", "").keeps("h", "/ID"),
+    put("/v1/session/create?dc=dc1", "").saves("h", "/ID"),
 ];
 
-const DELAYS: &[Ask] = &[
-    put("/v1/session/create", r#"{"LockDelay":3}"#).keeps("l", "/ID"),
+const DELAYS: &[Request] = &[
+    put("/v1/session/create", r#"{"LockDelay":3}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":999}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":999}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":1000}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":1000}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}").differs(&[&WHOLE_MILLIS]),
     put("/v1/session/destroy/{l}", ""),
-    put("/v1/session/create", r#"{"LockDelay":5000000000}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":5000000000}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":"61s"}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"61s"}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":"0"}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"0"}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
     put("/v1/session/create", r#"{"LockDelay":"abc"}"#),
-    put("/v1/session/create", r#"{"LockDelay":null}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":null}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
 ];
 
-const BOUNDS: &[Ask] = &[
-    put("/v1/session/create", r#"{"TTL":"0s"}"#).keeps("t", "/ID"),
+const BOUNDS: &[Request] = &[
+    put("/v1/session/create", r#"{"TTL":"0s"}"#).saves("t", "/ID"),
     get("/v1/session/info/{t}"),
     put("/v1/session/create", r#"{"TTL":""}"#),
     put("/v1/session/create", r#"{"TTL":"9s"}"#),
@@ -84,7 +84,7 @@ const BOUNDS: &[Ask] = &[
     put("/v1/session/create", r#"{"Checks":"x"}"#),
 ];
 
-const LIFE: &[Ask] = &[
+const LIFECYCLE: &[Request] = &[
     put("/v1/session/renew/{c}", ""),
     put("/v1/session/renew/{a}", ""),
     put("/v1/session/renew/", ""),
@@ -101,7 +101,7 @@ const LIFE: &[Ask] = &[
     get("/v1/session/node/n1").unordered(),
     get("/v1/session/node/N1").unordered(),
     get("/v1/session/list").unordered(),
-    get("/v1/session/list").unordered().keeps_index("i"),
+    get("/v1/session/list").unordered().saves_index("i"),
     get("/v1/session/list?index={i}&wait=20ms").unordered(),
     get("/v1/session/info/{c}?index={i}&wait=20ms"),
     get("/v1/session/node/n1?index={i}&wait=20ms").unordered(),
@@ -126,8 +126,8 @@ const LIFE: &[Ask] = &[
     other("DELETE", "/v1/session/destroy/{a}", Payload::Text("")),
 ];
 
-/// A session on a check: it ends when the check turns critical, and cannot begin then.
-const CHECKS: &[Ask] = &[
+/// A session ends when its check becomes critical, and can't be created while it is critical.
+const CHECKS: &[Request] = &[
     put(
         "/v1/catalog/register",
         r#"{"Node":"far","Address":"10.0.0.9","Checks":[
@@ -138,7 +138,7 @@ const CHECKS: &[Ask] = &[
     put("/v1/session/create", r#"{"Node":"far","NodeChecks":["down"]}"#),
     put("/v1/session/create", r#"{"Node":"far","Checks":["up","down"]}"#),
     put("/v1/session/create", r#"{"Node":"far","NodeChecks":["up"],"TTL":"30s"}"#)
-        .keeps("u", "/ID"),
+        .saves("u", "/ID"),
     get("/v1/session/info/{u}"),
     get("/v1/session/node/far"),
     put("/v1/kv/far?acquire={u}", "x"),
@@ -155,67 +155,67 @@ const CHECKS: &[Ask] = &[
     ),
     get("/v1/session/info/{u}"),
     get("/v1/kv/far"),
-    put("/v1/session/create", r#"{"Node":"far","NodeChecks":[]}"#).keeps("v", "/ID"),
+    put("/v1/session/create", r#"{"Node":"far","NodeChecks":[]}"#).saves("v", "/ID"),
     put("/v1/catalog/deregister", r#"{"Node":"far"}"#),
     get("/v1/session/info/{v}"),
 ];
 
-/// Both names of the list of the node's checks count, and a session ends with either's.
-const LISTS: &[Ask] = &[
+/// Both `Checks` and `NodeChecks` are used, and a session ends when a check of either list fails.
+const LISTS: &[Request] = &[
     put("/v1/agent/check/register", r#"{"Name":"up","TTL":"1h","Status":"passing"}"#),
     put("/v1/agent/check/register", r#"{"Name":"on","TTL":"1h","Status":"passing"}"#),
-    get("/v1/health/node/n1?filter=Name==up").soon().differs(&[&CHECK_FIELDS]),
-    get("/v1/health/node/n1?filter=Name==on").soon().differs(&[&CHECK_FIELDS]),
-    put("/v1/session/create", r#"{"Checks":["up"]}"#).keeps("l", "/ID"),
+    get("/v1/health/node/n1?filter=Name==up").eventually().differs(&[&CHECK_FIELDS]),
+    get("/v1/health/node/n1?filter=Name==on").eventually().differs(&[&CHECK_FIELDS]),
+    put("/v1/session/create", r#"{"Checks":["up"]}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"Checks":["up"],"NodeChecks":["on"]}"#).keeps("m", "/ID"),
+    put("/v1/session/create", r#"{"Checks":["up"],"NodeChecks":["on"]}"#).saves("m", "/ID"),
     get("/v1/session/info/{m}"),
-    put("/v1/session/create", r#"{"Checks":["serfHealth"],"NodeChecks":["on"]}"#).keeps("o", "/ID"),
+    put("/v1/session/create", r#"{"Checks":["serfHealth"],"NodeChecks":["on"]}"#).saves("o", "/ID"),
     get("/v1/session/info/{o}"),
-    put("/v1/session/create", r#"{"checks":["ON"]}"#).keeps("p", "/ID"),
+    put("/v1/session/create", r#"{"checks":["ON"]}"#).saves("p", "/ID"),
     get("/v1/session/info/{p}"),
     put("/v1/session/create", r#"{"Checks":["nope"]}"#),
     put("/v1/session/create", r#"{"Checks":["nope"],"NodeChecks":["none"]}"#),
-    put("/v1/session/create", r#"{"Checks":["nope"],"NodeChecks":[]}"#).keeps("q", "/ID"),
+    put("/v1/session/create", r#"{"Checks":["nope"],"NodeChecks":[]}"#).saves("q", "/ID"),
     get("/v1/session/info/{q}"),
-    put("/v1/session/create", r#"{"Checks":[],"NodeChecks":["up"]}"#).keeps("q", "/ID"),
+    put("/v1/session/create", r#"{"Checks":[],"NodeChecks":["up"]}"#).saves("q", "/ID"),
     get("/v1/session/info/{q}"),
-    put("/v1/session/create", r#"{"Checks":null}"#).keeps("q", "/ID"),
+    put("/v1/session/create", r#"{"Checks":null}"#).saves("q", "/ID"),
     get("/v1/session/info/{q}"),
-    put("/v1/session/create", r#"{"NodeChecks":null}"#).keeps("q", "/ID"),
+    put("/v1/session/create", r#"{"NodeChecks":null}"#).saves("q", "/ID"),
     get("/v1/session/info/{q}").differs(&[&NO_CHECKS]),
-    put("/v1/session/create", r#"{"node_checks":["up"],"ServiceChecks":[]}"#).keeps("q", "/ID"),
+    put("/v1/session/create", r#"{"node_checks":["up"],"ServiceChecks":[]}"#).saves("q", "/ID"),
     get("/v1/session/info/{q}"),
     put("/v1/agent/check/fail/up", ""),
-    get("/v1/session/info/{l}").soon(),
-    get("/v1/session/info/{m}").soon(),
+    get("/v1/session/info/{l}").eventually(),
+    get("/v1/session/info/{m}").eventually(),
     get("/v1/session/info/{o}"),
     put("/v1/agent/check/fail/on", ""),
-    get("/v1/session/info/{o}").soon(),
-    get("/v1/session/info/{p}").soon(),
+    get("/v1/session/info/{o}").eventually(),
+    get("/v1/session/info/{p}").eventually(),
 ];
 
-/// What is no delay at all, and what is one all the same.
-const ODD: &[Ask] = &[
-    put("/v1/session/create", r#"{"LockDelay":true}"#).keeps("l", "/ID"),
+/// Unusual values of `LockDelay` and other fields.
+const UNUSUAL: &[Request] = &[
+    put("/v1/session/create", r#"{"LockDelay":true}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":[]}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":[]}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":"1ns"}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"1ns"}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
-    put("/v1/session/create", r#"{"LockDelay":-5}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":-5}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}").differs(&[&NO_DELAY]),
     put("/v1/session/create", r#"{"LockDelay":""}"#),
     put("/v1/session/create", r#"{"Datacenter":"dc2","Namespace":"x"}"#),
-    put("/v1/session/create", r#"{"Name":"half \ud800 a pair"}"#).keeps("l", "/ID"),
+    put("/v1/session/create", r#"{"Name":"half \ud800 a pair"}"#).saves("l", "/ID"),
     get("/v1/session/info/{l}"),
     put("/v1/session/create?ns=default", "{}"),
     put("/v1/session/create?ns=", "{}"),
-    put("/v1/session/create", "{}").sending(&[("x-consul-namespace", "x")]),
+    put("/v1/session/create", "{}").with_headers(&[("x-consul-namespace", "x")]),
 ];
 
 #[tokio::test]
 async fn session() {
-    let rows = [MAKING, DELAYS, BOUNDS, LIFE, CHECKS, LISTS, ODD].concat();
-    compare_also_at_agents("session", &rows, &[&ACL_POLICY, &WRITE_INDEX, &JSON_WORDS]).await;
+    let rows = [CREATE, DELAYS, BOUNDS, LIFECYCLE, CHECKS, LISTS, UNUSUAL].concat();
+    compare_also_at_agents("session", &rows, &[&ACL_POLICY, &WRITE_INDEX, &JSON_ERROR_TEXT]).await;
 }

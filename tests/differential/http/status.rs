@@ -1,12 +1,13 @@
-//! `/v1/status/`, `/v1/coordinate/`: who leads, who follows, and where everybody is.
+//! Compares `/v1/status/` and `/v1/coordinate/`: the leader, the peers and network coordinates.
 
-use super::ask::{Ask, get, put};
+use super::ask::{Request, get, put};
 use super::intended::{
-    ACL_POLICY, JSON_WORDS, OTHER_CENTER, PANICS, REGISTERED_NAME, UNKNOWN_PATH, WRITE_INDEX,
+    ACL_POLICY, JSON_ERROR_TEXT, OTHER_DATACENTER, PANICS, REGISTERED_NAME, UNKNOWN_PATH,
+    WRITE_INDEX,
 };
 use super::run::compare;
 
-const STATUS: &[Ask] = &[
+const STATUS: &[Request] = &[
     get("/v1/status/leader"),
     get("/v1/status/leader?pretty"),
     get("/v1/status/leader?dc=dc1"),
@@ -25,9 +26,11 @@ async fn status() {
     compare("status", STATUS, &[&ACL_POLICY]).await;
 }
 
-const COORDINATES: &[Ask] = &[
-    get("/v1/coordinate/datacenters").hiding(&["Coordinates"]),
-    get("/v1/coordinate/datacenters?dc=nowhere").hiding(&["Coordinates"]).differs(&[&OTHER_CENTER]),
+const COORDINATES: &[Request] = &[
+    get("/v1/coordinate/datacenters").masking(&["Coordinates"]),
+    get("/v1/coordinate/datacenters?dc=nowhere")
+        .masking(&["Coordinates"])
+        .differs(&[&OTHER_DATACENTER]),
     get("/v1/coordinate/nodes?segment=nope"),
     get("/v1/coordinate/nodes?dc=nowhere"),
     get("/v1/coordinate/nodes?stale&consistent"),
@@ -54,11 +57,11 @@ const COORDINATES: &[Ask] = &[
         r#"{"Node":"far","Coord":{"Vec":[0.001,0.25,-0.5,0,0,0,0,0],"Error":1.5,
         "Adjustment":-0.0001,"Height":0.00001}}"#,
     ),
-    get("/v1/coordinate/node/far").soon(),
+    get("/v1/coordinate/node/far").eventually(),
     get("/v1/coordinate/node/far?segment=nope"),
     get("/v1/coordinate/node/far?pretty"),
     get("/v1/coordinate/node/FAR").differs(&[&REGISTERED_NAME]),
-    get("/v1/coordinate/node/far").keeps_index("i"),
+    get("/v1/coordinate/node/far").saves_index("i"),
     get("/v1/coordinate/node/far?index={i}&wait=20ms"),
     put(
         "/v1/coordinate/update",
@@ -73,5 +76,5 @@ const COORDINATES: &[Ask] = &[
 
 #[tokio::test]
 async fn coordinate() {
-    compare("coordinate", COORDINATES, &[&ACL_POLICY, &WRITE_INDEX, &JSON_WORDS]).await;
+    compare("coordinate", COORDINATES, &[&ACL_POLICY, &WRITE_INDEX, &JSON_ERROR_TEXT]).await;
 }

@@ -1,13 +1,13 @@
-//! `/v1/txn`: every verb, what is refused, and the two forms of the answer.
+//! Compares `/v1/txn`: every verb, invalid requests, and both forms of the response.
 
-use super::ask::{Ask, Payload, get, other, post, put};
+use super::ask::{Payload, Request, get, other, post, put};
 use super::intended::{
-    ACL_POLICY, CHECK_FIELDS, CHECK_TYPE, QUERY_BACKEND, TXN_JSON_WORDS, TXN_OPERATIONS,
+    ACL_POLICY, CHECK_FIELDS, CHECK_TYPE, QUERY_BACKEND, TXN_JSON_ERROR_TEXT, TXN_OPERATIONS,
     TXN_PANICS, WRITE_INDEX,
 };
 use super::run::compare_also_at_agents;
 
-const DECODING: &[Ask] = &[
+const DECODING: &[Request] = &[
     put("/v1/txn", ""),
     put("/v1/txn", "nope"),
     put("/v1/txn", "{}"),
@@ -42,7 +42,7 @@ const DECODING: &[Ask] = &[
     other("PUT", "/v1/txn", Payload::Chunked(100)),
 ];
 
-const KEYS: &[Ask] = &[
+const KEYS: &[Request] = &[
     put("/v1/txn", r#"[{"KV":{"Verb":"set","Key":"k","Value":"dg==","Flags":3}}]"#),
     put("/v1/txn", r#"[{"kv":{"verb":"set","key":"k2","value":"dg=="}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"set","Key":"empty"}}]"#),
@@ -60,7 +60,7 @@ const KEYS: &[Ask] = &[
     put("/v1/txn", r#"[{"KV":{"Verb":"check-not-exists","Key":"k"}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"check-index","Key":"k","Index":1}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"check-index","Key":"nope","Index":1}}]"#),
-    get("/v1/kv/k").keeps_index("k"),
+    get("/v1/kv/k").saves_index("k"),
     put("/v1/txn", r#"[{"KV":{"Verb":"check-index","Key":"k","Index":{k}}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"cas","Key":"k","Index":1,"Value":"dw=="}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"cas","Key":"k","Index":{k},"Value":"dw=="}}]"#),
@@ -85,9 +85,9 @@ const KEYS: &[Ask] = &[
     get("/v1/kv/back"),
 ];
 
-const LOCKS: &[Ask] = &[
-    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).keeps("s", "/ID"),
-    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).keeps("o", "/ID"),
+const LOCKS: &[Request] = &[
+    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).saves("s", "/ID"),
+    put("/v1/session/create", r#"{"LockDelay":"0s"}"#).saves("o", "/ID"),
     put("/v1/txn", r#"[{"KV":{"Verb":"lock","Key":"l","Value":"eA=="}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"lock","Key":"l","Session":"nope"}}]"#),
     put(
@@ -104,7 +104,7 @@ const LOCKS: &[Ask] = &[
     put("/v1/txn", r#"[{"KV":{"Verb":"unlock","Key":"l","Session":"{s}"}}]"#),
 ];
 
-const NODES: &[Ask] = &[
+const NODES: &[Request] = &[
     put("/v1/txn", r#"[{"Node":{"Verb":"set","Node":{"Node":"t1","Address":"10.0.0.1"}}}]"#),
     put(
         "/v1/txn",
@@ -134,7 +134,7 @@ const NODES: &[Ask] = &[
     get("/v1/catalog/node/t2"),
 ];
 
-const SERVICES: &[Ask] = &[
+const SERVICES: &[Request] = &[
     put(
         "/v1/txn",
         r#"[{"Service":{"Verb":"set","Node":"t1","Service":{"ID":"s1","Service":"web","Port":80,
@@ -163,7 +163,7 @@ const SERVICES: &[Ask] = &[
     ),
 ];
 
-const CHECKS: &[Ask] = &[
+const CHECKS: &[Request] = &[
     put(
         "/v1/txn",
         r#"[{"Check":{"Verb":"set","Check":{"Node":"t1","CheckID":"c1","Name":"c","Status":"passing"}}}]"#,
@@ -215,7 +215,7 @@ const CHECKS: &[Ask] = &[
     get("/v1/health/service/m").differs(&[&QUERY_BACKEND]),
 ];
 
-/// As many operations as said, each reading a key that is there.
+/// Builds a transaction of `count` operations that all set the same key.
 fn operations(count: usize) -> &'static str {
     let one = r#"{"KV":{"Verb":"set","Key":"many"}}"#;
     format!("[{}]", vec![one; count].join(",")).leak()
@@ -229,7 +229,7 @@ async fn txn() {
     compare_also_at_agents(
         "txn",
         &rows,
-        &[&ACL_POLICY, &WRITE_INDEX, &TXN_JSON_WORDS, &CHECK_FIELDS, &CHECK_TYPE],
+        &[&ACL_POLICY, &WRITE_INDEX, &TXN_JSON_ERROR_TEXT, &CHECK_FIELDS, &CHECK_TYPE],
     )
     .await;
 }
