@@ -1,4 +1,4 @@
-//! Lets libraries that look `getrandom` up at run time find the simulation's own.
+//! Exports the simulation's `getrandom`, so that libraries that look it up at run time find it.
 
 fn main() {
     println!("cargo:rustc-link-arg-bins=-Wl,--export-dynamic-symbol=getrandom");

@@ -1,129 +1,145 @@
-//! Many runs in a row: all workloads, the calibration on the real peers, the soak.
+//! Commands that perform several runs: every workload once, the calibration, and the soak test.
 
 use std::time::Duration;
 
 use portolan_jepsen::history::Level;
-use portolan_jepsen::nemesis::Kind as Broken;
-use portolan_jepsen::report::{Entry, Ledger, Summary, Word};
+use portolan_jepsen::nemesis::Kind as FaultKind;
+use portolan_jepsen::report::{Entry, Ledger, Summary, Validity};
 use portolan_jepsen::run::{Settings, run};
 use portolan_jepsen::targets::Kind;
 use portolan_jepsen::workloads::Workload;
 use tokio::time::Instant;
 
-use crate::options::{Many, Place, Soak};
-use crate::say;
+use crate::options::{CampaignArgs, Paths, SoakArgs};
+use crate::print;
 
-/// What every node must live through.
-const USUAL: &[Broken] = &[Broken::Kill, Broken::Pause, Broken::Partition];
-/// What the runs of a soak take turns with.
-const SOAK: &[&[Broken]] = &[
-    USUAL,
-    &[Broken::Partition],
-    &[Broken::KillAll],
-    &[Broken::Kill, Broken::Partition],
-    &[Broken::Pause, Broken::Terminate],
-    &[Broken::Kill, Broken::Pause, Broken::Partition, Broken::Terminate],
-    &[Broken::Clock, Broken::Kill],
-    &[Broken::Disk, Broken::Partition],
-    &[Broken::Pressure, Broken::Pause],
-    &[Broken::Admin, Broken::Kill],
-    &[Broken::Weather, Broken::Clock],
+/// The faults that every workload must tolerate.
+const DEFAULT_FAULTS: &[FaultKind] = &[FaultKind::Kill, FaultKind::Pause, FaultKind::Partition];
+/// A soak test cycles through these combinations of faults.
+const SOAK_FAULTS: &[&[FaultKind]] = &[
+    DEFAULT_FAULTS,
+    &[FaultKind::Partition],
+    &[FaultKind::KillAll],
+    &[FaultKind::Kill, FaultKind::Partition],
+    &[FaultKind::Pause, FaultKind::Terminate],
+    &[FaultKind::Kill, FaultKind::Pause, FaultKind::Partition, FaultKind::Terminate],
+    &[FaultKind::Clock, FaultKind::Kill],
+    &[FaultKind::Disk, FaultKind::Partition],
+    &[FaultKind::Pressure, FaultKind::Pause],
+    &[FaultKind::Admin, FaultKind::Kill],
+    &[FaultKind::Weather, FaultKind::Clock],
 ];
 
-/// One row of the calibration: a run, and what must be said of it.
-struct Row {
+/// One calibration run and its expected verdict.
+struct CalibrationCase {
     target: Kind,
     workload: Workload,
     level: Level,
-    nemesis: &'static [Broken],
-    wanted: Word,
+    nemesis: &'static [FaultKind],
+    expected: Validity,
 }
 
-/// What the harness must see at the real peers, and at ours. Stale reads under a partition are
-/// old, which a judge of linearizability must find; a lock without tokens that is used by who
-/// slept longer than it lasted is used by two.
-const CALIBRATION: &[Row] = &[
-    row(Kind::Etcd, Workload::Register, Level::Default, &[Broken::Partition], Word::Valid),
-    row(Kind::Etcd, Workload::Register, Level::Stale, &[Broken::Partition], Word::Invalid),
-    row(Kind::Consul, Workload::Register, Level::Strong, &[Broken::Partition], Word::Valid),
-    row(Kind::Consul, Workload::Register, Level::Stale, &[Broken::Partition], Word::Invalid),
-    row(Kind::Ours, Workload::Register, Level::Default, &[Broken::Partition], Word::Valid),
-    row(Kind::Ours, Workload::Register, Level::Stale, &[Broken::Partition], Word::Invalid),
-    row(Kind::Ours, Workload::Lock, Level::Default, &[Broken::Pause], Word::Valid),
-    row(Kind::Ours, Workload::LockUnfenced, Level::Default, &[Broken::Pause], Word::Invalid),
+/// The verdicts that the harness must reach for etcd, Consul and Portolan.
+///
+/// Stale reads during a partition return old values, which a linearizability checker must detect.
+/// Without fencing tokens, a holder that pauses until its lock has expired uses the resource at the
+/// same time as the next holder.
+const CALIBRATION: &[CalibrationCase] = &[
+    case(Kind::Etcd, Workload::Register, Level::Default, &[FaultKind::Partition], Validity::Valid),
+    case(Kind::Etcd, Workload::Register, Level::Stale, &[FaultKind::Partition], Validity::Invalid),
+    case(Kind::Consul, Workload::Register, Level::Strong, &[FaultKind::Partition], Validity::Valid),
+    case(
+        Kind::Consul,
+        Workload::Register,
+        Level::Stale,
+        &[FaultKind::Partition],
+        Validity::Invalid,
+    ),
+    case(Kind::Ours, Workload::Register, Level::Default, &[FaultKind::Partition], Validity::Valid),
+    case(Kind::Ours, Workload::Register, Level::Stale, &[FaultKind::Partition], Validity::Invalid),
+    case(Kind::Ours, Workload::Lock, Level::Default, &[FaultKind::Pause], Validity::Valid),
+    case(
+        Kind::Ours,
+        Workload::LockUnfenced,
+        Level::Default,
+        &[FaultKind::Pause],
+        Validity::Invalid,
+    ),
 ];
 
-const fn row(
+const fn case(
     target: Kind,
     workload: Workload,
     level: Level,
-    nemesis: &'static [Broken],
-    wanted: Word,
-) -> Row {
-    Row { target, workload, level, nemesis, wanted }
+    nemesis: &'static [FaultKind],
+    expected: Validity,
+) -> CalibrationCase {
+    CalibrationCase { target, workload, level, nemesis, expected }
 }
 
-/// Makes the runs of the calibration, and prints a table; valid if each came out as it must.
-pub(crate) fn calibrate(wanted: &Many) -> anyhow::Result<Word> {
+/// Performs the calibration runs and prints a table. The result is valid if every run has its
+/// expected verdict.
+pub(crate) fn calibrate(args: &CampaignArgs) -> anyhow::Result<Validity> {
     let mut table = vec![
-        "| system | workload | reads | faults | operations | a second | must be | is |".to_owned(),
+        "| system | workload | reads | faults | operations | ops/s | expected | actual |"
+            .to_owned(),
         "|---|---|---|---|---|---|---|---|".to_owned(),
     ];
-    let mut as_wanted = true;
-    for row in CALIBRATION {
+    let mut as_expected = true;
+    for case in CALIBRATION {
         let settings = Settings {
-            target: row.target,
-            level: Some(row.level),
-            nemesis: row.nemesis.to_vec(),
-            ..settings(row.workload, wanted.seed, wanted.time, &wanted.place)
+            target: case.target,
+            level: Some(case.level),
+            nemesis: case.nemesis.to_vec(),
+            ..settings(case.workload, args.seed, args.time, &args.paths)
         };
-        let summary = made(&settings)?;
-        as_wanted &= summary.verdict == row.wanted;
-        let (target, workload) = (row.target.name(), row.workload.name());
+        let summary = run_and_print(&settings)?;
+        as_expected &= summary.verdict == case.expected;
+        let (target, workload) = (case.target.name(), case.workload.name());
         table.push(format!(
             "| {target} | {workload} | {:?} | {} | {} | {} | {} | {} |",
-            row.level,
-            settings.nemesis_text(),
-            summary.figures.operations,
-            summary.figures.a_second,
-            row.wanted,
+            case.level,
+            settings.nemesis_argument(),
+            summary.stats.operations,
+            summary.stats.ops_per_second,
+            case.expected,
             summary.verdict
         ));
     }
-    say(&table.join("\n"));
-    Ok(if as_wanted { Word::Valid } else { Word::Invalid })
+    print(&table.join("\n"));
+    Ok(if as_expected { Validity::Valid } else { Validity::Invalid })
 }
 
-/// Makes a run of each workload; the worst verdict is that of all.
-pub(crate) fn all(wanted: &Many) -> anyhow::Result<Word> {
+/// Runs every workload once and returns the worst verdict.
+pub(crate) fn all(args: &CampaignArgs) -> anyhow::Result<Validity> {
     let mut table = vec![
-        "| workload | operations | a second | longest outage | verdict |".to_owned(),
+        "| workload | operations | ops/s | longest outage | verdict |".to_owned(),
         "|---|---|---|---|---|".to_owned(),
     ];
-    let mut worst = Word::Valid;
-    for (seed, workload) in (wanted.seed..).zip(Workload::ALL) {
-        let settings = settings(*workload, seed, wanted.time, &wanted.place);
-        let summary = made(&settings)?;
+    let mut worst = Validity::Valid;
+    for (seed, workload) in (args.seed..).zip(Workload::ALL) {
+        let settings = settings(*workload, seed, args.time, &args.paths);
+        let summary = run_and_print(&settings)?;
         table.push(format!(
             "| {} | {} | {} | {} ms | {} |",
             workload.name(),
-            summary.figures.operations,
-            summary.figures.a_second,
-            summary.figures.longest_outage_ms,
+            summary.stats.operations,
+            summary.stats.ops_per_second,
+            summary.stats.longest_outage_ms,
             summary.verdict
         ));
         worst = worse(worst, summary.verdict);
     }
-    say(&table.join("\n"));
+    print(&table.join("\n"));
     Ok(worst)
 }
 
-/// Begins runs until the time is over, each with the next seed of the ledger, which says what the
-/// run is.
-pub(crate) fn soak(soak: &Soak) -> anyhow::Result<Word> {
+/// Starts runs until the time is up. Each run takes the ledger's next seed, which selects the
+/// workload, the cluster size and the faults.
+pub(crate) fn soak(soak: &SoakArgs) -> anyhow::Result<Validity> {
     let until = Instant::now() + Duration::from_secs(soak.minutes * 60);
     let mut ledger = Ledger::open(&soak.ledger)?;
-    let mut worst = Word::Valid;
+    let mut worst = Validity::Valid;
     while Instant::now() < until {
         let seed = ledger.next_seed();
         let turn = usize::try_from(seed)?;
@@ -131,47 +147,47 @@ pub(crate) fn soak(soak: &Soak) -> anyhow::Result<Word> {
         let round = turn / Workload::ALL.len();
         let settings = Settings {
             nodes: if round.is_multiple_of(2) { 3 } else { 5 },
-            nemesis: SOAK[round % SOAK.len()].to_vec(),
-            ..settings(workload, seed, soak.time, &soak.place)
+            nemesis: SOAK_FAULTS[round % SOAK_FAULTS.len()].to_vec(),
+            ..settings(workload, seed, soak.time, &soak.paths)
         };
-        let summary = made(&settings)?;
+        let summary = run_and_print(&settings)?;
         worst = worse(worst, summary.verdict);
         ledger.add(Entry::new(&settings, &summary))?;
     }
-    say(&ledger.sums().to_string());
+    print(&ledger.totals().to_string());
     Ok(worst)
 }
 
-/// One of several runs, said as it goes.
-fn made(settings: &Settings) -> anyhow::Result<Summary> {
-    say(&settings.replay_line());
+/// Performs one run and prints its replay command and summary.
+fn run_and_print(settings: &Settings) -> anyhow::Result<Summary> {
+    print(&settings.replay_command());
     let summary = run(settings)?;
-    say(&summary.to_string());
+    print(&summary.to_string());
     Ok(summary)
 }
 
-fn settings(workload: Workload, seed: u64, seconds: u64, place: &Place) -> Settings {
+fn settings(workload: Workload, seed: u64, seconds: u64, paths: &Paths) -> Settings {
     Settings {
         target: Kind::Ours,
-        binary: place.binary.clone(),
-        other: place.other.clone(),
+        binary: paths.binary.clone(),
+        other: paths.other.clone(),
         nodes: 3,
         workload,
-        nemesis: USUAL.to_vec(),
+        nemesis: DEFAULT_FAULTS.to_vec(),
         seed,
         time: Duration::from_secs(seconds),
         level: None,
         rate: None,
         clients: None,
-        dir: place.folder(),
+        dir: paths.folder(),
     }
 }
 
-/// Invalid outweighs unknown, and that valid.
-fn worse(one: Word, other: Word) -> Word {
+/// Returns the worse verdict: invalid is worse than unknown, and unknown is worse than valid.
+fn worse(one: Validity, other: Validity) -> Validity {
     match (one, other) {
-        (Word::Invalid, _) | (_, Word::Invalid) => Word::Invalid,
-        (Word::Unknown, _) | (_, Word::Unknown) => Word::Unknown,
-        (Word::Valid, Word::Valid) => Word::Valid,
+        (Validity::Invalid, _) | (_, Validity::Invalid) => Validity::Invalid,
+        (Validity::Unknown, _) | (_, Validity::Unknown) => Validity::Unknown,
+        (Validity::Valid, Validity::Valid) => Validity::Valid,
     }
 }

@@ -1,9 +1,8 @@
-//! The public test of Portolan and of its peers: workloads, faults, and checkers that judge what
-//! the clients saw.
+//! Jepsen-style tests for Portolan, Consul and etcd: workloads, fault injection and checkers.
 //!
-//! A run is a [`history`] of operations that real clients did against real processes while a
-//! nemesis broke things. The checkers read nothing else, so that a history of any system, written
-//! at any time, can be judged again.
+//! In a run, real clients send operations to real processes while a nemesis injects faults. The
+//! operations are recorded in a [`history`]. The checkers read only that history, so a saved
+//! history of any system can be checked again later. Start reading at [`run`].
 
 pub mod checkers;
 pub mod clients;

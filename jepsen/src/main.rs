@@ -1,7 +1,7 @@
-//! `portolan-jepsen`: real clusters under load and faults, and a verdict on each.
+//! `portolan-jepsen` runs real clusters under load and faults, and checks the histories.
 //!
-//! Ends with 0 where all is valid, 1 where something is invalid, 2 where it could not be told,
-//! which is a failure as well.
+//! The exit code is 0 if everything is valid, 1 if something is invalid, and 2 if the result is
+//! unknown. An unknown result also counts as a failure.
 
 mod campaigns;
 mod options;
@@ -12,66 +12,66 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use portolan_jepsen::power;
-use portolan_jepsen::report::{Ledger, Word};
-use portolan_jepsen::run::{Promise, judge, read_faults, read_history, run};
+use portolan_jepsen::report::{Ledger, Validity};
+use portolan_jepsen::run::{Guarantees, check_history, read_faults, read_history, run};
 
 use options::{Command, Options};
 
 fn main() -> ExitCode {
-    match perform(Options::parse().command) {
-        Ok(word) => code(word),
+    match execute(Options::parse().command) {
+        Ok(validity) => exit_code(validity),
         Err(error) => {
             drop(writeln!(std::io::stderr(), "portolan-jepsen: {error:#}"));
-            code(Word::Unknown)
+            exit_code(Validity::Unknown)
         }
     }
 }
 
-fn code(word: Word) -> ExitCode {
-    match word {
-        Word::Valid => ExitCode::SUCCESS,
-        Word::Invalid => ExitCode::from(1),
-        Word::Unknown => ExitCode::from(2),
+fn exit_code(validity: Validity) -> ExitCode {
+    match validity {
+        Validity::Valid => ExitCode::SUCCESS,
+        Validity::Invalid => ExitCode::from(1),
+        Validity::Unknown => ExitCode::from(2),
     }
 }
 
-fn perform(command: Command) -> anyhow::Result<Word> {
+fn execute(command: Command) -> anyhow::Result<Validity> {
     match command {
-        Command::Run(wanted) => {
-            let settings = wanted.settings()?;
-            say(&settings.replay_line());
+        Command::Run(args) => {
+            let settings = args.settings()?;
+            print(&settings.replay_command());
             let summary = run(&settings)?;
-            say(&format!("{summary}history, faults, verdict: {}", settings.folder().display()));
+            print(&format!("{summary}history, faults, verdict: {}", settings.folder().display()));
             Ok(summary.verdict)
         }
         Command::Check(check) => {
-            let mut promise = Promise::new(check.target, check.level());
-            promise.broken = read_faults(check.file.parent().unwrap_or(Path::new(".")))?;
-            let judgements = judge(&read_history(&check.file)?, check.workload, &promise);
-            say(&serde_json::to_string_pretty(&judgements)?);
-            Ok(portolan_jepsen::report::word(&judgements, &[]))
+            let mut guarantees = Guarantees::new(check.target, check.level());
+            guarantees.faults = read_faults(check.file.parent().unwrap_or(Path::new(".")))?;
+            let results = check_history(&read_history(&check.file)?, check.workload, &guarantees);
+            print(&serde_json::to_string_pretty(&results)?);
+            Ok(portolan_jepsen::report::validity(&results, &[]))
         }
-        Command::Calibrate(wanted) => campaigns::calibrate(&wanted),
-        Command::All(wanted) => campaigns::all(&wanted),
+        Command::Calibrate(args) => campaigns::calibrate(&args),
+        Command::All(args) => campaigns::all(&args),
         Command::Soak(soak) => campaigns::soak(&soak),
-        Command::Power(wanted) => {
-            let report = power::run(&wanted.options()?)?;
-            say(&serde_json::to_string_pretty(&report)?);
+        Command::Power(args) => {
+            let report = power::run(&args.options()?)?;
+            print(&serde_json::to_string_pretty(&report)?);
             Ok(match (report.is_valid(), report.findings.is_empty()) {
-                (true, _) => Word::Valid,
-                (false, false) => Word::Invalid,
-                // Nothing was cut, or nothing written.
-                (false, true) => Word::Unknown,
+                (true, _) => Validity::Valid,
+                (false, false) => Validity::Invalid,
+                // The run made no power cut, or no write was acknowledged.
+                (false, true) => Validity::Unknown,
             })
         }
         Command::Ledger { file } => {
-            say(&Ledger::open(&file)?.sums().to_string());
-            Ok(Word::Valid)
+            print(&Ledger::open(&file)?.totals().to_string());
+            Ok(Validity::Valid)
         }
     }
 }
 
-/// Prints lines on standard output. Whoever closed it does not want to know.
-fn say(text: &str) {
+/// Prints to standard output. Errors are ignored, because the reader may have closed the pipe.
+fn print(text: &str) {
     drop(writeln!(std::io::stdout().lock(), "{}", text.trim_end()));
 }

@@ -11,7 +11,7 @@ use portolan_jepsen::run::Settings;
 use portolan_jepsen::targets::{Kind, find_binary, find_peer};
 use portolan_jepsen::workloads::Workload;
 
-/// Real clusters under load and faults, and a verdict on each.
+/// Runs real clusters under load and faults, and checks the histories.
 #[derive(Debug, Parser)]
 #[command(name = "portolan-jepsen", version)]
 pub(crate) struct Options {
@@ -21,38 +21,38 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Makes one run and judges it. Needs root.
-    Run(One),
-    /// Judges a written history again.
-    Check(Check),
-    /// Shows that the harness finds what is wrong with the real peers, and nothing else.
-    Calibrate(Many),
-    /// Makes a run of each workload against ours, with kill, pause and partition together.
-    All(Many),
-    /// Makes runs of ours for some time, each with the next seed of a ledger.
-    Soak(Soak),
-    /// Cuts the power of servers under a writing load, and looks what is left. Needs root.
-    Power(Power),
-    /// Prints the sums of a ledger.
+    /// Performs one run and checks its history. Requires root.
+    Run(RunArgs),
+    /// Checks a saved history again.
+    Check(CheckArgs),
+    /// Verifies that the harness finds the known anomalies of Consul and etcd, and no others.
+    Calibrate(CampaignArgs),
+    /// Runs every workload against Portolan, with kill, pause and partition faults combined.
+    All(CampaignArgs),
+    /// Tests Portolan for a given time, taking the seed of each run from a ledger.
+    Soak(SoakArgs),
+    /// Cuts the servers' power during writes and checks which writes survive. Requires root.
+    Power(PowerArgs),
+    /// Prints the totals of a ledger.
     Ledger {
-        /// The ledger.
+        /// The ledger file.
         file: PathBuf,
     },
 }
 
-/// How fresh reads are to be.
+/// The consistency level of reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Level {
-    /// What the system answers when nothing is said.
+    /// The system's default level.
     Default,
-    /// Its strongest.
+    /// The system's strongest level.
     Strong,
-    /// What may be old.
+    /// Reads may return stale data.
     Stale,
 }
 
 impl Level {
-    fn of_history(self) -> history::Level {
+    fn to_history_level(self) -> history::Level {
         match self {
             Self::Default => history::Level::Default,
             Self::Strong => history::Level::Strong,
@@ -62,166 +62,168 @@ impl Level {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct One {
-    /// The system.
+pub(crate) struct RunArgs {
+    /// The system under test.
     #[arg(long, value_enum, default_value = "ours")]
     target: Kind,
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
-    /// What the clients do.
+    /// The workload that the clients run.
     #[arg(long, value_enum)]
     workload: Workload,
-    /// Kinds of faults, with commas between them, or none.
+    /// A comma-separated list of fault kinds, or "none".
     #[arg(long, default_value = "none")]
     nemesis: String,
-    /// What all randomness follows from.
+    /// The seed for all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How long the faults go on, in seconds.
+    /// How long faults are injected, in seconds.
     #[arg(long, default_value_t = 30)]
     time: u64,
-    /// How fresh reads are; not given, what the system calls linearizable.
+    /// The consistency level of reads. Defaults to the level that the system documents as
+    /// linearizable.
     #[arg(long, value_enum)]
     level: Option<Level>,
-    /// Operations a second of all clients, if not the workload's own; 0 is as fast as they can.
+    /// Total operations per second; 0 means unlimited. Defaults to the workload's rate.
     #[arg(long)]
     rate: Option<u32>,
-    /// How many clients, if not the workload's own number.
+    /// The number of clients. Defaults to the workload's number.
     #[arg(long)]
     clients: Option<usize>,
     #[command(flatten)]
-    place: Place,
+    paths: Paths,
 }
 
-/// Where things are.
+/// The paths of the binaries and of the output.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Place {
-    /// The program of ours, if it does not lie beside this one.
+pub(crate) struct Paths {
+    /// The Portolan binary. Defaults to the one next to this program.
     #[arg(long)]
     pub(crate) binary: Option<PathBuf>,
-    /// Another program of ours: an earlier release, that nodes run for a while (`upgrade`).
+    /// A second Portolan binary, such as an earlier release, for the `upgrade` fault.
     #[arg(long)]
     pub(crate) other: Option<PathBuf>,
-    /// The folder below which runs are kept; not given, one below the system's temporary folder.
+    /// The folder in which runs are stored. Defaults to one in the system's temporary folder.
     #[arg(long)]
     dir: Option<PathBuf>,
 }
 
-impl Place {
+impl Paths {
     pub(crate) fn folder(&self) -> PathBuf {
         self.dir.clone().unwrap_or_else(|| std::env::temp_dir().join("portolan-jepsen"))
     }
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Check {
-    /// A history as a run writes it.
+pub(crate) struct CheckArgs {
+    /// A history file written by a run.
     pub(crate) file: PathBuf,
-    /// What its clients did.
+    /// The workload that produced the history.
     #[arg(long, value_enum)]
     pub(crate) workload: Workload,
-    /// Whose history it is.
+    /// The system that produced the history.
     #[arg(long, value_enum, default_value = "ours")]
     pub(crate) target: Kind,
-    /// A level whose reads are to be linearizable, besides those that the system calls so.
+    /// An additional level whose reads must be linearizable, besides those that the system
+    /// guarantees.
     #[arg(long, value_enum, default_value = "strong")]
     level: Level,
 }
 
-impl Check {
+impl CheckArgs {
     pub(crate) fn level(&self) -> history::Level {
-        self.level.of_history()
+        self.level.to_history_level()
     }
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Many {
-    /// How long the faults of each run go on, in seconds.
+pub(crate) struct CampaignArgs {
+    /// How long faults are injected in each run, in seconds.
     #[arg(long, default_value_t = 20)]
     pub(crate) time: u64,
     /// The seed of the first run.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: Paths,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Soak {
-    /// The ledger: a line for each run, continued if it is there.
+pub(crate) struct SoakArgs {
+    /// The ledger file, with one line per run. An existing file is appended to.
     #[arg(long)]
     pub(crate) ledger: PathBuf,
-    /// How long runs are begun, in minutes.
+    /// How long to keep starting new runs, in minutes.
     #[arg(long)]
     pub(crate) minutes: u64,
-    /// How long the faults of each run go on, in seconds.
+    /// How long faults are injected in each run, in seconds.
     #[arg(long, default_value_t = 60)]
     pub(crate) time: u64,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) paths: Paths,
 }
 
-/// Whose servers lose their power.
+/// The system whose servers lose power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Powered {
+enum PowerTarget {
     Ours,
     Etcd,
 }
 
-/// What a cut leaves of what was not flushed.
+/// Which unflushed data survives a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// Nothing.
+    /// No unflushed data survives.
     Drop,
-    /// Some sectors of each write.
+    /// Some sectors of each write survive.
     Torn,
-    /// Some writes, each as a whole.
+    /// Some writes survive completely, and the others are lost.
     Subset,
-    /// One of the three, another one each time.
+    /// Each cut picks one of the other three modes at random.
     Mixed,
 }
 
-/// What is made wrong on purpose.
+/// A deliberate defect that serves as a negative control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Control {
-    /// Nothing is.
+    /// No defect is added.
     Honest,
-    /// The disks answer flushes and do not flush.
+    /// The disks acknowledge flushes without performing them.
     DiskLies,
-    /// The servers do not ask for flushes (etcd only).
+    /// The servers don't request flushes (etcd only).
     NoSync,
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct Power {
-    /// Whose servers.
+pub(crate) struct PowerArgs {
+    /// The system under test.
     #[arg(long, value_enum, default_value = "ours")]
-    target: Powered,
-    /// How many.
+    target: PowerTarget,
+    /// The number of servers.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     nodes: u8,
     /// How many times the power is cut.
     #[arg(long, default_value_t = 10)]
     cuts: u32,
-    /// What a cut leaves of what was not flushed.
+    /// Which unflushed data survives a power cut.
     #[arg(long, value_enum, default_value = "mixed")]
     mode: Mode,
-    /// What the moments, victims and losses follow from.
+    /// The seed that selects the times of the cuts, the affected servers and the lost data.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// What is made wrong on purpose, so that something must be found.
+    /// A deliberate defect that the run must detect.
     #[arg(long, value_enum, default_value = "honest")]
     control: Control,
     #[command(flatten)]
-    place: Place,
+    paths: Paths,
 }
 
-impl Power {
+impl PowerArgs {
     pub(crate) fn options(&self) -> anyhow::Result<power::Options> {
         let (system, program) = match self.target {
-            Powered::Ours => (power::System::Ours, find_binary(self.place.binary.as_deref())?),
-            Powered::Etcd => (power::System::Etcd, find_peer("etcd")?),
+            PowerTarget::Ours => (power::System::Ours, find_binary(self.paths.binary.as_deref())?),
+            PowerTarget::Etcd => (power::System::Etcd, find_peer("etcd")?),
         };
         Ok(power::Options {
             system,
@@ -240,31 +242,31 @@ impl Power {
                 Control::DiskLies => power::Control::DiskLies,
                 Control::NoSync => power::Control::NoSync,
             },
-            folder: self.place.folder().join(format!("power-{}", self.seed)),
+            folder: self.paths.folder().join(format!("power-{}", self.seed)),
         })
     }
 }
 
-impl One {
+impl RunArgs {
     pub(crate) fn settings(self) -> anyhow::Result<Settings> {
         Ok(Settings {
             target: self.target,
-            dir: self.place.folder(),
-            binary: self.place.binary,
-            other: self.place.other,
+            dir: self.paths.folder(),
+            binary: self.paths.binary,
+            other: self.paths.other,
             nodes: self.nodes,
             workload: self.workload,
-            nemesis: kinds(&self.nemesis)?,
+            nemesis: parse_fault_kinds(&self.nemesis)?,
             seed: self.seed,
             time: Duration::from_secs(self.time),
-            level: self.level.map(Level::of_history),
+            level: self.level.map(Level::to_history_level),
             rate: self.rate,
             clients: self.clients,
         })
     }
 }
 
-fn kinds(text: &str) -> anyhow::Result<Vec<nemesis::Kind>> {
+fn parse_fault_kinds(text: &str) -> anyhow::Result<Vec<nemesis::Kind>> {
     if text == "none" {
         return Ok(Vec::new());
     }
@@ -272,7 +274,7 @@ fn kinds(text: &str) -> anyhow::Result<Vec<nemesis::Kind>> {
         let known = nemesis::Kind::named(name.trim());
         known.ok_or_else(|| {
             let all = nemesis::Kind::ALL.map(nemesis::Kind::name).join(", ");
-            anyhow::anyhow!("no kind of faults is called {name}; there are {all}")
+            anyhow::anyhow!("unknown fault kind {name}; expected one of {all}")
         })
     };
     text.split(',').map(kind).collect()

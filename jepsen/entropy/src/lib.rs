@@ -1,26 +1,26 @@
-//! The operating system's randomness, replaced by a seed.
+//! Replaces the operating system's randomness with a seeded sequence.
 //!
-//! A program that links this crate and calls [`seed`] has its own `getrandom`: the keys of hash
-//! maps, the choices of the runtime, ids and shuffles of every library come from the seed, so that
-//! a run can be repeated. Never link it to a program that keeps a secret.
+//! A program that links this crate and calls [`seed`] gets its own `getrandom`. Hash map keys, the
+//! runtime's choices, ids and shuffles in every library then derive from the seed, so a run can be
+//! repeated. Never link this crate into a program that handles secrets.
 //!
-//! Why a symbol of libc: several crates below the simulation ask for randomness, each in its own
-//! way, and all of them end here. `cargo`'s flag for the linker (see `sim/build.rs`)
-//! lets those find it that look the symbol up at run time.
+//! It overrides a libc symbol because several dependencies of the simulation get randomness in
+//! different ways, and all of them end up calling it. A linker flag (see `sim/build.rs`) exports
+//! the symbol for the crates that look it up at run time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Where the sequence stands. Any first value does: what is asked for before [`seed`] must be the
-/// same each time too.
+/// The generator's state. Its initial value is arbitrary but fixed, because requests before
+/// [`seed`] must be deterministic too.
 static STATE: AtomicU64 = AtomicU64::new(0x9e37_79b9_7f4a_7c15);
 
-/// Begins the sequence of this seed.
+/// Restarts the sequence from a seed.
 pub fn seed(seed: u64) {
     STATE.store(seed, Ordering::SeqCst);
 }
 
-/// The next number. Source: Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators"
-/// (2014), SplitMix64.
+/// Returns the next SplitMix64 number. Source: Steele, Lea, Flood, "Fast Splittable Pseudorandom
+/// Number Generators" (2014).
 fn next() -> u64 {
     let state = STATE.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::SeqCst);
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -28,14 +28,14 @@ fn next() -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// As libc's: fills `length` bytes at `buffer` and returns how many that were.
+/// Replaces libc's function: it fills `length` bytes at `buffer` and returns their number.
 ///
 /// # Safety
 ///
-/// `buffer` has room for `length` bytes.
+/// `buffer` must be valid for writes of `length` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
-    // SAFETY: the caller's promise, which is that of libc's function.
+    // SAFETY: The caller guarantees that the buffer is valid, as for libc's function.
     let bytes = unsafe { std::slice::from_raw_parts_mut(buffer, length) };
     for part in bytes.chunks_mut(8) {
         part.copy_from_slice(&next().to_le_bytes()[..part.len()]);

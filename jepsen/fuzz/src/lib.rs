@@ -1,9 +1,9 @@
-//! Every parser of strangers' bytes, as a target of a fuzzer.
+//! Fuzzes every parser of untrusted input.
 //!
-//! The targets stand beside the parsers, in files `fuzz.rs` behind the feature `fuzz`. Here they
-//! are run: over the inputs that are kept (`corpus`, `regressions`) and what is made of them, in
-//! an ordinary test; and by libFuzzer, which coverage guides (`make fuzz`). Both hold each target
-//! to its bound on memory.
+//! The targets are next to the parsers, in `fuzz.rs` files behind the `fuzz` feature. This crate
+//! runs them in two ways. An ordinary test uses the stored inputs (`corpus` and `regressions`) and
+//! mutations of them. `make fuzz` uses libFuzzer, which is guided by coverage. Both enforce each
+//! target's memory limit.
 
 mod meter;
 mod mutate;
@@ -15,11 +15,11 @@ use raft::fuzz::{INPUT_BYTES_MAX, Target};
 pub use mutate::Mutations;
 
 #[global_allocator]
-static METER: meter::Meter = meter::Meter;
+static ALLOCATOR: meter::CountingAllocator = meter::CountingAllocator;
 
-/// All targets, by name.
+/// Returns all targets, sorted by name.
 pub fn targets() -> Vec<Target> {
-    let ours = [
+    let portolan_targets = [
         portolan::config::fuzz::TARGETS,
         portolan::dns::fuzz::TARGETS,
         portolan::gossip::fuzz::TARGETS,
@@ -28,7 +28,7 @@ pub fn targets() -> Vec<Target> {
         portolan::seal::fuzz::TARGETS,
         portolan::store::fuzz::TARGETS,
     ];
-    let all = ours.iter().chain(raft::fuzz::TARGETS);
+    let all = portolan_targets.iter().chain(raft::fuzz::TARGETS);
     let mut all: Vec<Target> = all.copied().flatten().copied().collect();
     all.sort_by_key(|target| target.name);
     all
@@ -38,24 +38,25 @@ pub fn targets() -> Vec<Target> {
 ///
 /// # Panics
 ///
-/// If the target does, or if it takes more memory than it may.
+/// Panics if the target panics or exceeds its memory limit.
 pub fn run(target: &Target, input: &[u8]) {
     let input = input.get(..INPUT_BYTES_MAX).unwrap_or(input);
-    let (name, most) = (target.name, target.memory);
-    let held = meter::most_held(|| (target.run)(input));
-    assert!(held <= most, "{name} held {held} bytes at once, of at most {most}");
+    let (name, limit) = (target.name, target.memory);
+    let used = meter::peak_usage(|| (target.run)(input));
+    assert!(used <= limit, "{name} used {used} bytes at its peak, but the limit is {limit}");
 }
 
-/// Where inputs of a target are kept: `corpus`, or `regressions` for those that once failed.
+/// Returns a folder with a target's inputs. `kind` is `corpus`, or `regressions` for inputs that
+/// once failed.
 pub fn folder(kind: &str, target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(kind).join(target.name)
 }
 
-/// The inputs in a folder, by path.
+/// Reads the inputs in a folder, sorted by path. A missing folder has no inputs.
 ///
 /// # Errors
 ///
-/// A file cannot be read; a folder that is not there holds nothing.
+/// Fails if a file can't be read.
 pub fn inputs(folder: &Path) -> std::io::Result<Vec<(PathBuf, Vec<u8>)>> {
     let mut found = Vec::new();
     if !folder.is_dir() {

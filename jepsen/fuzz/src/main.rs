@@ -1,4 +1,4 @@
-//! One target under libFuzzer: the one that FUZZ_TARGET names. See `.ci/fuzz`.
+//! Runs the target named by `FUZZ_TARGET` under libFuzzer. See `.ci/fuzz`.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use raft::fuzz::Target;
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
-    #[expect(clippy::disallowed_methods, reason = "libFuzzer has the command line for itself")]
+    #[expect(clippy::disallowed_methods, reason = "libFuzzer owns the command line")]
     let name = std::env::var("FUZZ_TARGET").unwrap_or_default();
     let mut targets = portolan_fuzz::targets().into_iter();
     targets.find(|target| target.name == name).expect("FUZZ_TARGET names a target")

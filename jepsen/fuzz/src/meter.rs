@@ -1,62 +1,63 @@
-//! How much memory a thread holds, counted where it is allocated: a length that is only claimed
-//! shows here, also where the system would never have given the pages.
+//! Measures each thread's memory use in the allocator. This catches an allocation for a forged
+//! length, even if the operating system never maps its pages.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    static HELD: Cell<usize> = const { Cell::new(0) };
-    static MOST: Cell<usize> = const { Cell::new(0) };
+    static CURRENT: Cell<usize> = const { Cell::new(0) };
+    static PEAK: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The system's allocator, with a count for each thread.
-pub(crate) struct Meter;
+/// The system allocator with a counter for each thread.
+pub(crate) struct CountingAllocator;
 
-/// The most that this thread held at once while it worked, beside what it held before, in bytes.
-pub(crate) fn most_held(work: impl FnOnce()) -> usize {
-    let before = HELD.get();
-    MOST.set(before);
+/// Runs `work` and returns this thread's peak additional memory use, in bytes.
+pub(crate) fn peak_usage(work: impl FnOnce()) -> usize {
+    let before = CURRENT.get();
+    PEAK.set(before);
     work();
-    MOST.get() - before
+    PEAK.get() - before
 }
 
-fn take(bytes: usize) {
-    // A thread that ends has no count any more, and frees what it has.
-    let _ended = HELD.try_with(|held| {
-        held.set(held.get().wrapping_add(bytes));
-        MOST.set(MOST.get().max(held.get()));
+fn record_alloc(bytes: usize) {
+    // A thread that is exiting has no counter any more, and only frees memory.
+    let _ended = CURRENT.try_with(|current| {
+        current.set(current.get().wrapping_add(bytes));
+        PEAK.set(PEAK.get().max(current.get()));
     });
 }
 
-/// What another thread had allocated may be freed here: the count stays above zero.
-fn give(bytes: usize) {
-    let _ended = HELD.try_with(|held| held.set(held.get().saturating_sub(bytes)));
+/// Records a deallocation. It saturates at zero, because another thread may have allocated the
+/// memory.
+fn record_free(bytes: usize) {
+    let _ended = CURRENT.try_with(|current| current.set(current.get().saturating_sub(bytes)));
 }
 
-// SAFETY: everything is the system allocator's; what is counted beside it allocates nothing.
-unsafe impl GlobalAlloc for Meter {
+// SAFETY: All calls are forwarded to the system allocator, and the counting doesn't allocate.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        take(layout.size());
-        // SAFETY: the caller's promise is handed on.
+        record_alloc(layout.size());
+        // SAFETY: The caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        take(layout.size());
-        // SAFETY: as above.
+        record_alloc(layout.size());
+        // SAFETY: The caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        give(layout.size());
-        // SAFETY: as above.
+        record_free(layout.size());
+        // SAFETY: The caller upholds the contract of `GlobalAlloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        take(size);
-        give(layout.size());
-        // SAFETY: as above.
+        record_alloc(size);
+        record_free(layout.size());
+        // SAFETY: The caller upholds the contract of `GlobalAlloc`.
         unsafe { System.realloc(pointer, layout, size) }
     }
 }

@@ -1,9 +1,9 @@
-//! Inputs made of inputs: the same each time, so that a test that fails fails again.
+//! Mutates inputs deterministically, so that a failure can be reproduced.
 
-/// Bytes that are often a bound.
-const BOUNDS: [u8; 8] = [0, 1, 0x7f, 0x80, 0xff, 0xc0, b'"', b'('];
+/// Bytes that are often boundary values.
+const BOUNDARY_BYTES: [u8; 8] = [0, 1, 0x7f, 0x80, 0xff, 0xc0, b'"', b'('];
 
-/// A source of inputs that are like one, and like others of its target.
+/// An endless iterator over mutations of one input.
 #[derive(Debug)]
 pub struct Mutations<'a> {
     seed: &'a [u8],
@@ -12,44 +12,44 @@ pub struct Mutations<'a> {
 }
 
 impl<'a> Mutations<'a> {
-    /// Made of `seed`, with parts of the `others`.
+    /// Creates mutations of `seed`, some of which splice in parts of `others`.
     pub fn new(seed: &'a [u8], others: &'a [Vec<u8>]) -> Self {
         let mixed = seed.iter().fold(0x9e37_79b9, |state, byte| step(state ^ u64::from(*byte)));
         Self { seed, others, state: mixed }
     }
 
-    fn roll(&mut self, sides: usize) -> usize {
+    fn below(&mut self, bound: usize) -> usize {
         self.state = step(self.state);
-        usize::try_from(self.state >> 33).unwrap_or_default() % sides.max(1)
+        usize::try_from(self.state >> 33).unwrap_or_default() % bound.max(1)
     }
 
-    fn change(&mut self, bytes: &mut Vec<u8>) {
-        let at = self.roll(bytes.len() + 1);
-        let length = 1 + self.roll(8);
-        match self.roll(8) {
+    fn mutate(&mut self, bytes: &mut Vec<u8>) {
+        let offset = self.below(bytes.len() + 1);
+        let length = 1 + self.below(8);
+        match self.below(8) {
             0 | 1 => {
-                let bit = self.roll(8);
-                bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << bit);
+                let bit = self.below(8);
+                bytes.iter_mut().skip(offset).take(1).for_each(|byte| *byte ^= 1 << bit);
             }
             2 => {
-                let bound = BOUNDS[self.roll(BOUNDS.len())];
-                bytes.iter_mut().skip(at).take(length).for_each(|byte| *byte = bound);
+                let boundary = BOUNDARY_BYTES[self.below(BOUNDARY_BYTES.len())];
+                bytes.iter_mut().skip(offset).take(length).for_each(|byte| *byte = boundary);
             }
-            3 => bytes.truncate(at),
-            4 => drop(bytes.drain(at..bytes.len().min(at + length))),
+            3 => bytes.truncate(offset),
+            4 => drop(bytes.drain(offset..bytes.len().min(offset + length))),
             5 => {
-                let part: Vec<u8> = bytes.iter().skip(at).take(length * 4).copied().collect();
-                let times = 1 + self.roll(40);
-                drop(bytes.splice(at..at, part.repeat(times)));
+                let part: Vec<u8> = bytes.iter().skip(offset).take(length * 4).copied().collect();
+                let times = 1 + self.below(40);
+                drop(bytes.splice(offset..offset, part.repeat(times)));
             }
             6 => {
-                let bound = BOUNDS[self.roll(BOUNDS.len())];
-                drop(bytes.splice(at..at, std::iter::repeat_n(bound, length)));
+                let boundary = BOUNDARY_BYTES[self.below(BOUNDARY_BYTES.len())];
+                drop(bytes.splice(offset..offset, std::iter::repeat_n(boundary, length)));
             }
             _ => {
-                let Some(other) = self.others.get(self.roll(self.others.len())) else { return };
-                let from = self.roll(other.len() + 1);
-                bytes.truncate(at);
+                let Some(other) = self.others.get(self.below(self.others.len())) else { return };
+                let from = self.below(other.len() + 1);
+                bytes.truncate(offset);
                 bytes.extend(other.iter().skip(from));
             }
         }
@@ -61,14 +61,14 @@ impl Iterator for Mutations<'_> {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         let mut bytes = self.seed.to_vec();
-        for _ in 0..=self.roll(4) {
-            self.change(&mut bytes);
+        for _ in 0..=self.below(4) {
+            self.mutate(&mut bytes);
         }
         Some(bytes)
     }
 }
 
-/// The next number of a linear congruential generator. Source: Knuth, MMIX.
+/// Returns the next state of a linear congruential generator. Source: Knuth, MMIX.
 fn step(state: u64) -> u64 {
     state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
 }

@@ -1,4 +1,4 @@
-//! The clients: each does one thing after another until the storm is over.
+//! The simulated clients. Each performs one operation after another until it is stopped.
 
 use std::time::Duration;
 
@@ -6,77 +6,78 @@ use portolan_jepsen::history::{Action, Answer, Condition, Level, Op, Outcome, Wr
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::act;
-use crate::arena::{Arena, Door};
-use crate::plan::{Plan, Work};
+use crate::execute;
+use crate::plan::{Plan, Workload};
+use crate::shared::{ServerHandle, SharedState};
 
-/// Keys that the clients share; few, so that they meet.
+/// The number of shared keys. It is small so that clients conflict.
 const KEYS: u64 = 5;
 const LOCKS: u64 = 2;
-/// Between two operations, at most.
-const THINKING: Duration = Duration::from_millis(80);
-/// After one that was not done.
-const REST: Duration = Duration::from_millis(200);
+/// The maximum time between two operations.
+const THINK_TIME_MAX: Duration = Duration::from_millis(80);
+/// The delay after an operation that did not succeed.
+const BACKOFF: Duration = Duration::from_millis(200);
 
 /// One client.
 pub(crate) struct Client {
-    arena: Arena,
+    shared: SharedState,
     plan: Plan,
     rng: StdRng,
     number: u32,
-    /// The session that this client renews, and the lock that it holds.
+    /// The session that this client renews. `held` is its lock and fencing token.
     session: Option<String>,
     held: Option<(String, u64)>,
-    /// Revisions that were seen of keys, to write under a condition and to watch from.
+    /// The last revision seen for each key. Conditional writes and watches use it.
     seen: Vec<u64>,
 }
 
 impl Client {
-    pub(crate) fn new(arena: Arena, plan: &Plan, place: u32) -> Self {
-        let rng = StdRng::seed_from_u64(plan.seed ^ (u64::from(place) + 1) << 32);
+    pub(crate) fn new(shared: SharedState, plan: &Plan, client_index: u32) -> Self {
+        let rng = StdRng::seed_from_u64(plan.seed ^ (u64::from(client_index) + 1) << 32);
         let seen = vec![0; usize::try_from(KEYS).expect("few")];
-        let number = arena.client();
-        Self { arena, plan: plan.clone(), rng, number, session: None, held: None, seen }
+        let number = shared.next_client_id();
+        Self { shared, plan: plan.clone(), rng, number, session: None, held: None, seen }
     }
 
-    /// Works until the storm is over.
+    /// Performs operations until the clients are stopped.
     pub(crate) async fn run(mut self) {
-        while !self.arena.is_calm() {
-            let pause = THINKING.mul_f64(self.rng.random_range(0.0..1.0));
+        while !self.shared.clients_stopped() {
+            let pause = THINK_TIME_MAX.mul_f64(self.rng.random_range(0.0..1.0));
             tokio::time::sleep(pause).await;
             let action = self.next();
-            let outcome = self.ask(action.clone()).await;
-            self.learn(&action, &outcome);
-            if !matches!(outcome, Outcome::Done(_)) {
-                tokio::time::sleep(REST).await;
+            let outcome = self.invoke(action.clone()).await;
+            self.update_state(&action, &outcome);
+            if !matches!(outcome, Outcome::Ok(_)) {
+                tokio::time::sleep(BACKOFF).await;
             }
         }
     }
 
-    /// Asks a server that runs, whichever, and keeps what came of it.
-    async fn ask(&mut self, action: Action) -> Outcome {
-        let doors = self.arena.doors();
-        if doors.is_empty() {
-            return Outcome::NotDone { why: "no server runs".to_owned() };
+    /// Sends an action to a random running server and records the outcome.
+    async fn invoke(&mut self, action: Action) -> Outcome {
+        let running_servers = self.shared.running_servers();
+        if running_servers.is_empty() {
+            return Outcome::Failed { reason: "no server runs".to_owned() };
         }
-        let (node, door) = doors[self.rng.random_range(0..doors.len())].clone();
-        ask(&self.arena, (node, door), &mut self.number, action).await
+        let (node, handle) =
+            running_servers[self.rng.random_range(0..running_servers.len())].clone();
+        invoke(&self.shared, (node, handle), &mut self.number, action).await
     }
 
     fn next(&mut self) -> Action {
-        let work = self.plan.work[self.rng.random_range(0..self.plan.work.len())];
-        match work {
-            Work::Keys => self.keys(),
-            Work::Locks => self.locks(),
-            Work::Watches => {
+        let workload = self.plan.workloads[self.rng.random_range(0..self.plan.workloads.len())];
+        match workload {
+            Workload::Keys => self.keys(),
+            Workload::Locks => self.locks(),
+            Workload::Watches => {
                 let key = self.rng.random_range(0..KEYS);
                 let after = self.seen[usize::try_from(key).expect("few")];
                 Action::Watch { key: name(key), after }
             }
-            Work::Lists => {
+            Workload::Lists => {
                 let key = format!("list/{}", self.rng.random_range(0..2_u64));
                 match self.rng.random_range(0..2) {
-                    0 => Action::Append { key, element: self.arena.value() },
+                    0 => Action::Append { key, element: self.shared.next_value() },
                     _ => Action::List { key, level: Level::Default },
                 }
             }
@@ -85,7 +86,7 @@ impl Client {
 
     fn keys(&mut self) -> Action {
         let number = self.rng.random_range(0..KEYS);
-        let (key, value) = (name(number), Some(self.arena.value()));
+        let (key, value) = (name(number), Some(self.shared.next_value()));
         let seen = self.seen[usize::try_from(number).expect("few")];
         let write = |value, condition| Action::Write(Write { key: key.clone(), value, condition });
         match self.rng.random_range(0..10) {
@@ -102,7 +103,7 @@ impl Client {
     fn locks(&mut self) -> Action {
         let Some(session) = self.session.clone() else {
             let ttl = u64::try_from(self.plan.session_ttl.as_millis()).expect("seconds");
-            return Action::Open { ttl };
+            return Action::CreateSession { ttl };
         };
         let roll = self.rng.random_range(0..10);
         match self.held.clone() {
@@ -112,15 +113,17 @@ impl Client {
                 let key = format!("lock/{}", self.rng.random_range(0..LOCKS));
                 Action::Acquire { key, session }
             }
-            _ if roll == 7 => Action::Look { session },
-            _ if roll == 8 && self.rng.random_range(0..5) == 0 => Action::End { session },
+            _ if roll == 7 => Action::SessionInfo { session },
+            _ if roll == 8 && self.rng.random_range(0..5) == 0 => {
+                Action::DestroySession { session }
+            }
             _ => Action::Renew { session },
         }
     }
 
-    fn learn(&mut self, action: &Action, outcome: &Outcome) {
-        let Outcome::Done(answer) = outcome else {
-            // A lock whose fate is unknown may be held: the session is given up with it.
+    fn update_state(&mut self, action: &Action, outcome: &Outcome) {
+        let Outcome::Ok(answer) = outcome else {
+            // After an unknown outcome the session may hold the lock, so abandon the session.
             if let (Action::Acquire { .. } | Action::Release { .. }, Outcome::Unknown { .. }) =
                 (action, outcome)
             {
@@ -133,28 +136,28 @@ impl Client {
                 Action::Read { key, .. } | Action::Watch { key, .. },
                 Answer::Value { revision, .. },
             ) => {
-                self.saw(key, *revision);
+                self.record_revision(key, *revision);
             }
             (Action::Write(write), Answer::Written { revision: Some(revision) }) => {
-                self.saw(&write.key, *revision);
+                self.record_revision(&write.key, *revision);
             }
-            (Action::Open { .. }, Answer::Opened { session }) => {
+            (Action::CreateSession { .. }, Answer::SessionCreated { session }) => {
                 self.session = Some(session.clone());
             }
-            (Action::Renew { .. } | Action::Look { .. }, Answer::Alive { alive: false })
-            | (Action::End { .. }, _) => (self.session, self.held) = (None, None),
-            (Action::Acquire { key, .. }, Answer::Held { token: Some(token) }) => {
+            (Action::Renew { .. } | Action::SessionInfo { .. }, Answer::Alive { alive: false })
+            | (Action::DestroySession { .. }, _) => (self.session, self.held) = (None, None),
+            (Action::Acquire { key, .. }, Answer::Acquired { token: Some(token) }) => {
                 self.held = Some((key.clone(), *token));
             }
             (Action::Release { .. }, _)
-            | (Action::Use { .. }, Answer::Taken { accepted: false }) => {
+            | (Action::Use { .. }, Answer::Used { accepted: false }) => {
                 self.held = None;
             }
             _ => {}
         }
     }
 
-    fn saw(&mut self, key: &str, revision: u64) {
+    fn record_revision(&mut self, key: &str, revision: u64) {
         let number = key.strip_prefix("key/").and_then(|number| number.parse::<usize>().ok());
         if let Some(seen) = number.and_then(|number| self.seen.get_mut(number)) {
             *seen = revision;
@@ -162,35 +165,35 @@ impl Client {
     }
 }
 
-/// Asks one server, and keeps the operation. A client whose operation may yet take effect goes on
-/// under another number.
-pub(crate) async fn ask(
-    arena: &Arena,
-    (node, (replica, mut life)): (u64, Door),
+/// Sends an action to one server and records the operation. After an unknown outcome the client
+/// gets a new id, because the operation may still take effect.
+pub(crate) async fn invoke(
+    shared: &SharedState,
+    (node, (replica, mut incarnation)): (u64, ServerHandle),
     client: &mut u32,
     action: Action,
 ) -> Outcome {
-    let called = arena.now();
-    let ended = || Outcome::Unknown { why: "the server has ended".to_owned() };
+    let invoked = shared.now();
+    let ended = || Outcome::Unknown { reason: "the server has ended".to_owned() };
     let outcome = if let Action::Use { key, token } = &action {
-        Outcome::Done(Answer::Taken { accepted: arena.use_resource(key, *token) })
+        Outcome::Ok(Answer::Used { accepted: shared.use_resource(key, *token) })
     } else {
         tokio::select! {
             biased;
-            _ = life.changed() => act::settled(&action, ended()),
-            outcome = act::act(&replica, &action) => outcome,
+            _ = incarnation.changed() => execute::fail_unanswered_read(&action, ended()),
+            outcome = execute::execute(&replica, &action) => outcome,
         }
     };
-    let (returned, node) = (arena.now(), u32::try_from(node - 1).expect("few servers"));
-    let op = Op { client: *client, node, called, returned, action, outcome: outcome.clone() };
-    arena.record(op);
+    let (completed, node) = (shared.now(), u32::try_from(node - 1).expect("few servers"));
+    let op = Op { client: *client, node, invoked, completed, action, outcome: outcome.clone() };
+    shared.record(op);
     if matches!(outcome, Outcome::Unknown { .. }) {
-        *client = arena.client();
+        *client = shared.next_client_id();
     }
     outcome
 }
 
-/// The name of a shared key.
+/// Returns the name of a shared key.
 pub(crate) fn name(key: u64) -> String {
     format!("key/{key}")
 }

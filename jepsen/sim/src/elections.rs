@@ -1,7 +1,7 @@
-//! What a cluster without other faults does when one server is cut off: one election if it led,
-//! none if it did not, and none when it comes back.
+//! Checks elections in an otherwise healthy cluster. Isolating the leader must cause exactly one
+//! election. Isolating a follower must cause none, and neither must reconnecting a server.
 //!
-//! Source of both: Ongaro, "Consensus: Bridging Theory and Practice", 2014, sections 3.4 and 9.6.
+//! Source: Ongaro, "Consensus: Bridging Theory and Practice", 2014, sections 3.4 and 9.6.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,87 +9,98 @@ use std::time::Duration;
 use portolan::replica::ClusterStatus;
 use raft::sim::World;
 
-use crate::arena::Arena;
+use crate::shared::SharedState;
 
-/// How long one is cut off: much longer than a server waits before it wants to lead.
-const CUT: Duration = Duration::from_secs(4);
-/// How long after it is back all must be as before: longer than an election takes.
-const CALM: Duration = Duration::from_secs(2);
-/// By when the cluster must have a leader, and every server a vote.
-const SETTLED: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(100);
-/// With fewer servers, one that is cut off leaves no majority.
+/// How long a server is isolated. It is much longer than the election timeout.
+const ISOLATION: Duration = Duration::from_secs(4);
+/// How long the cluster gets to recover after the server reconnects. It is longer than an election.
+const RECOVERY: Duration = Duration::from_secs(2);
+/// Within this time the cluster must have a leader, and every server must be a voter.
+const STABLE_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// With fewer servers, isolating one leaves no majority.
 const SERVERS_MIN: usize = 3;
 
-/// Who leads, and the newest term.
+/// A leader and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Reign {
+struct Leadership {
     leader: u64,
     term: u64,
 }
 
-/// Cuts a follower off, then the leader. Says what was not as it must be.
-pub(crate) async fn judge(world: &World, arena: &Arena) -> Result<(), String> {
-    if arena.doors().len() < SERVERS_MIN {
+/// Isolates a follower and then the leader. Returns an error if the elections were not as expected.
+pub(crate) async fn check(world: &World, shared: &SharedState) -> Result<(), String> {
+    if shared.running_servers().len() < SERVERS_MIN {
         return Ok(());
     }
-    let first = settled(arena).await?;
-    let follower = arena.doors().iter().map(|(number, _)| *number).find(|it| *it != first.leader);
-    isolate(world, arena, follower.expect("there are others")).await;
-    let second = reign(arena);
+    let first = wait_for_stable_leader(shared).await?;
+    let follower = shared
+        .running_servers()
+        .iter()
+        .map(|(number, _)| *number)
+        .find(|other| *other != first.leader);
+    isolate(world, shared, follower.expect("there are others")).await;
+    let second = leadership(shared);
     if second != Some(first) {
         return Err(format!("a follower was cut off and came back: {first:?} became {second:?}"));
     }
-    isolate(world, arena, first.leader).await;
-    let third = reign(arena);
-    let one = third.is_some_and(|it| it.leader != first.leader && it.term == first.term + 1);
-    if !one {
+    isolate(world, shared, first.leader).await;
+    let third = leadership(shared);
+    let one_election =
+        third.is_some_and(|other| other.leader != first.leader && other.term == first.term + 1);
+    if !one_election {
         return Err(format!("the leader was cut off and came back: {first:?} became {third:?}"));
     }
     Ok(())
 }
 
-/// Cuts one server off from all others for a while.
-async fn isolate(world: &World, arena: &Arena, one: u64) {
-    let others = arena.doors().into_iter().map(|(number, _)| number).filter(|it| *it != one);
-    let cuts: BTreeSet<(u64, u64)> = others.flat_map(|it| [(one, it), (it, one)]).collect();
+/// Isolates one server from all others for a while.
+async fn isolate(world: &World, shared: &SharedState, isolated: u64) {
+    let others = shared
+        .running_servers()
+        .into_iter()
+        .map(|(number, _)| number)
+        .filter(|other| *other != isolated);
+    let cuts: BTreeSet<(u64, u64)> =
+        others.flat_map(|other| [(isolated, other), (other, isolated)]).collect();
     world.net.set_cuts(cuts);
-    tokio::time::sleep(CUT).await;
+    tokio::time::sleep(ISOLATION).await;
     world.net.set_cuts(BTreeSet::new());
-    tokio::time::sleep(CALM).await;
+    tokio::time::sleep(RECOVERY).await;
 }
 
-/// Waits for a leader that all servers vote for.
-async fn settled(arena: &Arena) -> Result<Reign, String> {
-    let until = portolan::time::now() + SETTLED;
+/// Waits until all servers are voters and agree on a leader.
+async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, String> {
+    let deadline = portolan::time::now() + STABLE_TIMEOUT;
     loop {
-        let all = statuses(arena);
-        let vote = |status: &ClusterStatus| {
+        let all = statuses(shared);
+        let all_are_voters = |status: &ClusterStatus| {
             status.servers.len() == all.len() && status.servers.iter().all(|server| server.voter)
         };
-        if let Some(reign) = reign(arena)
-            && all.iter().all(|(_, status)| vote(status))
+        if let Some(leadership) = leadership(shared)
+            && all.iter().all(|(_, status)| all_are_voters(status))
         {
-            return Ok(reign);
+            return Ok(leadership);
         }
-        if portolan::time::now() > until {
+        if portolan::time::now() > deadline {
             return Err(format!("not every server has a vote: {all:?}"));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The leader and the term that all servers name; `None` if they do not agree.
-fn reign(arena: &Arena) -> Option<Reign> {
-    let all = statuses(arena);
-    let (leader, of_leader) = all.iter().find(|(_, status)| status.is_leader)?;
-    let agrees =
-        |status: &ClusterStatus| status.term == of_leader.term && status.leader == of_leader.leader;
+/// Returns the leader and term that all servers report, or `None` if they disagree.
+fn leadership(shared: &SharedState) -> Option<Leadership> {
+    let all = statuses(shared);
+    let (leader, leader_status) = all.iter().find(|(_, status)| status.is_leader)?;
+    let agrees = |status: &ClusterStatus| {
+        status.term == leader_status.term && status.leader == leader_status.leader
+    };
     let agreed = all.iter().all(|(_, status)| agrees(status));
-    agreed.then_some(Reign { leader: *leader, term: of_leader.term })
+    agreed.then_some(Leadership { leader: *leader, term: leader_status.term })
 }
 
-fn statuses(arena: &Arena) -> Vec<(u64, ClusterStatus)> {
-    let doors = arena.doors().into_iter();
-    doors.map(|(number, (replica, _))| (number, replica.status())).collect()
+fn statuses(shared: &SharedState) -> Vec<(u64, ClusterStatus)> {
+    let running_servers = shared.running_servers().into_iter();
+    running_servers.map(|(number, (replica, _))| (number, replica.status())).collect()
 }

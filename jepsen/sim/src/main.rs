@@ -1,22 +1,23 @@
-//! Servers of Portolan in one process, on a simulated network and simulated disks, in virtual
-//! time: the same seed gives the same run, to the last byte.
+//! A deterministic simulation. It runs Portolan servers in one process with a simulated network,
+//! simulated disks and virtual time. The same seed gives a byte-identical run.
 //!
-//! What is simulated is the ground (see `raft/sim`, `store/memory`); consensus, log, snapshots,
-//! peer protocol, state machine, watches, sessions and the leader's duties are the real code.
+//! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
+//! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
+//! the real code.
 //!
-//! Source of the method: FoundationDB's simulation, TigerBeetle's VOPR, openraft's own fuzzer.
+//! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
 
-mod act;
-mod arena;
+mod batch;
+mod check;
 mod clients;
 mod elections;
-mod judge;
-mod many;
+mod execute;
+mod nemesis;
 mod plan;
 mod planted;
 mod run;
 mod server;
-mod storm;
+mod shared;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -27,76 +28,76 @@ use clap::{Parser, Subcommand};
 #[command(about = "Simulates clusters of Portolan from seeds")]
 struct Arguments {
     #[command(subcommand)]
-    what: What,
+    command: Command,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// Runs one seed in this process; RUST_LOG shows what it does.
+enum Command {
+    /// Runs one seed in this process. Set RUST_LOG to see its logs.
     One {
-        /// Which.
+        /// The seed.
         #[arg(long)]
         seed: u64,
-        /// Says what came of it in one line of JSON.
+        /// Prints the outcome as one line of JSON.
         #[arg(long)]
         json: bool,
-        /// Writes what the clients saw to this file.
+        /// Writes the history to this file.
         #[arg(long)]
         history: Option<PathBuf>,
     },
-    /// Runs many seeds, each in a process of its own.
+    /// Runs many seeds, each in its own process.
     Run {
-        /// The first.
+        /// The first seed.
         #[arg(long, default_value_t = 1)]
         from: u64,
-        /// How many.
+        /// The number of seeds.
         #[arg(long, default_value_t = 100)]
         seeds: u64,
-        /// At a time.
+        /// The number of seeds to run in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// Ends at the first that fails.
+        /// Stops at the first seed that fails.
         #[arg(long)]
         until_found: bool,
     },
-    /// Hunts every bug on purpose. `.ci/planted` builds the program that has them.
+    /// Searches for every planted bug. `.ci/planted` builds the binary that contains them.
     Planted {
         /// The first seed.
         #[arg(long, default_value_t = 1)]
         from: u64,
-        /// After so many seeds the simulation gives up.
+        /// The number of seeds to try for each bug.
         #[arg(long, default_value_t = 200)]
         seeds: u64,
-        /// At a time.
+        /// The number of seeds to run in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
-        /// Test programs that hunt what the simulation does not find.
+        /// Test binaries to try for the bugs that the simulation doesn't find.
         #[arg(long = "test")]
         tests: Vec<PathBuf>,
-        /// Only these bugs, by number.
+        /// Restricts the search to the bugs with these numbers.
         only: Vec<String>,
     },
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    match Arguments::parse().what {
-        What::One { seed, json, history } => one(seed, json, history.as_deref()),
-        What::Run { from, seeds, jobs, until_found } => run(from, seeds, jobs, until_found),
-        What::Planted { from, seeds, jobs, tests, only } => {
+    match Arguments::parse().command {
+        Command::One { seed, json, history } => run_one(seed, json, history.as_deref()),
+        Command::Run { from, seeds, jobs, until_found } => run(from, seeds, jobs, until_found),
+        Command::Planted { from, seeds, jobs, tests, only } => {
             anyhow::ensure!(
                 planted::BUILT_IN,
-                "this program has no bugs on purpose; see .ci/planted"
+                "this program was built without planted bugs; see .ci/planted"
             );
-            let hunt = planted::Hunt { from, seeds, jobs, tests, only };
+            let search = planted::Search { from, seeds, jobs, tests, only };
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let (planted, found) = runtime.block_on(planted::hunt(&hunt))?;
+            let (planted, found) = runtime.block_on(planted::search(&search))?;
             Ok(if planted == found { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
     }
 }
 
-#[expect(clippy::print_stdout, reason = "what came of it is what the caller wants")]
-fn one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<ExitCode> {
+#[expect(clippy::print_stdout, reason = "the command prints its result")]
+fn run_one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<ExitCode> {
     let filter = tracing_subscriber::EnvFilter::builder()
         .with_default_directive(tracing_subscriber::filter::LevelFilter::OFF.into())
         .from_env_lossy();
@@ -111,39 +112,39 @@ fn one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<ExitCode
     } else {
         println!("{}", serde_json::to_string_pretty(&outcome)?);
     }
-    Ok(if outcome.wrong.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if outcome.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-#[expect(clippy::print_stdout, reason = "what came of it is what the caller wants")]
+#[expect(clippy::print_stdout, reason = "the command prints its result")]
 fn run(from: u64, seeds: u64, jobs: usize, until_found: bool) -> anyhow::Result<ExitCode> {
-    let began = portolan::time::now();
+    let started = portolan::time::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let program = std::env::args().next().unwrap_or_default();
-    let sum = runtime.block_on(many::run(
+    let totals = runtime.block_on(batch::run(
         from..from + seeds,
         jobs,
         until_found,
         None,
         |seed, outcome| {
-            let wrong = match outcome {
-                Ok(outcome) => outcome.wrong.first(),
-                Err(why) => Some(why),
+            let violation = match outcome {
+                Ok(outcome) => outcome.violations.first(),
+                Err(reason) => Some(reason),
             };
-            if let Some(wrong) = wrong {
-                println!("seed {seed}: {wrong}\nreplay: {program} one --seed {seed}");
+            if let Some(violation) = violation {
+                println!("seed {seed}: {violation}\nreplay: {program} one --seed {seed}");
             }
         },
     ))?;
-    let (real, simulated) = (began.elapsed().as_secs_f64(), sum.virtual_ms / 1000);
+    let (real, simulated) = (started.elapsed().as_secs_f64(), totals.virtual_ms / 1000);
     println!(
         "{} seeds, {} failed; {simulated} s simulated in {real:.1} s; {} operations, {} of them \
          done; {} entries applied; faults {:?}",
-        sum.seeds,
-        sum.failed.len(),
-        sum.operations,
-        sum.done,
-        sum.applied,
-        sum.faults,
+        totals.seeds,
+        totals.failed.len(),
+        totals.operations,
+        totals.done,
+        totals.applied,
+        totals.faults,
     );
-    Ok(if sum.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if totals.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,6 +1,7 @@
-//! What a seed does: which faults, which limits, how many servers and clients. Each seed turns on
-//! a part of all that there is (swarm testing: Groce et al., "Swarm Testing", 2012), because what
-//! is always on hides what would show without it.
+//! Derives a run's faults, limits, servers and clients from its seed.
+//!
+//! Each seed enables only a random subset of the features, because a feature that is always on can
+//! hide bugs (Groce et al., "Swarm Testing", 2012).
 
 use std::time::Duration;
 
@@ -8,33 +9,33 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
 
-/// One run.
+/// The parameters of one run.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
-    /// Servers that begin the cluster.
+    /// The number of servers that bootstrap the cluster.
     pub(crate) servers: u64,
-    /// Servers that join later, one after another.
+    /// The number of servers that join later, one after another.
     pub(crate) joiners: u64,
     pub(crate) clients: u32,
-    /// Time with faults.
-    pub(crate) storm: Duration,
-    /// Entries between two snapshots, and entries kept behind one.
+    /// How long faults are injected.
+    pub(crate) fault_duration: Duration,
+    /// The number of entries between two snapshots. `keep_behind` entries are kept after each one.
     pub(crate) snapshot_every: u64,
     pub(crate) keep_behind: u64,
-    /// Time between two snapshots, in one seed of four.
+    /// The minimum time between two snapshots. It is zero for three seeds in four.
     pub(crate) snapshot_pause: Duration,
-    /// Size of one file of the log.
+    /// The size of one log segment.
     pub(crate) segment_bytes: u64,
-    /// The longest that a disk takes for a group.
+    /// The maximum time that a disk takes for one group of writes.
     pub(crate) slow_disk: Duration,
-    /// Of a thousand pieces on the network so many are late.
+    /// How many of a thousand network chunks are delayed.
     pub(crate) stalls: u32,
     pub(crate) latency: Duration,
-    /// Between two faults, at most.
+    /// The maximum time between two faults.
     pub(crate) pause: Duration,
     pub(crate) faults: Vec<Fault>,
-    pub(crate) work: Vec<Work>,
+    pub(crate) workloads: Vec<Workload>,
     pub(crate) session_ttl: Duration,
 }
 
@@ -44,30 +45,31 @@ pub(crate) struct Plan {
 pub(crate) enum Fault {
     /// Links between servers are cut, in one or both directions.
     Cut,
-    /// A server's process ends; what it wrote stays.
+    /// A server's process is killed. Its written data survives.
     Kill,
-    /// A server loses its power: what it had not synced may be gone.
+    /// A server loses power. Its unsynced data may be lost.
     Power,
-    /// All servers lose their power at once.
+    /// All servers lose power at once.
     Blackout,
     /// A disk is slow for a while.
     SlowDisk,
-    /// A disk fails at a sync or a write: the server stops, and is started again.
+    /// A disk fails a sync or a write. The server stops and is restarted.
     BadDisk,
-    /// Leadership is handed over.
+    /// The leadership is transferred.
     Transfer,
-    /// A server is taken out of the membership by an operator, and comes back by itself.
+    /// An operator removes a server from the membership, and the server rejoins by itself.
     Remove,
-    /// One server hears of the leader no more; then the leader is cut off, and all but that one are
-    /// killed and start again at once: what they had promised the leader they have forgotten,
-    /// unless they keep it on their disks.
-    Usurp,
+    /// One follower is cut off from the leader. Then the leader is isolated, and all remaining
+    /// servers are killed and restarted at once. They forget their promises to the leader unless
+    /// they have persisted them.
+    #[serde(rename = "usurp")]
+    IsolateLeaderAndRestart,
 }
 
-/// What clients do.
+/// The kind of operations that clients perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Work {
+pub(crate) enum Workload {
     Keys,
     Locks,
     Watches,
@@ -84,27 +86,27 @@ const FAULTS: [Fault; 8] = [
     Fault::Transfer,
     Fault::Remove,
 ];
-const WORK: [Work; 4] = [Work::Keys, Work::Locks, Work::Watches, Work::Lists];
+const WORKLOADS: [Workload; 4] =
+    [Workload::Keys, Workload::Locks, Workload::Watches, Workload::Lists];
 
 impl Plan {
-    pub(crate) fn of(seed: u64) -> Self {
+    pub(crate) fn from_seed(seed: u64) -> Self {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let millis =
-            |rng: &mut StdRng, most: u64| Duration::from_millis(rng.random_range(0..=most));
-        let mut faults = some(rng, &FAULTS);
+        let millis = |rng: &mut StdRng, max: u64| Duration::from_millis(rng.random_range(0..=max));
+        let mut faults = random_subset(rng, &FAULTS);
         if faults.is_empty() {
             faults.push(FAULTS[rng.random_range(0..FAULTS.len())]);
         }
-        let mut work = some(rng, &WORK);
-        if work.is_empty() {
-            work.push(Work::Keys);
+        let mut workloads = random_subset(rng, &WORKLOADS);
+        if workloads.is_empty() {
+            workloads.push(Workload::Keys);
         }
         let mut plan = Self {
             seed,
             servers: [1, 3, 3, 3, 3, 5, 5][rng.random_range(0..7)],
             joiners: [0, 0, 0, 1, 2][rng.random_range(0..5)],
             clients: rng.random_range(2..=8),
-            storm: Duration::from_secs(rng.random_range(10..=40)),
+            fault_duration: Duration::from_secs(rng.random_range(10..=40)),
             snapshot_every: [10, 20, 50, 200, 100_000][rng.random_range(0..5)],
             keep_behind: [0, 1, 10, 100][rng.random_range(0..4)],
             snapshot_pause: Duration::from_secs(if seed.is_multiple_of(4) { 2 } else { 0 }),
@@ -114,18 +116,18 @@ impl Plan {
                 [rng.random_range(0..3)],
             pause: Duration::from_millis(rng.random_range(200..=6_000)),
             faults,
-            work,
+            workloads,
             session_ttl: Duration::from_secs(rng.random_range(2..=10)),
             segment_bytes: 0,
         };
-        // Chosen last, because whatever is chosen earlier moves all that comes after it.
-        plan.faults.extend(some(rng, &[Fault::Usurp]));
+        // These are drawn last, because an earlier draw would change all later values of a seed.
+        plan.faults.extend(random_subset(rng, &[Fault::IsolateLeaderAndRestart]));
         plan.segment_bytes = [4, 16, 64, 256][rng.random_range(0..4)] * 1024;
         plan
     }
 }
 
-/// Each of them with even odds.
-fn some<T: Copy>(rng: &mut StdRng, all: &[T]) -> Vec<T> {
+/// Selects each element with a probability of one half.
+fn random_subset<T: Copy>(rng: &mut StdRng, all: &[T]) -> Vec<T> {
     all.iter().copied().filter(|_| rng.random_range(0..2) == 0).collect()
 }

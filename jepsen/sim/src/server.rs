@@ -1,4 +1,4 @@
-//! One simulated server: its disk, its address, and its process while it has one.
+//! One simulated server, with its disk, its address and its process while it is running.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use tokio::sync::{mpsc, watch};
 
 use crate::plan::Plan;
 
-/// How the process of a server ends.
+/// How a server's process crashes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum End {
-    /// It is killed: the system keeps what it wrote.
+pub(crate) enum Crash {
+    /// The process is killed. The operating system keeps its written data.
     Kill,
-    /// The power goes: of what was not synced each sector is kept with this chance in a thousand.
+    /// The power is cut. Each unsynced sector survives with this probability in a thousand.
     Power(u32),
 }
 
@@ -29,35 +29,35 @@ pub(crate) struct Server {
     expect: u32,
     members: watch::Sender<MemberList>,
     process: Option<Process>,
-    /// Counts the lives; whoever waits for an answer of an earlier one gets none.
-    life: watch::Sender<u64>,
+    /// Counts the crashes. A client that waits for an earlier incarnation gets no response.
+    incarnation: watch::Sender<u64>,
 }
 
 struct Process {
     replica: Replica,
     tasks: Tasks,
-    /// Held, so that dismissals have somewhere to go.
+    /// The receiver is kept so that the replica can still send dismissals.
     _dismissed: mpsc::Receiver<String>,
 }
 
 impl Server {
     pub(crate) fn new(number: u64, expect: u32, dir: PathBuf) -> Self {
         let members = watch::Sender::new(Arc::from([]));
-        Self { number, dir, expect, members, process: None, life: watch::Sender::new(0) }
+        Self { number, dir, expect, members, process: None, incarnation: watch::Sender::new(0) }
     }
 
-    /// The replica, while the process runs, and a way to learn of its end.
+    /// Returns the replica if the process is running, and a receiver that signals its crash.
     pub(crate) fn replica(&self) -> Option<(Replica, watch::Receiver<u64>)> {
-        self.process.as_ref().map(|process| (process.replica.clone(), self.life.subscribe()))
+        self.process.as_ref().map(|process| (process.replica.clone(), self.incarnation.subscribe()))
     }
 
     pub(crate) fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Whether it ever ran.
-    pub(crate) fn was(&self) -> bool {
-        *self.life.borrow() > 0
+    /// Whether the server has run and crashed before.
+    pub(crate) fn has_run(&self) -> bool {
+        *self.incarnation.borrow() > 0
     }
 
     pub(crate) fn member(&self, status: MemberStatus) -> Member {
@@ -72,13 +72,13 @@ impl Server {
             bootstrapped: false,
             tags: [("role".to_owned(), "consul".to_owned())].into(),
             status,
-            generation: *self.life.borrow() + 1,
+            generation: *self.incarnation.borrow() + 1,
             raft: self.number,
         }
     }
 
-    /// What the pool says from now on.
-    pub(crate) fn tell(&self, members: &MemberList) {
+    /// Sets the cluster membership that this server sees.
+    pub(crate) fn publish_members(&self, members: &MemberList) {
         self.members.send_replace(Arc::clone(members));
     }
 
@@ -100,23 +100,23 @@ impl Server {
                 Ok(())
             }
             Err(error) => {
-                self.end(world, End::Kill, 0).await;
+                self.crash(world, Crash::Kill, 0).await;
                 tasks.stop(Duration::ZERO).await;
                 Err(error)
             }
         }
     }
 
-    /// Ends the process: from here on nothing of it reaches a disk or the network. Of the writes
-    /// of the database since its last flush the first `kept` in a thousand stay.
-    pub(crate) async fn end(&mut self, world: &'static World, end: End, kept: usize) {
+    /// Crashes the process, so that it can no longer reach the disk or the network. Of the
+    /// database's writes since its last flush, the first `kept` thousandths survive.
+    pub(crate) async fn crash(&mut self, world: &'static World, crash: Crash, kept: usize) {
         world.net.end(self.number);
-        match end {
-            End::Kill => world.disk.kill(&self.dir),
-            End::Power(sectors) => world.disk.cut(&self.dir, sectors),
+        match crash {
+            Crash::Kill => world.disk.kill(&self.dir),
+            Crash::Power(sectors) => world.disk.cut(&self.dir, sectors),
         }
         portolan::store::cut_power(&self.dir, |writes| writes * kept / 1000);
-        self.life.send_modify(|life| *life += 1);
+        self.incarnation.send_modify(|incarnation| *incarnation += 1);
         if let Some(process) = self.process.take() {
             process.tasks.stop(Duration::ZERO).await;
             process.replica.halt().await;

@@ -1,12 +1,12 @@
-//! Lookups in the catalog against registrations.
+//! Checks catalog lookups against registrations.
 //!
-//! Rule: what a lookup at a linearizable level shows was the state of the service at one moment
-//! between its call and its return, as far as real time bounds when each registration took
-//! effect. Stale lookups show only what was registered. When all is quiet for the bound, all
-//! lookups of all nodes show the same.
+//! A linearizable lookup must return the state of the service at some moment between its invocation
+//! and completion, as far as real time bounds when each registration took effect. A stale lookup
+//! may only return instances that were registered. Once there have been no changes or faults for
+//! the convergence bound, all nodes must return the same result.
 //!
-//! Sources: Herlihy & Wing (1990); Gibbons & Korach (1997) for registers whose writes can be told
-//! apart; the convergence phase of openraft's and TigerBeetle's tests.
+//! Sources: Herlihy & Wing (1990); Gibbons & Korach (1997) for registers with distinguishable
+//! writes; the convergence phase of openraft's and TigerBeetle's tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,94 +15,96 @@ use super::report::Findings;
 use super::verdict::Verdict;
 use crate::history::{Action, Instance, Level, Op};
 
-/// What is promised.
+/// The guarantees to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Levels whose lookups must be linearizable.
+    /// The levels at which lookups must be linearizable.
     pub linearizable: Vec<Level>,
-    /// How long after the last change (and `quiet`) all nodes must show the same, in
-    /// nanoseconds.
+    /// How soon after the last change and the last fault all nodes must agree, in nanoseconds.
     pub bound: u64,
-    /// When the last fault had ended, in nanoseconds.
-    pub quiet: u64,
-    /// How many nodes must have been looked at after that, else the verdict is unknown.
+    /// The time at which the last fault ended, in nanoseconds.
+    pub faults_ended: u64,
+    /// The number of nodes that must be read after convergence. With fewer, the verdict is unknown.
     pub nodes: usize,
 }
 
 impl Default for Options {
-    /// Default and strong lookups; five seconds; no faults; no node must have been looked at.
+    /// Checks default and strong lookups with a bound of five seconds. It assumes no faults and
+    /// requires no final reads.
     fn default() -> Self {
         Self {
             linearizable: vec![Level::Default, Level::Strong],
             bound: 5_000_000_000,
-            quiet: 0,
+            faults_ended: 0,
             nodes: 0,
         }
     }
 }
 
-/// Judges [`Action::Lookup`]. Whether an instance passes its checks is not compared. Without any
-/// lookup the verdict is [`Verdict::Unknown`].
+/// Checks [`Action::Lookup`], ignoring the health of instances. Returns [`Verdict::Unknown`] if
+/// there is no lookup.
 pub fn check(ops: &[Op], options: &Options) -> Verdict {
     let mut findings = Findings::new(ops);
     let services = services(ops);
     let empty = Service::default();
-    let mut judged = 0;
+    let mut checked = 0;
     let mut nodes = BTreeSet::new();
     let mut last: BTreeMap<&str, (usize, Vec<&Instance>)> = BTreeMap::new();
-    for (at, op) in ops.iter().enumerate() {
-        let (Action::Lookup { service: name, level }, Some(shown)) = (&op.action, instances(op))
+    for (op_index, op) in ops.iter().enumerate() {
+        let (Action::Lookup { service: name, level }, Some(observed)) = (&op.action, instances(op))
         else {
             continue;
         };
-        judged += 1;
+        checked += 1;
         let service = services.get(name.as_str()).unwrap_or(&empty);
-        let current = options.linearizable.contains(level);
-        moment(op, at, (service, current), shown, &mut findings);
-        let quiet = service.last_change.max(options.quiet).saturating_add(options.bound);
-        if op.called > quiet {
+        let is_linearizable = options.linearizable.contains(level);
+        check_lookup(op, op_index, (service, is_linearizable), observed, &mut findings);
+        let converged_at =
+            service.last_change.max(options.faults_ended).saturating_add(options.bound);
+        if op.invoked > converged_at {
             nodes.insert(op.node);
-            let mut sorted: Vec<&Instance> = shown.iter().collect();
+            let mut sorted: Vec<&Instance> = observed.iter().collect();
             sorted.sort_unstable();
-            let first = last.entry(name).or_insert_with(|| (at, sorted.clone()));
+            let first = last.entry(name).or_insert_with(|| (op_index, sorted.clone()));
             if first.1 != sorted {
-                let what = format!("nodes show {name} differently after all was quiet");
-                findings.say(what, &[first.0, at]);
+                let message = format!("nodes disagree about {name} after the convergence bound");
+                findings.add(message, &[first.0, op_index]);
             }
         }
     }
-    match findings.verdict(judged) {
+    match findings.verdict(checked) {
         Verdict::Valid if nodes.len() < options.nodes => {
-            let why =
-                format!("{} nodes were looked at in the end, not {}", nodes.len(), options.nodes);
-            Verdict::Unknown { why }
+            let reason =
+                format!("the final reads cover {} nodes, expected {}", nodes.len(), options.nodes);
+            Verdict::Unknown { reason }
         }
         verdict => verdict,
     }
 }
 
-fn moment(
+fn check_lookup(
     op: &Op,
-    at: usize,
-    (service, current): (&Service<'_>, bool),
-    shown: &[Instance],
+    op_index: usize,
+    (service, is_linearizable): (&Service<'_>, bool),
+    observed: &[Instance],
     findings: &mut Findings<'_>,
 ) {
     let mut ports = BTreeSet::new();
-    for instance in shown {
-        if service.registered(instance.port).is_none() {
-            let what = format!("port {} is shown, which nobody registered", instance.port);
-            return findings.say(what, &[at]);
+    for instance in observed {
+        if service.registration(instance.port).is_none() {
+            let message = format!("port {} was returned but never registered", instance.port);
+            return findings.add(message, &[op_index]);
         }
         if !ports.insert(instance.port) {
-            return findings.say(format!("port {} is shown twice", instance.port), &[at]);
+            return findings.add(format!("port {} was returned twice", instance.port), &[op_index]);
         }
     }
-    let from = if current { op.called } else { 0 };
-    if service.moments(shown, (from, op.returned), true).is_empty() {
-        let mut places = service.writes_before(op.returned);
-        places.push(at);
-        let when = if current { "while it was asked for" } else { "before" };
-        findings.say(format!("the service was never as it is shown {when}"), &places);
+    let from = if is_linearizable { op.invoked } else { 0 };
+    if service.matching_intervals(observed, (from, op.completed), true).is_empty() {
+        let mut op_indexes = service.writes_before(op.completed);
+        op_indexes.push(op_index);
+        let when =
+            if is_linearizable { "during the lookup" } else { "before the lookup completed" };
+        findings.add(format!("the service never had the returned state {when}"), &op_indexes);
     }
 }

@@ -1,8 +1,8 @@
-//! DNS answers against registrations.
+//! Checks DNS answers against registrations.
 //!
-//! Rule: an answer shows the passing instances of the service as they were at one moment that is
-//! not older than the bound before the query, and not later than the answer. A name is never
-//! empty or unknown while some instance passed through all of that time.
+//! An answer must contain the service's passing instances at one moment. That moment lies between
+//! the staleness bound before the query and the answer. If some instance was passing for that whole
+//! time, the answer must not be empty or report an unknown name.
 //!
 //! Sources: Consul's `max_stale` for DNS; RFC 8767 on serving stale data; atomic registers with
 //! bounded staleness (Golab, Li & Shah, 2011).
@@ -14,51 +14,53 @@ use super::report::Findings;
 use super::verdict::Verdict;
 use crate::history::{Action, Op};
 
-/// What is promised.
+/// The guarantees to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How old an answer may be, in nanoseconds.
+    /// The maximum staleness of an answer, in nanoseconds.
     pub bound: u64,
-    /// Whether an answer shows all instances. UDP answers may be cut short.
+    /// Whether an answer must contain all instances. UDP answers may be truncated.
     pub complete: bool,
 }
 
 impl Default for Options {
-    /// Five seconds, complete.
+    /// Requires complete answers that are at most five seconds old.
     fn default() -> Self {
         Self { bound: 5_000_000_000, complete: true }
     }
 }
 
-/// Judges [`Action::Resolve`]; a name that does not exist is an answer without instances.
-/// Without any answer the verdict is [`Verdict::Unknown`].
+/// Checks [`Action::Resolve`]. An unknown name counts as an answer without instances. Returns
+/// [`Verdict::Unknown`] if there is no answer.
 pub fn check(ops: &[Op], options: &Options) -> Verdict {
     let mut findings = Findings::new(ops);
     let services = services(ops);
     let empty = Service::default();
-    let mut judged = 0;
-    for (at, op) in ops.iter().enumerate() {
-        let (Action::Resolve { service: name }, Some(shown)) = (&op.action, instances(op)) else {
+    let mut checked = 0;
+    for (op_index, op) in ops.iter().enumerate() {
+        let (Action::Resolve { service: name }, Some(observed)) = (&op.action, instances(op))
+        else {
             continue;
         };
-        judged += 1;
+        checked += 1;
         let service = services.get(name.as_str()).unwrap_or(&empty);
-        let window = (op.called.saturating_sub(options.bound), op.returned);
-        let ports: BTreeSet<u16> = shown.iter().map(|instance| instance.port).collect();
-        let what = if let Some(port) = ports.iter().find(|p| service.registered(**p).is_none()) {
-            format!("port {port} is resolved, which nobody registered")
-        } else if ports.len() < shown.len() {
+        let window = (op.invoked.saturating_sub(options.bound), op.completed);
+        let ports: BTreeSet<u16> = observed.iter().map(|instance| instance.port).collect();
+        let message = if let Some(port) = ports.iter().find(|p| service.registration(**p).is_none())
+        {
+            format!("port {port} was resolved but never registered")
+        } else if ports.len() < observed.len() {
             "a port is resolved twice".to_owned()
-        } else if shown.is_empty() && service.never_empty(window) {
-            format!("{name} resolves to nothing, and had passing instances all the time")
-        } else if service.moments(shown, window, options.complete).is_empty() {
-            format!("{name} resolves to what the catalog was not within the bound")
+        } else if observed.is_empty() && service.always_had_instances(window) {
+            format!("{name} resolves to nothing, but always had passing instances")
+        } else if service.matching_intervals(observed, window, options.complete).is_empty() {
+            format!("{name} resolves to a state that the catalog did not have within the bound")
         } else {
             continue;
         };
-        let mut places = service.writes_before(op.returned);
-        places.push(at);
-        findings.say(what, &places);
+        let mut op_indexes = service.writes_before(op.completed);
+        op_indexes.push(op_index);
+        findings.add(message, &op_indexes);
     }
-    findings.verdict(judged)
+    findings.verdict(checked)
 }

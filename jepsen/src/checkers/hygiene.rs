@@ -1,55 +1,56 @@
-//! What the processes left behind: panics and errors in their logs, secrets, growth.
+//! Checks the processes for panics, errors and secrets in their logs, and for resource leaks.
 //!
-//! Rule: no log has a panic, an `ERROR` line that is not on the list of the allowed ones, or any
-//! of the given secrets. After a warm-up, neither memory nor descriptors of a process grow by
-//! more than is allowed from one third of the run to the last. Findings have no operations.
+//! No log may contain a panic, an `ERROR` line that isn't explicitly allowed, or one of the given
+//! secrets. After a warm-up, the memory and file descriptors of a process may grow only by a
+//! limited amount between the first and last third of the run. These findings have no operations.
 
 use super::verdict::{Finding, Verdict};
 
-/// Findings of one log that are told.
-const TOLD_MAX: usize = 100;
-/// Characters of a line that are told.
+/// The maximum number of findings reported for one log.
+const FINDINGS_MAX: usize = 100;
+/// The maximum number of characters quoted from a log line.
 const LINE_CHARS_MAX: usize = 300;
-/// Samples of one process below which nothing can be said of its growth.
+/// The minimum number of samples needed to check the growth of a process.
 const SAMPLES_MIN: usize = 12;
 
-/// What a log may hold.
+/// What a log may and may not contain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Parts of `ERROR` lines that are expected, since the run provokes them.
+    /// Substrings of `ERROR` lines that are expected, because the run provokes them.
     pub allowed: Vec<String>,
-    /// What no line may hold, at least four bytes long each; shorter ones are passed over.
+    /// Strings that no line may contain. Strings shorter than four bytes are ignored.
     pub secrets: Vec<String>,
 }
 
-/// Judges the text of one log file; `name` is told in findings. Only a line with `ERROR` as a
-/// word of its own counts as an error, so that values that hold it do not.
+/// Checks the text of one log file; `name` identifies it in findings. A line is an error only if it
+/// has `ERROR` as a whole word, so values that contain those letters don't count.
 pub fn check_log(name: &str, text: &str, options: &LogOptions) -> Verdict {
     let mut findings = Vec::new();
-    for (at, line) in text.lines().enumerate() {
+    for (line_index, line) in text.lines().enumerate() {
         let panic = line.contains("panicked at") || line.contains("has overflowed its stack");
-        let error = line.split(|sign: char| !sign.is_ascii_alphanumeric() && sign != '_');
+        let error =
+            line.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
         let error = error.into_iter().any(|word| word == "ERROR");
         let allowed = options.allowed.iter().any(|allowed| line.contains(allowed.as_str()));
         let mut secrets = options.secrets.iter().filter(|secret| secret.len() >= 4);
-        let what = if secrets.any(|secret| line.contains(secret.as_str())) {
-            format!("{name}:{}: holds a secret", at + 1)
+        let message = if secrets.any(|secret| line.contains(secret.as_str())) {
+            format!("{name}:{}: contains a secret", line_index + 1)
         } else if panic {
-            format!("{name}:{}: a panic: {}", at + 1, short(line))
+            format!("{name}:{}: a panic: {}", line_index + 1, truncate(line))
         } else if error && !allowed {
-            format!("{name}:{}: an error: {}", at + 1, short(line))
+            format!("{name}:{}: an error: {}", line_index + 1, truncate(line))
         } else {
             continue;
         };
-        findings.push(Finding { what, ops: Vec::new() });
-        if findings.len() == TOLD_MAX {
+        findings.push(Finding { message, ops: Vec::new() });
+        if findings.len() == FINDINGS_MAX {
             break;
         }
     }
     verdict(findings)
 }
 
-/// What a process used at one moment.
+/// The resource usage of a process at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
     /// Nanoseconds since the run began.
@@ -63,48 +64,48 @@ pub struct Sample {
 /// How much a process may grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrowthOptions {
-    /// Samples before this time are left out, in nanoseconds.
+    /// Samples before this time, in nanoseconds, are ignored.
     pub warm_up: u64,
-    /// Memory that it may grow by, in bytes, …
+    /// The allowed memory growth in bytes.
     pub memory: u64,
-    /// … and in hundredths of what it had: the larger of both counts.
+    /// The allowed memory growth in percent. The larger of the two limits applies.
     pub memory_percent: u64,
-    /// Descriptors that it may grow by.
+    /// The allowed growth in file descriptors.
     pub descriptors: u64,
 }
 
 impl Default for GrowthOptions {
-    /// Ten seconds; 64 MiB or a half; 64 descriptors.
+    /// Allows 64 MiB or 50 % more memory and 64 more descriptors, after a warm-up of ten seconds.
     fn default() -> Self {
         Self { warm_up: 10_000_000_000, memory: 64 << 20, memory_percent: 50, descriptors: 64 }
     }
 }
 
-/// Judges the samples of one process between two of its starts: the median of the first third
-/// against that of the last. Too few samples give [`Verdict::Unknown`].
+/// Checks the samples of one process, taken without a restart in between. It compares the medians
+/// of the first and last third. Returns [`Verdict::Unknown`] if there are too few samples.
 pub fn check_growth(name: &str, samples: &[Sample], options: &GrowthOptions) -> Verdict {
     let mut samples: Vec<Sample> =
         samples.iter().copied().filter(|sample| sample.time >= options.warm_up).collect();
     samples.sort_by_key(|sample| sample.time);
     if samples.len() < SAMPLES_MIN {
-        let why = format!("{name} has {} samples after its warm-up", samples.len());
-        return Verdict::Unknown { why };
+        let reason = format!("{name} has {} samples after its warm-up", samples.len());
+        return Verdict::Unknown { reason };
     }
     let third = samples.len() / 3;
     let (first, last) = (&samples[..third], &samples[samples.len() - third..]);
     let mut findings = Vec::new();
-    let mut say = |what, (before, after), most| {
-        if after > before + most {
-            let what = format!("{name} grew from {before} to {after} {what}");
-            findings.push(Finding { what, ops: Vec::new() });
+    let mut check = |unit, (before, after), max_growth| {
+        if after > before + max_growth {
+            let message = format!("{name} grew from {before} to {after} {unit}");
+            findings.push(Finding { message, ops: Vec::new() });
         }
     };
     let memory = |part: &[Sample]| median(part.iter().map(|sample| sample.memory).collect());
     let (before, after) = (memory(first), memory(last));
-    let most = options.memory.max(before / 100 * options.memory_percent);
-    say("bytes of memory", (before, after), most);
+    let max_growth = options.memory.max(before / 100 * options.memory_percent);
+    check("bytes of memory", (before, after), max_growth);
     let open = |part: &[Sample]| median(part.iter().map(|sample| sample.descriptors).collect());
-    say("descriptors", (open(first), open(last)), options.descriptors);
+    check("descriptors", (open(first), open(last)), options.descriptors);
     verdict(findings)
 }
 
@@ -117,6 +118,6 @@ fn median(mut values: Vec<u64>) -> u64 {
     values.get(values.len() / 2).copied().unwrap_or(0)
 }
 
-fn short(line: &str) -> String {
+fn truncate(line: &str) -> String {
     line.chars().take(LINE_CHARS_MAX).collect()
 }

@@ -1,13 +1,13 @@
-//! Locks with fencing tokens, and without.
+//! Checks locks with and without fencing tokens.
 //!
-//! Rule: the token of each new holder is higher than that of every holder who had his before it
-//! was asked for, and no two sessions get the same. The resource takes no token after it took a
-//! higher one, and refuses none without having been shown a higher one. A token that is used was
-//! handed out before.
+//! A new holder's token must be higher than every token issued before its request, and no two
+//! sessions may get the same token. The resource must reject a token after it has accepted a higher
+//! one, and may reject a token only if it has received a higher one. Every token that is used must
+//! have been issued before.
 //!
-//! Uses without a token are the negative control: two of different sessions that the resource
-//! took and that overlap are reported. A lock service cannot prevent them where a holder may be
-//! paused; a run that pauses holders and does not see them has not tested anything.
+//! Unfenced uses are the negative control: the checker reports accepted uses by different sessions
+//! that overlap. No lock service can prevent them if a holder can be paused. A run that pauses
+//! holders and finds no overlap has therefore tested nothing.
 //!
 //! Sources: Kleppmann, How to do distributed locking (2016); Jepsen's etcd 3.4.3 analysis.
 
@@ -17,64 +17,64 @@ use super::report::Findings;
 use super::verdict::Verdict;
 use crate::history::{Action, Answer, Op, Outcome};
 
-/// What is judged.
+/// Selects the uses to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Whether uses without a token are judged too.
+    /// Whether uses without a token are checked too.
     pub unfenced: bool,
 }
 
 impl Default for Options {
-    /// All uses.
+    /// Checks all uses.
     fn default() -> Self {
         Self { unfenced: true }
     }
 }
 
-/// One answer that carries a token.
+/// An operation and its fencing token.
 #[derive(Clone, Copy)]
-struct Shown {
-    at: usize,
+struct TokenOp {
+    op_index: usize,
     token: u64,
 }
 
 #[derive(Default)]
 struct Lock<'a> {
-    holders: Vec<(Shown, &'a str)>,
-    accepted: Vec<Shown>,
-    rejected: Vec<Shown>,
-    /// Uses that may have reached the resource.
-    tried: Vec<Shown>,
+    holders: Vec<(TokenOp, &'a str)>,
+    accepted: Vec<TokenOp>,
+    rejected: Vec<TokenOp>,
+    /// The uses that may have reached the resource.
+    attempted: Vec<TokenOp>,
     unfenced: Vec<(usize, &'a str)>,
-    /// Whether somebody may have got a token that no answer shows.
+    /// Whether an acquire had an unknown outcome, so that a token may be missing from the history.
     unknown: bool,
 }
 
-/// Judges [`Action::Acquire`], [`Action::Use`] and [`Action::UseUnfenced`]. Without any use of
-/// the resource that was answered the verdict is [`Verdict::Unknown`].
+/// Checks [`Action::Acquire`], [`Action::Use`] and [`Action::UseUnfenced`]. Returns
+/// [`Verdict::Unknown`] if no use of the resource completed.
 pub fn check(ops: &[Op], options: &Options) -> Verdict {
     let mut findings = Findings::new(ops);
-    let mut judged = 0;
-    for lock in gather(ops, options).values() {
-        judged += lock.accepted.len() + lock.rejected.len() + lock.unfenced.len();
-        lock.tokens_grow(ops, &mut findings);
-        lock.handed_out(ops, &mut findings);
-        lock.resource_keeps_order(ops, &mut findings);
-        lock.refused_for_a_reason(ops, &mut findings);
-        lock.no_overlap(ops, &mut findings);
+    let mut checked = 0;
+    for lock in collect(ops, options).values() {
+        checked += lock.accepted.len() + lock.rejected.len() + lock.unfenced.len();
+        lock.check_tokens_increase(ops, &mut findings);
+        lock.check_tokens_were_issued(ops, &mut findings);
+        lock.check_stale_tokens_rejected(ops, &mut findings);
+        lock.check_rejections(ops, &mut findings);
+        lock.check_no_overlap(ops, &mut findings);
     }
-    findings.verdict(judged)
+    findings.verdict(checked)
 }
 
-fn gather<'a>(ops: &'a [Op], options: &Options) -> BTreeMap<&'a str, Lock<'a>> {
+fn collect<'a>(ops: &'a [Op], options: &Options) -> BTreeMap<&'a str, Lock<'a>> {
     let mut locks: BTreeMap<&str, Lock<'_>> = BTreeMap::new();
-    for (at, op) in ops.iter().enumerate() {
+    for (op_index, op) in ops.iter().enumerate() {
         match (&op.action, &op.outcome) {
             (
                 Action::Acquire { key, session },
-                Outcome::Done(Answer::Held { token: Some(token) }),
+                Outcome::Ok(Answer::Acquired { token: Some(token) }),
             ) => {
-                let holder = (Shown { at, token: *token }, session.as_str());
+                let holder = (TokenOp { op_index, token: *token }, session.as_str());
                 locks.entry(key).or_default().holders.push(holder);
             }
             (Action::Acquire { key, .. }, Outcome::Unknown { .. }) => {
@@ -82,19 +82,21 @@ fn gather<'a>(ops: &'a [Op], options: &Options) -> BTreeMap<&'a str, Lock<'a>> {
             }
             (Action::Use { key, token }, outcome) => {
                 let lock = locks.entry(key).or_default();
-                let shown = Shown { at, token: *token };
+                let token_op = TokenOp { op_index, token: *token };
                 match outcome {
-                    Outcome::Done(Answer::Taken { accepted: true }) => lock.accepted.push(shown),
-                    Outcome::Done(_) => lock.rejected.push(shown),
-                    Outcome::NotDone { .. } => continue,
+                    Outcome::Ok(Answer::Used { accepted: true }) => lock.accepted.push(token_op),
+                    Outcome::Ok(_) => lock.rejected.push(token_op),
+                    Outcome::Failed { .. } => continue,
                     Outcome::Unknown { .. } => {}
                 }
-                lock.tried.push(shown);
+                lock.attempted.push(token_op);
             }
             (
                 Action::UseUnfenced { key, session },
-                Outcome::Done(Answer::Taken { accepted: true }),
-            ) if options.unfenced => locks.entry(key).or_default().unfenced.push((at, session)),
+                Outcome::Ok(Answer::Used { accepted: true }),
+            ) if options.unfenced => {
+                locks.entry(key).or_default().unfenced.push((op_index, session));
+            }
             _ => {}
         }
     }
@@ -102,100 +104,107 @@ fn gather<'a>(ops: &'a [Op], options: &Options) -> BTreeMap<&'a str, Lock<'a>> {
 }
 
 impl Lock<'_> {
-    fn tokens_grow(&self, ops: &[Op], findings: &mut Findings<'_>) {
+    fn check_tokens_increase(&self, ops: &[Op], findings: &mut Findings<'_>) {
         let mut owners: BTreeMap<u64, (usize, &str)> = BTreeMap::new();
-        for (shown, session) in &self.holders {
-            let (first, owner) = owners.entry(shown.token).or_insert((shown.at, session));
+        for (token_op, session) in &self.holders {
+            let (first, owner) =
+                owners.entry(token_op.token).or_insert((token_op.op_index, session));
             if owner != session {
-                let what = format!("two sessions hold the token {}", shown.token);
-                findings.say(what, &[*first, shown.at]);
+                let message = format!("two sessions hold the token {}", token_op.token);
+                findings.add(message, &[*first, token_op.op_index]);
             }
         }
-        let all: Vec<Shown> = self.holders.iter().map(|(shown, _)| *shown).collect();
+        let all: Vec<TokenOp> = self.holders.iter().map(|(token_op, _)| *token_op).collect();
         let sessions: BTreeMap<usize, &str> =
-            self.holders.iter().map(|(shown, session)| (shown.at, *session)).collect();
-        highest_before(ops, &all, &all, |high, shown| {
-            let same = sessions[&high.at] == sessions[&shown.at] && high.token == shown.token;
-            if high.token >= shown.token && !same {
-                let what = format!("token {} came after token {}", shown.token, high.token);
-                findings.say(what, &[high.at, shown.at]);
+            self.holders.iter().map(|(token_op, session)| (token_op.op_index, *session)).collect();
+        highest_before(ops, &all, &all, |high, token_op| {
+            let same = sessions[&high.op_index] == sessions[&token_op.op_index]
+                && high.token == token_op.token;
+            if high.token >= token_op.token && !same {
+                let message = format!("token {} came after token {}", token_op.token, high.token);
+                findings.add(message, &[high.op_index, token_op.op_index]);
             }
         });
     }
 
-    fn handed_out(&self, ops: &[Op], findings: &mut Findings<'_>) {
+    fn check_tokens_were_issued(&self, ops: &[Op], findings: &mut Findings<'_>) {
         if self.unknown {
             return;
         }
         let mut first: BTreeMap<u64, usize> = BTreeMap::new();
-        for (shown, _) in &self.holders {
-            let at = first.entry(shown.token).or_insert(shown.at);
-            if ops[shown.at].called < ops[*at].called {
-                *at = shown.at;
+        for (token_op, _) in &self.holders {
+            let op_index = first.entry(token_op.token).or_insert(token_op.op_index);
+            if ops[token_op.op_index].invoked < ops[*op_index].invoked {
+                *op_index = token_op.op_index;
             }
         }
-        for shown in &self.accepted {
-            match first.get(&shown.token) {
+        for token_op in &self.accepted {
+            match first.get(&token_op.token) {
                 None => {
-                    let what = format!("token {} is used, which nobody got", shown.token);
-                    findings.say(what, &[shown.at]);
+                    let message = format!("token {} was used but never issued", token_op.token);
+                    findings.add(message, &[token_op.op_index]);
                 }
-                Some(&by) if ops[by].called > ops[shown.at].returned => {
-                    let what = format!("token {} is used before it was asked for", shown.token);
-                    findings.say(what, &[shown.at, by]);
+                Some(&acquire_op) if ops[acquire_op].invoked > ops[token_op.op_index].completed => {
+                    let message =
+                        format!("token {} was used before it was requested", token_op.token);
+                    findings.add(message, &[token_op.op_index, acquire_op]);
                 }
                 Some(_) => {}
             }
         }
     }
 
-    fn resource_keeps_order(&self, ops: &[Op], findings: &mut Findings<'_>) {
-        highest_before(ops, &self.accepted, &self.accepted, |high, shown| {
-            if high.token > shown.token {
-                let what = format!(
-                    "the resource took the stale token {} after {}",
-                    shown.token, high.token
+    fn check_stale_tokens_rejected(&self, ops: &[Op], findings: &mut Findings<'_>) {
+        highest_before(ops, &self.accepted, &self.accepted, |high, token_op| {
+            if high.token > token_op.token {
+                let message = format!(
+                    "the resource accepted the stale token {} after {}",
+                    token_op.token, high.token
                 );
-                findings.say(what, &[high.at, shown.at]);
+                findings.add(message, &[high.op_index, token_op.op_index]);
             }
         });
     }
 
-    fn refused_for_a_reason(&self, ops: &[Op], findings: &mut Findings<'_>) {
-        let mut tried: Vec<(u64, u64)> =
-            self.tried.iter().map(|shown| (ops[shown.at].called, shown.token)).collect();
-        tried.sort_unstable();
+    fn check_rejections(&self, ops: &[Op], findings: &mut Findings<'_>) {
+        let mut attempted: Vec<(u64, u64)> = self
+            .attempted
+            .iter()
+            .map(|token_op| (ops[token_op.op_index].invoked, token_op.token))
+            .collect();
+        attempted.sort_unstable();
         let mut highest = 0;
-        for (_, token) in &mut tried {
+        for (_, token) in &mut attempted {
             highest = highest.max(*token);
             *token = highest;
         }
-        for shown in &self.rejected {
-            let before = tried.partition_point(|(called, _)| *called < ops[shown.at].returned);
-            if before == 0 || tried[before - 1].1 <= shown.token {
-                let what = format!(
-                    "the resource refused the token {}, and had seen no higher one",
-                    shown.token
+        for token_op in &self.rejected {
+            let before = attempted
+                .partition_point(|(invoked, _)| *invoked < ops[token_op.op_index].completed);
+            if before == 0 || attempted[before - 1].1 <= token_op.token {
+                let message = format!(
+                    "the resource refused the token {} without having seen a higher one",
+                    token_op.token
                 );
-                findings.say(what, &[shown.at]);
+                findings.add(message, &[token_op.op_index]);
             }
         }
     }
 
-    fn no_overlap(&self, ops: &[Op], findings: &mut Findings<'_>) {
+    fn check_no_overlap(&self, ops: &[Op], findings: &mut Findings<'_>) {
         let mut uses = self.unfenced.clone();
-        uses.sort_by_key(|(at, _)| ops[*at].called);
-        // The two sessions whose uses end last are all that a later use can overlap.
+        uses.sort_by_key(|(op_index, _)| ops[*op_index].invoked);
+        // It is enough to compare later uses with the two sessions whose uses end last.
         let mut ends: Vec<(usize, &str)> = Vec::new();
-        for (at, session) in uses {
+        for (op_index, session) in uses {
             for (other, owner) in &ends {
-                if *owner != session && ops[*other].returned > ops[at].called {
-                    let what = "two sessions used the resource at once".to_owned();
-                    findings.say(what, &[*other, at]);
+                if *owner != session && ops[*other].completed > ops[op_index].invoked {
+                    let message = "two sessions used the resource at once".to_owned();
+                    findings.add(message, &[*other, op_index]);
                 }
             }
-            ends.push((at, session));
-            ends.sort_by_key(|(at, _)| std::cmp::Reverse(ops[*at].returned));
+            ends.push((op_index, session));
+            ends.sort_by_key(|(op_index, _)| std::cmp::Reverse(ops[*op_index].completed));
             let mut seen: Vec<&str> = Vec::new();
             ends.retain(|(_, owner)| {
                 !seen.contains(owner) && {
@@ -208,23 +217,30 @@ impl Lock<'_> {
     }
 }
 
-/// Calls `say` for each of `asked` with the highest token of those of `known` that had returned
-/// when it was called.
-fn highest_before(ops: &[Op], known: &[Shown], asked: &[Shown], mut say: impl FnMut(Shown, Shown)) {
+/// For each operation in `targets`, calls `visit` with the highest token in `known` that had
+/// completed before the operation was invoked.
+fn highest_before(
+    ops: &[Op],
+    known: &[TokenOp],
+    targets: &[TokenOp],
+    mut visit: impl FnMut(TokenOp, TokenOp),
+) {
     let mut known = known.to_vec();
-    known.sort_by_key(|shown| ops[shown.at].returned);
-    let mut asked = asked.to_vec();
-    asked.sort_by_key(|shown| ops[shown.at].called);
+    known.sort_by_key(|token_op| ops[token_op.op_index].completed);
+    let mut targets = targets.to_vec();
+    targets.sort_by_key(|token_op| ops[token_op.op_index].invoked);
     let mut past = known.into_iter().peekable();
-    let mut highest: Option<Shown> = None;
-    for shown in asked {
-        while let Some(done) = past.next_if(|done| ops[done.at].returned < ops[shown.at].called) {
+    let mut highest: Option<TokenOp> = None;
+    for token_op in targets {
+        while let Some(done) =
+            past.next_if(|done| ops[done.op_index].completed < ops[token_op.op_index].invoked)
+        {
             if highest.is_none_or(|high| done.token > high.token) {
                 highest = Some(done);
             }
         }
         if let Some(high) = highest {
-            say(high, shown);
+            visit(high, token_op);
         }
     }
 }

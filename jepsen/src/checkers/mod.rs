@@ -1,6 +1,7 @@
-//! Judges of histories. Each is a plain function of what the clients saw.
+//! The checkers. Each one is a pure function from a history to a verdict.
 //!
-//! Never: ask a clock, a process or the network; the same history gets the same verdict for ever.
+//! A checker never uses a clock, a process or the network, so a history always gets the same
+//! verdict.
 
 pub mod append;
 pub mod catalog;

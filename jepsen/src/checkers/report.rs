@@ -1,60 +1,62 @@
-//! Collects what a checker finds, keeps the earliest, and makes a verdict of it.
+//! Collects a checker's findings, keeps the earliest ones, and turns them into a verdict.
 
 use super::verdict::{Finding, Verdict};
 use crate::history::Op;
 
-/// Findings that a verdict shows.
-const SHOWN_MAX: usize = 100;
-/// Findings kept before the later ones are dropped: bounds the memory of a hopeless history.
-const KEPT_MAX: usize = 2_000;
+/// The maximum number of findings in a verdict.
+const REPORTED_MAX: usize = 100;
+/// Above this number, later findings are dropped. This bounds the memory for a badly broken
+/// history.
+const BUFFERED_MAX: usize = 2_000;
 
-/// What was found so far.
+/// The findings collected so far.
 pub(super) struct Findings<'a> {
     ops: &'a [Op],
-    found: Vec<Raw>,
+    found: Vec<RawFinding>,
 }
 
-/// A finding whose operations are still places in the history.
-struct Raw {
-    at: u64,
-    what: String,
+/// A finding that refers to its operations by their indexes in the history.
+struct RawFinding {
+    time: u64,
+    message: String,
     ops: Vec<usize>,
 }
 
 impl<'a> Findings<'a> {
-    /// Nothing found yet in `ops`.
+    /// Creates an empty collection for the history `ops`.
     pub(super) fn new(ops: &'a [Op]) -> Self {
         Self { ops, found: Vec::new() }
     }
 
-    /// One more thing is wrong, shown by the operations at these places.
-    pub(super) fn say(&mut self, what: String, places: &[usize]) {
-        let mut ops = places.to_vec();
-        ops.sort_unstable_by_key(|&at| (self.ops[at].called, at));
+    /// Adds a finding, with the indexes of the operations that demonstrate it.
+    pub(super) fn add(&mut self, message: String, op_indexes: &[usize]) {
+        let mut ops = op_indexes.to_vec();
+        ops.sort_unstable_by_key(|&op_index| (self.ops[op_index].invoked, op_index));
         ops.dedup();
-        let at = ops.iter().map(|&at| self.ops[at].called).max().unwrap_or(0);
-        self.found.push(Raw { at, what, ops });
-        if self.found.len() > KEPT_MAX {
-            self.found.sort_by_key(|raw| raw.at);
-            self.found.truncate(SHOWN_MAX);
+        let time = ops.iter().map(|&op_index| self.ops[op_index].invoked).max().unwrap_or(0);
+        self.found.push(RawFinding { time, message, ops });
+        if self.found.len() > BUFFERED_MAX {
+            self.found.sort_by_key(|raw| raw.time);
+            self.found.truncate(REPORTED_MAX);
         }
     }
 
-    /// The verdict, where `judged` answers were looked at: none is too few.
-    pub(super) fn verdict(mut self, judged: usize) -> Verdict {
-        if judged == 0 && self.found.is_empty() {
-            return Verdict::Unknown { why: "there was nothing to judge".to_owned() };
+    /// Returns the verdict. `checked` is the number of responses checked; without any, and without
+    /// findings, the verdict is unknown.
+    pub(super) fn verdict(mut self, checked: usize) -> Verdict {
+        if checked == 0 && self.found.is_empty() {
+            return Verdict::Unknown { reason: "there was nothing to check".to_owned() };
         }
         if self.found.is_empty() {
             return Verdict::Valid;
         }
-        self.found.sort_by_key(|raw| raw.at);
-        self.found.truncate(SHOWN_MAX);
+        self.found.sort_by_key(|raw| raw.time);
+        self.found.truncate(REPORTED_MAX);
         let ops = self.ops;
-        let whole = |raw: Raw| Finding {
-            what: raw.what,
-            ops: raw.ops.into_iter().map(|at| ops[at].clone()).collect(),
+        let resolve = |raw: RawFinding| Finding {
+            message: raw.message,
+            ops: raw.ops.into_iter().map(|op_index| ops[op_index].clone()).collect(),
         };
-        Verdict::Invalid { findings: self.found.into_iter().map(whole).collect() }
+        Verdict::Invalid { findings: self.found.into_iter().map(resolve).collect() }
     }
 }

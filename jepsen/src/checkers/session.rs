@@ -1,13 +1,16 @@
-//! Sessions and leases: they live as long as they are renewed, and not much longer.
+//! Checks that sessions and leases live as long as they are renewed, and not much longer.
 //!
-//! Rule: a session that its owner did not end is not found dead before its time to live has
-//! passed since the call of each renewal that was acknowledged. It is not found alive later than
-//! its time to live and a bound after anybody could last have renewed it. Who is dead stays
-//! dead: no renewal, look or lock succeeds that was called after the end was known. And when
-//! each session that can hold a lock is known to be gone for the bound, the lock is free.
+//! The rules are:
 //!
-//! An unknown renewal counts as one at the time at which its client gave up; the bound has to
-//! cover requests that take effect later than that.
+//! - Unless its owner destroys it, a session lives for at least its TTL after the invocation of
+//!   each acknowledged renewal.
+//! - A session is not alive later than its TTL plus a bound after its last possible renewal.
+//! - A dead session stays dead. No renewal, read or acquire succeeds if it was invoked after the
+//!   session was known to have ended.
+//! - A lock is free once all of its possible holders are known to have been dead for the bound.
+//!
+//! A renewal with an unknown outcome counts as a renewal at the time when its client gave up. The
+//! bound must cover requests that take effect later than that.
 //!
 //! Sources: Gray & Cheriton, Leases (1989); Consul's page on sessions; Jepsen's etcd 3.4.3
 //! analysis.
@@ -18,16 +21,15 @@ use super::report::Findings;
 use super::verdict::Verdict;
 use crate::history::{Action, Answer, Op, Outcome};
 
-/// What is promised.
+/// The guarantees to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long a session may outlive its time to live, and a lock its session (lock delay), in
-    /// nanoseconds.
+    /// How long a session may outlive its TTL, and a lock its session (lock delay), in nanoseconds.
     pub bound: u64,
 }
 
 impl Default for Options {
-    /// Two seconds.
+    /// Uses a bound of two seconds.
     fn default() -> Self {
         Self { bound: 2_000_000_000 }
     }
@@ -35,189 +37,205 @@ impl Default for Options {
 
 #[derive(Default)]
 struct Session {
-    /// In nanoseconds; 0: its opening was not seen.
+    /// The TTL in nanoseconds, or 0 if the history doesn't contain the session's creation.
     ttl: u64,
-    /// The opening and each acknowledged renewal.
+    /// The creation and all acknowledged renewals.
     renewed: Vec<usize>,
-    /// When it could last be renewed by what was called before a time: call, return.
+    /// The invocation and completion times of all operations that may have renewed the session.
     attempts: Vec<(u64, u64)>,
     alive: Vec<usize>,
     dead: Vec<usize>,
     ends: Vec<usize>,
-    /// From when on it was surely gone, and who shows that.
-    gone: Option<(u64, usize)>,
+    /// The time from which the session was definitely dead, and the operation that proves it.
+    dead_since: Option<(u64, usize)>,
 }
 
-/// Judges sessions and the locks that they hold. Without any answer that shows whether a session
-/// lives, the verdict is [`Verdict::Unknown`].
+/// Checks sessions and the locks that they hold. Returns [`Verdict::Unknown`] if no response
+/// reveals whether a session is alive.
 pub fn check(ops: &[Op], options: &Options) -> Verdict {
     let mut findings = Findings::new(ops);
     let mut sessions: BTreeMap<&str, Session> = BTreeMap::new();
-    for (at, op) in ops.iter().enumerate() {
-        enter(&mut sessions, at, op);
+    for (op_index, op) in ops.iter().enumerate() {
+        record_op(&mut sessions, op_index, op);
     }
-    let mut judged = 0;
+    let mut checked = 0;
     for session in sessions.values_mut() {
-        judged += session.alive.len() + session.dead.len();
+        checked += session.alive.len() + session.dead.len();
         session.attempts.sort_unstable();
-        let known = session.dead.iter().chain(session.ends.iter().filter(|&&at| done(&ops[at])));
-        session.gone = known.map(|&at| (ops[at].returned, at)).min();
-        session.not_early(ops, &mut findings);
-        session.not_late(ops, options, &mut findings);
-        session.stays_dead(ops, &mut findings);
+        let known = session
+            .dead
+            .iter()
+            .chain(session.ends.iter().filter(|&&op_index| is_ok(&ops[op_index])));
+        session.dead_since = known.map(|&op_index| (ops[op_index].completed, op_index)).min();
+        session.check_no_early_expiry(ops, &mut findings);
+        session.check_no_late_expiry(ops, options, &mut findings);
+        session.check_stays_dead(ops, &mut findings);
     }
-    locks(ops, &sessions, options, &mut findings);
-    findings.verdict(judged)
+    check_locks(ops, &sessions, options, &mut findings);
+    findings.verdict(checked)
 }
 
-fn done(op: &Op) -> bool {
-    matches!(op.outcome, Outcome::Done(_))
+fn is_ok(op: &Op) -> bool {
+    matches!(op.outcome, Outcome::Ok(_))
 }
 
-fn enter<'a>(sessions: &mut BTreeMap<&'a str, Session>, at: usize, op: &'a Op) {
+fn record_op<'a>(sessions: &mut BTreeMap<&'a str, Session>, op_index: usize, op: &'a Op) {
     match (&op.action, &op.outcome) {
-        (Action::Open { ttl }, Outcome::Done(Answer::Opened { session })) => {
+        (Action::CreateSession { ttl }, Outcome::Ok(Answer::SessionCreated { session })) => {
             let session = sessions.entry(session).or_default();
             session.ttl = ttl.saturating_mul(1_000_000);
-            session.renewed.push(at);
-            session.attempts.push((op.called, op.returned));
+            session.renewed.push(op_index);
+            session.attempts.push((op.invoked, op.completed));
         }
         (Action::Renew { session }, outcome) => {
             let session = sessions.entry(session).or_default();
             match outcome {
-                Outcome::Done(Answer::Alive { alive: true }) => {
-                    session.renewed.push(at);
-                    session.alive.push(at);
-                    session.attempts.push((op.called, op.returned));
+                Outcome::Ok(Answer::Alive { alive: true }) => {
+                    session.renewed.push(op_index);
+                    session.alive.push(op_index);
+                    session.attempts.push((op.invoked, op.completed));
                 }
-                Outcome::Done(Answer::Alive { alive: false }) => session.dead.push(at),
-                Outcome::Unknown { .. } => session.attempts.push((op.called, op.returned)),
+                Outcome::Ok(Answer::Alive { alive: false }) => session.dead.push(op_index),
+                Outcome::Unknown { .. } => session.attempts.push((op.invoked, op.completed)),
                 _ => {}
             }
         }
-        (Action::Look { session }, Outcome::Done(Answer::Alive { alive })) => {
+        (Action::SessionInfo { session }, Outcome::Ok(Answer::Alive { alive })) => {
             let session = sessions.entry(session).or_default();
-            if *alive { session.alive.push(at) } else { session.dead.push(at) }
+            if *alive { session.alive.push(op_index) } else { session.dead.push(op_index) }
         }
-        (Action::End { session }, Outcome::Done(_) | Outcome::Unknown { .. }) => {
-            sessions.entry(session).or_default().ends.push(at);
+        (Action::DestroySession { session }, Outcome::Ok(_) | Outcome::Unknown { .. }) => {
+            sessions.entry(session).or_default().ends.push(op_index);
         }
         _ => {}
     }
 }
 
 impl Session {
-    fn not_early(&self, ops: &[Op], findings: &mut Findings<'_>) {
-        let Some(&last) = self.renewed.iter().max_by_key(|&&at| ops[at].called) else { return };
-        let ended = self.ends.iter().map(|&at| ops[at].called).min().unwrap_or(u64::MAX);
-        for &at in &self.dead {
-            let lived = ops[at].returned.saturating_sub(ops[last].called);
-            if lived < self.ttl && ended > ops[at].returned {
-                let what = format!("a session of {} ns was dead after {lived} ns", self.ttl);
-                findings.say(what, &[last, at]);
+    fn check_no_early_expiry(&self, ops: &[Op], findings: &mut Findings<'_>) {
+        let Some(&last) = self.renewed.iter().max_by_key(|&&op_index| ops[op_index].invoked) else {
+            return;
+        };
+        let ended =
+            self.ends.iter().map(|&op_index| ops[op_index].invoked).min().unwrap_or(u64::MAX);
+        for &op_index in &self.dead {
+            let lived = ops[op_index].completed.saturating_sub(ops[last].invoked);
+            if lived < self.ttl && ended > ops[op_index].completed {
+                let message =
+                    format!("a session with a TTL of {} ns expired after {lived} ns", self.ttl);
+                findings.add(message, &[last, op_index]);
             }
         }
     }
 
-    fn not_late(&self, ops: &[Op], options: &Options, findings: &mut Findings<'_>) {
+    fn check_no_late_expiry(&self, ops: &[Op], options: &Options, findings: &mut Findings<'_>) {
         if self.ttl == 0 {
             return;
         }
-        for &at in &self.alive {
-            // A renewal that finds it alive is judged by those before it.
-            let before = self.attempts.partition_point(|(called, _)| *called < ops[at].called);
-            let last = self.attempts[..before].iter().map(|(_, returned)| *returned).max();
+        for &op_index in &self.alive {
+            // A successful renewal is compared only with the renewals before it.
+            let before =
+                self.attempts.partition_point(|(invoked, _)| *invoked < ops[op_index].invoked);
+            let last = self.attempts[..before].iter().map(|(_, completed)| *completed).max();
             let Some(last) = last else { continue };
-            let lived = ops[at].called.saturating_sub(last);
+            let lived = ops[op_index].invoked.saturating_sub(last);
             if lived > self.ttl.saturating_add(options.bound) {
-                let what = format!("a session of {} ns lives {lived} ns later", self.ttl);
-                findings.say(what, &[at]);
+                let message =
+                    format!("a session with a TTL of {} ns was alive after {lived} ns", self.ttl);
+                findings.add(message, &[op_index]);
             }
         }
     }
 
-    fn stays_dead(&self, ops: &[Op], findings: &mut Findings<'_>) {
-        let Some((gone, by)) = self.gone else { return };
-        for &at in self.alive.iter().filter(|&&at| ops[at].called > gone) {
-            findings.say("a session lives that was gone before".to_owned(), &[by, at]);
+    fn check_stays_dead(&self, ops: &[Op], findings: &mut Findings<'_>) {
+        let Some((dead_since, evidence_op)) = self.dead_since else { return };
+        for &op_index in self.alive.iter().filter(|&&op_index| ops[op_index].invoked > dead_since) {
+            findings
+                .add("a session was alive after it had ended".to_owned(), &[evidence_op, op_index]);
         }
     }
 }
 
-/// Who asked for a lock and may have got it, and what of that surely ended.
+/// The operations on one lock.
 #[derive(Default)]
 struct Lock<'a> {
-    /// Session, when it was asked for, when it was had (`u64::MAX`: unknown).
-    takers: Vec<(&'a str, u64, u64)>,
-    /// Session, when it was given back.
-    given: Vec<(&'a str, u64, u64)>,
+    /// The session, invocation and completion of each acquire that may have succeeded. The
+    /// completion is `u64::MAX` if the outcome is unknown.
+    acquires: Vec<(&'a str, u64, u64)>,
+    /// The session, invocation and completion of each successful release.
+    releases: Vec<(&'a str, u64, u64)>,
     denied: Vec<(&'a str, usize)>,
 }
 
-fn locks(
+fn check_locks(
     ops: &[Op],
     sessions: &BTreeMap<&str, Session>,
     options: &Options,
     findings: &mut Findings<'_>,
 ) {
     let mut locks: BTreeMap<&str, Lock<'_>> = BTreeMap::new();
-    for (at, op) in ops.iter().enumerate() {
+    for (op_index, op) in ops.iter().enumerate() {
         match (&op.action, &op.outcome) {
-            (Action::Acquire { key, session }, Outcome::Done(Answer::Held { token })) => {
+            (Action::Acquire { key, session }, Outcome::Ok(Answer::Acquired { token })) => {
                 let lock = locks.entry(key).or_default();
                 if token.is_none() {
-                    lock.denied.push((session, at));
+                    lock.denied.push((session, op_index));
                     continue;
                 }
-                lock.takers.push((session, op.called, op.returned));
-                let gone = sessions.get(session.as_str()).and_then(|session| session.gone);
-                if let Some((_, by)) = gone.filter(|(gone, _)| *gone < op.called) {
-                    findings.say("a dead session got a lock".to_owned(), &[by, at]);
+                lock.acquires.push((session, op.invoked, op.completed));
+                let dead_since =
+                    sessions.get(session.as_str()).and_then(|session| session.dead_since);
+                if let Some((_, evidence_op)) =
+                    dead_since.filter(|(dead_since, _)| *dead_since < op.invoked)
+                {
+                    findings.add("a dead session got a lock".to_owned(), &[evidence_op, op_index]);
                 }
             }
             (Action::Acquire { key, session }, Outcome::Unknown { .. }) => {
-                locks.entry(key).or_default().takers.push((session, op.called, u64::MAX));
+                locks.entry(key).or_default().acquires.push((session, op.invoked, u64::MAX));
             }
-            (Action::Release { key, session }, Outcome::Done(Answer::Written { .. })) => {
-                locks.entry(key).or_default().given.push((session, op.called, op.returned));
+            (Action::Release { key, session }, Outcome::Ok(Answer::Written { .. })) => {
+                locks.entry(key).or_default().releases.push((session, op.invoked, op.completed));
             }
             _ => {}
         }
     }
     for lock in locks.values() {
-        for (session, at) in &lock.denied {
-            if !lock.may_be_held(ops, (session, *at), sessions, options) {
-                findings.say("a lock was denied that nobody can hold".to_owned(), &[*at]);
+        for (session, op_index) in &lock.denied {
+            if !lock.may_be_held(ops, (session, *op_index), sessions, options) {
+                findings.add(
+                    "a lock was denied although it must have been free".to_owned(),
+                    &[*op_index],
+                );
             }
         }
     }
 }
 
 impl Lock<'_> {
-    /// A lock was denied: somebody must have been able to hold it.
+    /// Whether some session may have held the lock when an acquire was denied.
     fn may_be_held(
         &self,
         ops: &[Op],
-        (session, at): (&str, usize),
+        (session, op_index): (&str, usize),
         sessions: &BTreeMap<&str, Session>,
         options: &Options,
     ) -> bool {
-        let op = &ops[at];
-        let past = |time: u64| time.saturating_add(options.bound) < op.called;
+        let op = &ops[op_index];
+        let past = |time: u64| time.saturating_add(options.bound) < op.invoked;
         let dead = |name: &str| {
-            let gone = sessions.get(name).and_then(|session| session.gone);
-            gone.is_some_and(|(gone, _)| past(gone))
+            let dead_since = sessions.get(name).and_then(|session| session.dead_since);
+            dead_since.is_some_and(|(dead_since, _)| past(dead_since))
         };
         if dead(session) {
             return true;
         }
-        let holds = |(taker, called, returned): &(&str, u64, u64)| {
-            let given = self
-                .given
-                .iter()
-                .any(|(giver, began, ended)| giver == taker && *began > *returned && past(*ended));
-            *called < op.returned && !given && !dead(taker)
+        let holds = |(holder, invoked, completed): &(&str, u64, u64)| {
+            let releases = self.releases.iter().any(|(releaser, started, ended)| {
+                releaser == holder && *started > *completed && past(*ended)
+            });
+            *invoked < op.completed && !releases && !dead(holder)
         };
-        self.takers.iter().any(holds)
+        self.acquires.iter().any(holds)
     }
 }

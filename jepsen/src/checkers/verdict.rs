@@ -1,32 +1,34 @@
-//! What a checker says.
+//! The result of a checker.
 
 use serde::Serialize;
 
 use crate::history::Op;
 
-/// What a checker says of a history.
+/// A checker's verdict on a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
-    /// The history keeps what was promised.
+    /// The history satisfies the guarantees.
     Valid,
-    /// It does not: at least one finding, the earliest first, and not more than a hundred.
+    /// The history violates the guarantees.
     Invalid {
-        /// What is wrong.
+        /// Between one and a hundred violations, earliest first.
         findings: Vec<Finding>,
     },
-    /// It could not be told, or there was too little to judge. A run with this verdict has failed.
+    /// The checker could not decide, or had too little to check. Such a run counts as failed.
     Unknown {
-        /// Why not.
-        why: String,
+        /// Why the checker could not decide.
+        #[serde(rename = "why")]
+        reason: String,
     },
 }
 
-/// One thing that is wrong, with the operations that show it.
+/// One violation, with the operations that demonstrate it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What was promised and is not so, in a sentence.
-    pub what: String,
-    /// The operations that contradict each other, in the order in which they were called.
+    /// A sentence that describes the violation.
+    #[serde(rename = "what")]
+    pub message: String,
+    /// The operations that contradict each other, in invocation order.
     pub ops: Vec<Op>,
 }

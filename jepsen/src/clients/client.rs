@@ -1,79 +1,80 @@
-//! What every client does, and how a failure becomes an outcome.
+//! The client interface, and the conversion of errors into outcomes.
 
 use std::future::Future;
 use std::pin::Pin;
 
 use crate::history::{Action, Answer, Outcome, Write};
 
-use super::http::Failure;
+use super::http::HttpError;
 
-/// An answer on its way.
-pub type Doing<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
+/// The future of an action's outcome.
+pub type OutcomeFuture<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 
-/// One client of one node: it does one action at a time, on one connection.
+/// A client of one node. It performs one action at a time on one connection.
 pub trait Client: Send {
-    /// Does this and says what was learned, within the client's limit of time.
-    fn act<'a>(&'a mut self, action: &'a Action) -> Doing<'a>;
+    /// Performs an action and returns its outcome within the client's timeout.
+    fn act<'a>(&'a mut self, action: &'a Action) -> OutcomeFuture<'a>;
 }
 
-/// What an action comes to, one step of it: the answer, or why there is none.
-pub(crate) enum Trouble {
-    /// Surely not done.
-    NotDone(String),
-    /// Perhaps done.
+/// The reason why an action, or one step of it, has no answer.
+pub(crate) enum ClientError {
+    /// The action definitely did not take effect.
+    Failed(String),
+    /// The action may have taken effect.
     Unknown(String),
 }
 
-impl From<Failure> for Trouble {
-    fn from(failure: Failure) -> Self {
+impl From<HttpError> for ClientError {
+    fn from(failure: HttpError) -> Self {
         match failure {
-            Failure::NotSent(why) => Self::NotDone(why),
-            Failure::Lost(why) => Self::Unknown(why),
+            HttpError::NotSent(reason) => Self::Failed(reason),
+            HttpError::NoResponse(reason) => Self::Unknown(reason),
         }
     }
 }
 
-/// The outcome of an action; one that only reads is never unknown.
-pub(crate) fn outcome(action: &Action, done: Result<Answer, Trouble>) -> Outcome {
-    match done {
-        Ok(answer) => Outcome::Done(answer),
-        Err(Trouble::NotDone(why)) => Outcome::NotDone { why },
-        Err(Trouble::Unknown(why)) if action.only_reads() => Outcome::NotDone { why },
-        Err(Trouble::Unknown(why)) => Outcome::Unknown { why },
+/// Converts an action's result into an outcome. A read-only action is never unknown.
+pub(crate) fn outcome(action: &Action, result: Result<Answer, ClientError>) -> Outcome {
+    match result {
+        Ok(answer) => Outcome::Ok(answer),
+        Err(ClientError::Failed(reason)) => Outcome::Failed { reason },
+        Err(ClientError::Unknown(reason)) if action.is_read_only() => Outcome::Failed { reason },
+        Err(ClientError::Unknown(reason)) => Outcome::Unknown { reason },
     }
 }
 
-/// What goes wrong before anything is written leaves everything as it was.
-pub(crate) fn not_begun(trouble: Trouble) -> Trouble {
-    match trouble {
-        Trouble::NotDone(why) | Trouble::Unknown(why) => Trouble::NotDone(why),
+/// Marks an error as a definite failure, because it happened before anything was written.
+pub(crate) fn failed_before_write(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Failed(reason) | ClientError::Unknown(reason) => ClientError::Failed(reason),
     }
 }
 
-/// An action that a system has no words for.
-pub(crate) fn foreign(action: &Action) -> Trouble {
-    Trouble::NotDone(format!("this door cannot do {action:?}"))
+/// Returns the error for an action that the system doesn't support.
+pub(crate) fn unsupported(action: &Action) -> ClientError {
+    ClientError::Failed(format!("this API does not support {action:?}"))
 }
 
-/// The numbers of a list, as its value in the store: in decimals, with spaces between.
-pub(crate) fn list_text(elements: &[u64]) -> String {
+/// Formats a list as a stored value: decimal numbers separated by spaces.
+pub(crate) fn format_list(elements: &[u64]) -> String {
     elements.iter().map(u64::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The list in a value.
-pub(crate) fn list_of(text: &str) -> Vec<u64> {
-    text.split_whitespace().map(number_of).collect()
+/// Parses a stored value as a list.
+pub(crate) fn parse_list(text: &str) -> Vec<u64> {
+    text.split_whitespace().map(parse_number).collect()
 }
 
-/// The number in a value. What no client can have written becomes [`NOBODYS`].
-pub(crate) fn number_of(text: &str) -> u64 {
-    text.parse().unwrap_or(NOBODYS)
+/// Parses a stored value as a number. A value that no client can have written becomes
+/// [`PHANTOM_VALUE`].
+pub(crate) fn parse_number(text: &str) -> u64 {
+    text.parse().unwrap_or(PHANTOM_VALUE)
 }
 
-/// A value that no workload writes: the checkers take it for what it is, a phantom.
-pub const NOBODYS: u64 = u64::MAX;
+/// A value that no workload writes, so the checkers report it as a phantom.
+pub const PHANTOM_VALUE: u64 = u64::MAX;
 
-/// The one write of an action, or the writes of a transaction.
+/// Returns the writes of a write action or a transaction.
 pub(crate) fn writes_of(action: &Action) -> Option<&[Write]> {
     match action {
         Action::Write(write) => Some(std::slice::from_ref(write)),

@@ -1,4 +1,5 @@
-//! Consul's HTTP door, ours or the real one: which request an action is, and what its answer means.
+//! The client for Consul's HTTP API, which Portolan also serves. It maps actions to requests and
+//! responses to answers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -8,27 +9,27 @@ use serde_json::Value;
 
 use crate::history::{Action, Answer, Level};
 
-use super::client::{Client, Doing, Trouble, foreign, outcome};
+use super::client::{Client, ClientError, OutcomeFuture, outcome, unsupported};
 use super::dns;
 use super::http::{Connection, Response};
 
-/// The header that says which index an answer is of.
+/// The header with the index of a response.
 pub(super) const INDEX: &str = "x-consul-index";
-/// The header that says how many milliseconds ago this server heard of its leader.
+/// The header with the milliseconds since the server's last contact with the leader.
 pub(super) const LAST_CONTACT: &str = "x-consul-lastcontact";
 
-/// Texts of Consul, before which it may put others, with which a write is refused without having
-/// been proposed; the last: it had no connection to the leader to send it over.
-const SURELY_NOT: &[&str] = &[
+/// Consul's errors for a write that was rejected before it was proposed. Consul may add a prefix.
+/// The last one means that there was no connection to the leader.
+const DEFINITE_FAILURES: &[&str] = &[
     "No cluster leader",
     "No known Consul servers",
     "invalid session",
     "rpc error getting client: failed to get conn",
 ];
-/// How ours begin.
-const SURELY_NOT_OURS: &str = "not applied:";
+/// The prefix of the corresponding errors in Portolan.
+const PORTOLAN_DEFINITE_FAILURE: &str = "not applied:";
 
-/// A client of one agent's HTTP and DNS doors.
+/// A client of one agent's HTTP API and DNS server.
 #[derive(Debug)]
 pub struct ConsulClient {
     http: Connection,
@@ -36,7 +37,7 @@ pub struct ConsulClient {
 }
 
 impl ConsulClient {
-    /// A client of the agent at this address, whose actions take `limit` at most.
+    /// Creates a client of the agent at this address. Each action times out after `limit`.
     pub fn new(agent: IpAddr, limit: Duration) -> Self {
         Self {
             http: Connection::new(SocketAddr::from((agent, 8500)), limit),
@@ -44,32 +45,32 @@ impl ConsulClient {
         }
     }
 
-    /// One request; an answer that is no success becomes trouble, unless its status is `also`.
-    pub(super) async fn ask(
+    /// Sends one request. Any status other than 200 and `also_accepted` is an error.
+    pub(super) async fn request(
         &mut self,
         method: Method,
         path: &str,
         body: Vec<u8>,
-        also: StatusCode,
-    ) -> Result<Response, Trouble> {
-        let response = self.http.ask(method, path, body).await?;
-        if response.status == StatusCode::OK || response.status == also {
+        also_accepted: StatusCode,
+    ) -> Result<Response, ClientError> {
+        let response = self.http.request(method, path, body).await?;
+        if response.status == StatusCode::OK || response.status == also_accepted {
             return Ok(response);
         }
-        Err(trouble(&response))
+        Err(classify_error(&response))
     }
 
-    /// A `GET` whose success is 200.
-    pub(super) async fn get(&mut self, path: &str) -> Result<Response, Trouble> {
-        self.ask(Method::GET, path, Vec::new(), StatusCode::OK).await
+    /// Sends a `GET` request and expects status 200.
+    pub(super) async fn get(&mut self, path: &str) -> Result<Response, ClientError> {
+        self.request(Method::GET, path, Vec::new(), StatusCode::OK).await
     }
 
-    /// A `PUT` of JSON whose success is 200.
-    pub(super) async fn put(&mut self, path: &str, body: &Value) -> Result<Response, Trouble> {
-        self.ask(Method::PUT, path, body.to_string().into_bytes(), StatusCode::OK).await
+    /// Sends a `PUT` request with a JSON body and expects status 200.
+    pub(super) async fn put(&mut self, path: &str, body: &Value) -> Result<Response, ClientError> {
+        self.request(Method::PUT, path, body.to_string().into_bytes(), StatusCode::OK).await
     }
 
-    async fn perform(&mut self, action: &Action) -> Result<Answer, Trouble> {
+    async fn perform(&mut self, action: &Action) -> Result<Answer, ClientError> {
         match action {
             Action::Write(_) | Action::Transaction { .. } => self.write(action).await,
             Action::Read { key, level } => self.read(key, *level).await,
@@ -78,42 +79,42 @@ impl ConsulClient {
             Action::Append { key, element } => self.append(key, *element).await,
             Action::List { key, level } => self.list(key, *level).await,
             Action::Lists { steps } => self.lists(steps).await,
-            Action::Open { ttl } => self.open_session(*ttl).await,
+            Action::CreateSession { ttl } => self.create_session(*ttl).await,
             Action::Renew { session } => self.renew_session(session).await,
-            Action::End { session } => self.end_session(session).await,
-            Action::Look { session } => self.look_at_session(session).await,
+            Action::DestroySession { session } => self.destroy_session(session).await,
+            Action::SessionInfo { session } => self.session_info(session).await,
             Action::Acquire { key, session } => self.acquire(key, session).await,
             Action::Release { key, session } => self.release(key, session).await,
             Action::Register { service, instance } => self.register(service, instance).await,
             Action::Deregister { node, id, .. } => self.deregister(node, id).await,
             Action::Lookup { service, level } => self.lookup(service, *level).await,
-            Action::Resolve { service } => {
-                dns::resolve(self.dns, service, self.http.limit()).await.map_err(Trouble::NotDone)
-            }
+            Action::Resolve { service } => dns::resolve(self.dns, service, self.http.limit())
+                .await
+                .map_err(ClientError::Failed),
             Action::Members { level } => self.members(*level).await,
-            Action::Use { .. } | Action::UseUnfenced { .. } => Err(foreign(action)),
+            Action::Use { .. } | Action::UseUnfenced { .. } => Err(unsupported(action)),
         }
     }
 }
 
 impl Client for ConsulClient {
-    fn act<'a>(&'a mut self, action: &'a Action) -> Doing<'a> {
+    fn act<'a>(&'a mut self, action: &'a Action) -> OutcomeFuture<'a> {
         Box::pin(async move { outcome(action, self.perform(action).await) })
     }
 }
 
-/// What a failed request comes to: 4xx is refused before anything is done.
-fn trouble(response: &Response) -> Trouble {
-    let words = response.words();
-    let text = words.split_once(": ").map_or("", |(_, text)| text);
-    let surely_not = response.status.is_client_error()
-        || text.starts_with(SURELY_NOT_OURS)
-        || SURELY_NOT.iter().any(|sign| text.contains(sign));
-    if surely_not { Trouble::NotDone(words) } else { Trouble::Unknown(words) }
+/// Classifies an error response. A 4xx status means that the request was rejected without effect.
+fn classify_error(response: &Response) -> ClientError {
+    let summary = response.summary();
+    let text = summary.split_once(": ").map_or("", |(_, text)| text);
+    let is_definite = response.status.is_client_error()
+        || text.starts_with(PORTOLAN_DEFINITE_FAILURE)
+        || DEFINITE_FAILURES.iter().any(|pattern| text.contains(pattern));
+    if is_definite { ClientError::Failed(summary) } else { ClientError::Unknown(summary) }
 }
 
-/// The query that asks for this level.
-pub(super) fn level_word(level: Level) -> &'static str {
+/// Returns the query parameter that selects a consistency level.
+pub(super) fn level_parameter(level: Level) -> &'static str {
     match level {
         Level::Default => "",
         Level::Strong => "consistent",
@@ -121,14 +122,14 @@ pub(super) fn level_word(level: Level) -> &'static str {
     }
 }
 
-/// An answer that does not look as it should. The request may have been done all the same.
-pub(super) fn strange(what: impl std::fmt::Display, response: &Response) -> Trouble {
-    Trouble::Unknown(format!("{what}, in {}", response.words()))
+/// Returns the error for a malformed response. The request may still have taken effect.
+pub(super) fn malformed(problem: impl std::fmt::Display, response: &Response) -> ClientError {
+    ClientError::Unknown(format!("{problem}, in {}", response.summary()))
 }
 
-/// The JSON of an answer.
-pub(super) fn json_of(response: &Response) -> Result<Value, Trouble> {
-    response.json().map_err(|why| strange(why, response))
+/// Parses the body of a response as JSON.
+pub(super) fn parse_json(response: &Response) -> Result<Value, ClientError> {
+    response.json().map_err(|reason| malformed(reason, response))
 }
 
 #[cfg(test)]
@@ -137,26 +138,26 @@ mod tests {
     use bytes::Bytes;
     use hyper::HeaderMap;
 
-    fn surely_not_done(status: u16, text: &str) -> bool {
+    fn is_definite_failure(status: u16, text: &str) -> bool {
         let response = Response {
             status: StatusCode::from_u16(status).unwrap(),
             headers: HeaderMap::new(),
             body: Bytes::copy_from_slice(text.as_bytes()),
         };
-        matches!(trouble(&response), Trouble::NotDone(_))
+        matches!(classify_error(&response), ClientError::Failed(_))
     }
 
     #[test]
-    fn only_what_says_so_was_surely_not_done() {
-        assert!(surely_not_done(500, "No cluster leader"));
-        assert!(surely_not_done(500, "rpc error making call: No cluster leader"));
-        assert!(surely_not_done(500, "not applied: queue full"));
-        assert!(surely_not_done(429, "not applied: too many writes"));
-        assert!(surely_not_done(400, "nonsense"));
+    fn only_known_errors_are_definite_failures() {
+        assert!(is_definite_failure(500, "No cluster leader"));
+        assert!(is_definite_failure(500, "rpc error making call: No cluster leader"));
+        assert!(is_definite_failure(500, "not applied: queue full"));
+        assert!(is_definite_failure(429, "not applied: too many writes"));
+        assert!(is_definite_failure(400, "nonsense"));
         let refused = "rpc error getting client: failed to get conn: dial tcp: connection refused";
-        assert!(surely_not_done(500, refused));
-        assert!(!surely_not_done(500, "outcome unknown: not applied: perhaps"));
-        assert!(!surely_not_done(500, "leadership lost while committing log"));
-        assert!(!surely_not_done(503, ""));
+        assert!(is_definite_failure(500, refused));
+        assert!(!is_definite_failure(500, "outcome unknown: not applied: perhaps"));
+        assert!(!is_definite_failure(500, "leadership lost while committing log"));
+        assert!(!is_definite_failure(503, ""));
     }
 }

@@ -1,8 +1,8 @@
-//! Sessions and locks at Consul's door.
+//! Session and lock operations on Consul's HTTP API.
 //!
-//! A lock is taken and given back by a transaction, whose answer has the lock's count in the same
-//! step. It rises with each holder, because nobody writes these keys plainly: a plain write resets
-//! it at the real Consul.
+//! Locks are acquired and released in transactions, so the response contains the `LockIndex`
+//! atomically. It increases with each holder and serves as the fencing token. That requires that no
+//! plain write touches these keys, because in Consul a plain write resets it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,13 +11,12 @@ use serde_json::json;
 
 use crate::history::Answer;
 
-use super::client::Trouble;
-use super::consul::{ConsulClient, json_of, strange};
+use super::client::ClientError;
+use super::consul::{ConsulClient, malformed, parse_json};
 
 impl ConsulClient {
-    /// A session of its own TTL only: no check of a node ends it, and a lock that it leaves is
-    /// free at once.
-    pub(super) async fn open_session(&mut self, ttl: u64) -> Result<Answer, Trouble> {
+    /// Creates a session that depends only on its TTL. It has no node checks and no lock delay.
+    pub(super) async fn create_session(&mut self, ttl: u64) -> Result<Answer, ClientError> {
         let body = json!({
             "TTL": format!("{ttl}ms"),
             "LockDelay": "0s",
@@ -26,31 +25,35 @@ impl ConsulClient {
             "Checks": [],
         });
         let response = self.put("/v1/session/create", &body).await?;
-        let session = json_of(&response)?["ID"].as_str().map(str::to_owned);
-        let session = session.ok_or_else(|| strange("no id", &response))?;
-        Ok(Answer::Opened { session })
+        let session = parse_json(&response)?["ID"].as_str().map(str::to_owned);
+        let session = session.ok_or_else(|| malformed("no id", &response))?;
+        Ok(Answer::SessionCreated { session })
     }
 
-    pub(super) async fn renew_session(&mut self, session: &str) -> Result<Answer, Trouble> {
+    pub(super) async fn renew_session(&mut self, session: &str) -> Result<Answer, ClientError> {
         let path = format!("/v1/session/renew/{session}");
         let gone = StatusCode::NOT_FOUND;
-        let response = self.ask(Method::PUT, &path, Vec::new(), gone).await?;
+        let response = self.request(Method::PUT, &path, Vec::new(), gone).await?;
         Ok(Answer::Alive { alive: response.status != gone })
     }
 
-    pub(super) async fn end_session(&mut self, session: &str) -> Result<Answer, Trouble> {
+    pub(super) async fn destroy_session(&mut self, session: &str) -> Result<Answer, ClientError> {
         let path = format!("/v1/session/destroy/{session}");
-        self.ask(Method::PUT, &path, Vec::new(), StatusCode::OK).await?;
+        self.request(Method::PUT, &path, Vec::new(), StatusCode::OK).await?;
         Ok(Answer::Written { revision: None })
     }
 
-    pub(super) async fn look_at_session(&mut self, session: &str) -> Result<Answer, Trouble> {
+    pub(super) async fn session_info(&mut self, session: &str) -> Result<Answer, ClientError> {
         let response = self.get(&format!("/v1/session/info/{session}?consistent")).await?;
-        let found = json_of(&response)?;
+        let found = parse_json(&response)?;
         Ok(Answer::Alive { alive: found.as_array().is_some_and(|all| !all.is_empty()) })
     }
 
-    pub(super) async fn acquire(&mut self, key: &str, session: &str) -> Result<Answer, Trouble> {
+    pub(super) async fn acquire(
+        &mut self,
+        key: &str,
+        session: &str,
+    ) -> Result<Answer, ClientError> {
         let value = STANDARD.encode(session);
         let response = self
             .transaction(vec![json!({
@@ -58,14 +61,18 @@ impl ConsulClient {
             })])
             .await?;
         if response.status == StatusCode::CONFLICT {
-            return Ok(Answer::Held { token: None });
+            return Ok(Answer::Acquired { token: None });
         }
-        let token = json_of(&response)?["Results"][0]["KV"]["LockIndex"].as_u64();
-        let token = token.ok_or_else(|| strange("no LockIndex", &response))?;
-        Ok(Answer::Held { token: Some(token) })
+        let token = parse_json(&response)?["Results"][0]["KV"]["LockIndex"].as_u64();
+        let token = token.ok_or_else(|| malformed("no LockIndex", &response))?;
+        Ok(Answer::Acquired { token: Some(token) })
     }
 
-    pub(super) async fn release(&mut self, key: &str, session: &str) -> Result<Answer, Trouble> {
+    pub(super) async fn release(
+        &mut self,
+        key: &str,
+        session: &str,
+    ) -> Result<Answer, ClientError> {
         let value = STANDARD.encode("free");
         self.transact(vec![json!({
             "KV": { "Verb": "unlock", "Key": key, "Value": value, "Session": session }

@@ -1,4 +1,4 @@
-//! A service's instances over DNS: one datagram there, one back.
+//! Resolves a service's instances over DNS, with one UDP query and one response.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use tokio::time::timeout;
 
 use crate::history::{Answer, Instance};
 
-/// Room for an answer that the question offers.
+/// The maximum response size that the query advertises.
 const ANSWER_BYTES_MAX: u16 = 4096;
 
-/// Asks for the SRV records of a service. The id of an instance is not in them, and stays empty.
+/// Queries a service's SRV records. They don't contain instance ids, so the ids stay empty.
 pub(super) async fn resolve(
     server: SocketAddr,
     service: &str,
@@ -27,7 +27,7 @@ pub(super) async fn resolve(
     };
     let answer = Message::from_vec(&answer).map_err(|error| error.to_string())?;
     if answer.metadata.id != question.metadata.id {
-        return Err("the answer to another question".to_owned());
+        return Err("the response has the wrong id".to_owned());
     }
     instances(&answer)
 }
@@ -53,11 +53,11 @@ async fn exchange(server: SocketAddr, question: &[u8]) -> std::io::Result<Vec<u8
     Ok(answer)
 }
 
-/// The instances of an answer. A name that does not exist is a service without instances.
+/// Extracts the instances from a response. An unknown name counts as a service without instances.
 fn instances(answer: &Message) -> Result<Answer, String> {
     let code = answer.metadata.response_code;
     if answer.metadata.truncation {
-        return Err("a cut answer".to_owned());
+        return Err("the response is truncated".to_owned());
     }
     if code != ResponseCode::NoError && code != ResponseCode::NXDomain {
         return Err(format!("{code:?}"));

@@ -1,45 +1,45 @@
-//! A key as a door shows it, whichever door that is, and what it answers.
+//! A key-value entry that is independent of the API, and its conversions into answers.
 
 use std::collections::BTreeMap;
 
 use crate::history::Answer;
 
-use super::client::{list_of, number_of};
-use super::lists::Found;
+use super::client::{parse_list, parse_number};
+use super::lists::VersionedList;
 
-/// A key.
+/// A key with its value.
 pub(super) struct Entry {
     pub(super) key: String,
     pub(super) text: String,
-    /// The revision that last changed it.
+    /// The revision that last modified the key.
     pub(super) modified: u64,
 }
 
-/// The number in the first of these, if there is one.
+/// Returns the answer to a read of one key, which is the first entry if there is one.
 pub(super) fn value(entries: &[Entry], store: Option<u64>) -> Answer {
     match entries.first() {
         Some(Entry { text, modified, .. }) => {
-            Answer::Value { value: Some(number_of(text)), revision: *modified, store }
+            Answer::Value { value: Some(parse_number(text)), revision: *modified, store }
         }
         None => Answer::Value { value: None, revision: 0, store },
     }
 }
 
-/// The numbers in all of these.
+/// Returns the answer to a scan.
 pub(super) fn values(entries: Vec<Entry>, store: Option<u64>) -> Answer {
     let values: BTreeMap<String, (u64, u64)> = entries
         .into_iter()
-        .map(|entry| (entry.key, (number_of(&entry.text), entry.modified)))
+        .map(|entry| (entry.key, (parse_number(&entry.text), entry.modified)))
         .collect();
     Answer::Values { values, store }
 }
 
-/// The list in the first of these; empty where there is none.
-pub(super) fn list(entries: &[Entry]) -> Found {
-    entries.first().map(|entry| (list_of(&entry.text), entry.modified)).unwrap_or_default()
+/// Parses the first entry as a list. Without an entry, the list is empty.
+pub(super) fn list(entries: &[Entry]) -> VersionedList {
+    entries.first().map(|entry| (parse_list(&entry.text), entry.modified)).unwrap_or_default()
 }
 
-/// The same as an answer.
+/// Returns the answer to a list read.
 pub(super) fn elements(entries: &[Entry]) -> Answer {
     let (elements, revision) = list(entries);
     Answer::Elements { elements, revision }

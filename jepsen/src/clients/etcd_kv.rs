@@ -1,4 +1,4 @@
-//! Keys at etcd's door.
+//! Key-value operations on etcd's API.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,27 +7,27 @@ use serde_json::{Value, json};
 
 use crate::history::{Action, Answer, Condition, Level, ListStep, Write};
 
-use super::client::{Trouble, list_text, not_begun, number_of, writes_of};
+use super::client::{ClientError, failed_before_write, format_list, parse_number, writes_of};
 use super::entry::{self, Entry};
-use super::etcd::{EtcdClient, decoded, encoded, number, store_of};
-use super::lists::{self, Found};
+use super::etcd::{EtcdClient, decode, encode, number, store_revision};
+use super::lists::{self, VersionedList};
 
-/// How long a watch waits before it answers without a change.
+/// How long a watch waits for a change.
 const WATCH_WAIT: Duration = Duration::from_secs(1);
 
 impl EtcdClient {
-    pub(super) async fn write(&mut self, action: &Action) -> Result<Answer, Trouble> {
+    pub(super) async fn write(&mut self, action: &Action) -> Result<Answer, ClientError> {
         let writes = writes_of(action).unwrap_or_default();
         let compare: Vec<Value> = writes.iter().filter_map(comparison).collect();
         let success: Vec<Value> = writes.iter().map(operation).collect();
         self.transact(&json!({ "compare": compare, "success": success })).await
     }
 
-    /// One transaction: written, or refused. What changed nothing, as the deletion of a missing
-    /// key, has no revision of its own.
-    async fn transact(&mut self, body: &Value) -> Result<Answer, Trouble> {
-        let answer = self.ask("/v3/kv/txn", body).await?;
-        let store = store_of(&answer);
+    /// Runs a transaction, which is either written or refused. If it changes nothing, for example
+    /// by deleting a missing key, it has no revision of its own.
+    async fn transact(&mut self, body: &Value) -> Result<Answer, ClientError> {
+        let answer = self.request("/v3/kv/txn", body).await?;
+        let store = store_revision(&answer);
         if answer["succeeded"] != true {
             return Ok(Answer::Refused { store });
         }
@@ -39,60 +39,61 @@ impl EtcdClient {
         Ok(Answer::Written { revision: store.filter(|_| changed) })
     }
 
-    pub(super) async fn read(&mut self, key: &str, level: Level) -> Result<Answer, Trouble> {
+    pub(super) async fn read(&mut self, key: &str, level: Level) -> Result<Answer, ClientError> {
         let (entries, store) = self.range(key, None, level).await?;
         Ok(entry::value(&entries, store))
     }
 
-    pub(super) async fn scan(&mut self, prefix: &str, level: Level) -> Result<Answer, Trouble> {
-        let (entries, store) = self.range(prefix, Some(behind(prefix)), level).await?;
+    pub(super) async fn scan(&mut self, prefix: &str, level: Level) -> Result<Answer, ClientError> {
+        let (entries, store) = self.range(prefix, Some(prefix_end(prefix)), level).await?;
         Ok(entry::values(entries, store))
     }
 
-    /// The first change of a key after a revision. Without one in time, the key as it is.
-    pub(super) async fn watch(&mut self, key: &str, after: u64) -> Result<Answer, Trouble> {
+    /// Returns the first change of a key after a revision. On a timeout, it reads the current
+    /// value.
+    pub(super) async fn watch(&mut self, key: &str, after: u64) -> Result<Answer, ClientError> {
         let start = after.saturating_add(1).to_string();
-        let body = json!({ "create_request": { "key": encoded(key), "start_revision": start } });
+        let body = json!({ "create_request": { "key": encode(key), "start_revision": start } });
         let body = body.to_string().into_bytes();
-        match self.http.ask_until("/v3/watch", body, WATCH_WAIT, first_event).await? {
+        match self.http.request_until("/v3/watch", body, WATCH_WAIT, first_event).await? {
             Some(answer) => Ok(answer),
             None => self.read(key, Level::Default).await,
         }
     }
 
-    pub(super) async fn append(&mut self, key: &str, element: u64) -> Result<Answer, Trouble> {
+    pub(super) async fn append(&mut self, key: &str, element: u64) -> Result<Answer, ClientError> {
         let read = self.range(key, None, Level::Default).await;
-        let (entries, _) = read.map_err(not_begun)?;
+        let (entries, _) = read.map_err(failed_before_write)?;
         let (mut elements, revision) = entry::list(&entries);
         elements.push(element);
         self.transact(&json!({
             "compare": [unchanged(key, revision)],
-            "success": [put(key, &list_text(&elements))],
+            "success": [put(key, &format_list(&elements))],
         }))
         .await
     }
 
-    pub(super) async fn list(&mut self, key: &str, level: Level) -> Result<Answer, Trouble> {
+    pub(super) async fn list(&mut self, key: &str, level: Level) -> Result<Answer, ClientError> {
         let (entries, _) = self.range(key, None, level).await?;
         Ok(entry::elements(&entries))
     }
 
-    pub(super) async fn lists(&mut self, steps: &[ListStep]) -> Result<Answer, Trouble> {
-        let mut found: BTreeMap<String, Found> = BTreeMap::new();
+    pub(super) async fn lists(&mut self, steps: &[ListStep]) -> Result<Answer, ClientError> {
+        let mut found: BTreeMap<String, VersionedList> = BTreeMap::new();
         for key in lists::keys(steps) {
             let read = self.range(key, None, Level::Default).await;
-            let (entries, _) = read.map_err(not_begun)?;
+            let (entries, _) = read.map_err(failed_before_write)?;
             found.insert(key.to_owned(), entry::list(&entries));
         }
-        let done = lists::perform(steps, &found);
-        let same = |(key, (_, revision)): (&String, &Found)| unchanged(key, *revision);
-        let write = |(key, elements): (&String, &Vec<u64>)| put(key, &list_text(elements));
+        let effects = lists::perform(steps, &found);
+        let same = |(key, (_, revision)): (&String, &VersionedList)| unchanged(key, *revision);
+        let write = |(key, elements): (&String, &Vec<u64>)| put(key, &format_list(elements));
         let body = json!({
             "compare": found.iter().map(same).collect::<Vec<_>>(),
-            "success": done.changed.iter().map(write).collect::<Vec<_>>(),
+            "success": effects.changed.iter().map(write).collect::<Vec<_>>(),
         });
         Ok(match self.transact(&body).await? {
-            Answer::Written { revision } => Answer::Lists { reads: done.reads, revision },
+            Answer::Written { revision } => Answer::Lists { reads: effects.reads, revision },
             refused => refused,
         })
     }
@@ -102,20 +103,21 @@ impl EtcdClient {
         key: &str,
         end: Option<Vec<u8>>,
         level: Level,
-    ) -> Result<(Vec<Entry>, Option<u64>), Trouble> {
-        let mut body = json!({ "key": encoded(key), "serializable": level == Level::Stale });
+    ) -> Result<(Vec<Entry>, Option<u64>), ClientError> {
+        let mut body = json!({ "key": encode(key), "serializable": level == Level::Stale });
         if let Some(end) = end {
-            body["range_end"] = Value::String(encoded(end));
+            body["range_end"] = Value::String(encode(end));
         }
-        let answer = self.ask("/v3/kv/range", &body).await?;
+        let answer = self.request("/v3/kv/range", &body).await?;
         let all = answer["kvs"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let entries: Option<Vec<Entry>> = all.iter().map(shown).collect();
-        let entries = entries.ok_or_else(|| Trouble::Unknown(format!("no entries: {answer}")))?;
-        Ok((entries, store_of(&answer)))
+        let entries: Option<Vec<Entry>> = all.iter().map(parse_entry).collect();
+        let entries =
+            entries.ok_or_else(|| ClientError::Unknown(format!("no entries: {answer}")))?;
+        Ok((entries, store_revision(&answer)))
     }
 }
 
-/// What is written only if this holds; nothing for a write without a condition.
+/// Returns the comparison for a write's precondition, or `None` for an unconditional write.
 fn comparison(write: &Write) -> Option<Value> {
     match write.condition {
         Condition::Always => None,
@@ -124,10 +126,11 @@ fn comparison(write: &Write) -> Option<Value> {
     }
 }
 
-/// A key was last changed by this revision; 0 where it must not be there.
+/// Builds a comparison with the key's modification revision. Revision 0 means that the key is
+/// absent.
 pub(super) fn unchanged(key: &str, revision: u64) -> Value {
     json!({
-        "key": encoded(key),
+        "key": encode(key),
         "target": "MOD",
         "result": "EQUAL",
         "mod_revision": revision.to_string(),
@@ -142,24 +145,24 @@ fn operation(write: &Write) -> Value {
 }
 
 fn put(key: &str, text: &str) -> Value {
-    json!({ "request_put": { "key": encoded(key), "value": encoded(text) } })
+    json!({ "request_put": { "key": encode(key), "value": encode(text) } })
 }
 
-/// The key goes.
+/// Builds a request that deletes a key.
 pub(super) fn delete(key: &str) -> Value {
-    json!({ "request_delete_range": { "key": encoded(key) } })
+    json!({ "request_delete_range": { "key": encode(key) } })
 }
 
-fn shown(json: &Value) -> Option<Entry> {
+fn parse_entry(json: &Value) -> Option<Entry> {
     Some(Entry {
-        key: decoded(&json["key"])?,
-        text: decoded(&json["value"])?,
+        key: decode(&json["key"])?,
+        text: decode(&json["value"])?,
         modified: number(&json["mod_revision"])?,
     })
 }
 
-/// The first name behind all that begin with this: its last byte is raised.
-fn behind(prefix: &str) -> Vec<u8> {
+/// Returns the end of the key range with this prefix, by incrementing the last byte.
+fn prefix_end(prefix: &str) -> Vec<u8> {
     let mut bytes = prefix.as_bytes().to_vec();
     if let Some(last) = bytes.last_mut() {
         *last = last.saturating_add(1);
@@ -167,7 +170,7 @@ fn behind(prefix: &str) -> Vec<u8> {
     bytes
 }
 
-/// The first event in what came of a watch so far: whole lines of JSON.
+/// Returns the first event in the complete JSON lines that a watch has received so far.
 fn first_event(text: &[u8]) -> Option<Answer> {
     let mut lines =
         text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
@@ -176,9 +179,9 @@ fn first_event(text: &[u8]) -> Option<Answer> {
         let event = json["result"]["events"].as_array()?.first()?;
         let revision = number(&event["kv"]["mod_revision"])?;
         let deleted = event["type"] == "DELETE";
-        let value = decoded(&event["kv"]["value"]).filter(|_| !deleted);
+        let value = decode(&event["kv"]["value"]).filter(|_| !deleted);
         Some(Answer::Value {
-            value: value.map(|text| number_of(&text)),
+            value: value.map(|text| parse_number(&text)),
             revision: if deleted { 0 } else { revision },
             store: Some(revision),
         })
@@ -190,12 +193,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_event_of_a_watch_is_the_key_as_it_became() {
+    fn first_watch_event_gives_the_new_state() {
         let created = "{\"result\":{\"created\":true}}\n";
         let put =
             r#"{"result":{"events":[{"kv":{"key":"aw==","mod_revision":"7","value":"NDI="}}]}}"#;
         assert_eq!(first_event(created.as_bytes()), None);
-        assert_eq!(first_event(format!("{created}{put}").as_bytes()), None, "not whole yet");
+        assert_eq!(
+            first_event(format!("{created}{put}").as_bytes()),
+            None,
+            "the line is incomplete"
+        );
         assert_eq!(
             first_event(format!("{created}{put}\n").as_bytes()),
             Some(Answer::Value { value: Some(42), revision: 7, store: Some(7) })
@@ -208,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_ends_where_its_last_byte_is_raised() {
-        assert_eq!(behind("kv/"), b"kv0");
+    fn prefix_end_increments_the_last_byte() {
+        assert_eq!(prefix_end("kv/"), b"kv0");
     }
 }

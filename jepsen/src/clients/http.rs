@@ -1,7 +1,7 @@
-//! One kept HTTP/1.1 connection that knows whether a request was sent.
+//! A persistent HTTP/1.1 connection that tracks whether a request was sent.
 //!
-//! Never: a second try of a request that may have left. That would make one operation of the
-//! history into two.
+//! It never retries a request that may have been sent, because one operation in the history could
+//! then take effect twice.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,112 +18,118 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-/// Most of a text that is kept in a history.
-const WORDS_MAX: usize = 200;
+/// The maximum number of characters of a response body that a history stores.
+const SUMMARY_CHARS_MAX: usize = 200;
 
-/// Why there is no answer.
+/// The reason why a request has no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// Nothing of the request left: it was not done and never will be.
+pub(crate) enum HttpError {
+    /// No part of the request was sent, so it will never take effect.
     NotSent(String),
-    /// It left, or may have: what became of it is not known.
-    Lost(String),
+    /// The request may have been sent, so its outcome is unknown.
+    NoResponse(String),
 }
 
-/// A whole answer.
+/// A complete response.
 #[derive(Debug)]
 pub(crate) struct Response {
-    /// Its status.
+    /// The status code.
     pub(crate) status: StatusCode,
-    /// Its headers.
+    /// The headers.
     pub(crate) headers: HeaderMap,
-    /// Its body.
+    /// The body.
     pub(crate) body: Bytes,
 }
 
 impl Response {
-    /// The body as text, cut to what a history keeps.
-    pub(crate) fn words(&self) -> String {
-        let text: String = String::from_utf8_lossy(&self.body).chars().take(WORDS_MAX).collect();
+    /// Returns the status and the start of the body, for error messages in a history.
+    pub(crate) fn summary(&self) -> String {
+        let text: String =
+            String::from_utf8_lossy(&self.body).chars().take(SUMMARY_CHARS_MAX).collect();
         format!("{}: {}", self.status.as_u16(), text.trim())
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     pub(crate) fn json(&self) -> Result<Value, String> {
         serde_json::from_slice(&self.body).map_err(|error| format!("no JSON: {error}"))
     }
 
-    /// A header that holds a number.
+    /// Parses a header as a number.
     pub(crate) fn number(&self, header: &str) -> Option<u64> {
         self.headers.get(header)?.to_str().ok()?.parse().ok()
     }
 }
 
-/// A connection to one server, opened when it is needed and closed after anything went wrong.
+/// A connection to one server. It is opened on demand and closed after any error.
 #[derive(Debug)]
 pub(crate) struct Connection {
     server: SocketAddr,
     limit: Duration,
-    open: Option<Open>,
+    open: Option<OpenConnection>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenConnection {
     sender: SendRequest<Full<Bytes>>,
-    /// Moves the bytes; ends with this value.
-    _mover: JoinSet<()>,
+    /// The task that drives the connection. Dropping this value aborts it.
+    _task: JoinSet<()>,
 }
 
 impl Connection {
-    /// A connection to `server` whose exchanges take `limit` at most, connecting included.
+    /// Creates a connection to `server`. Each request times out after `limit`, including the time
+    /// to connect.
     pub(crate) fn new(server: SocketAddr, limit: Duration) -> Self {
         Self { server, limit, open: None }
     }
 
-    /// How long one exchange may take.
+    /// Returns the timeout of one request.
     pub(crate) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Sends a request and waits for the whole answer.
-    pub(crate) async fn ask(
+    /// Sends a request and waits for the complete response.
+    pub(crate) async fn request(
         &mut self,
         method: Method,
         path: &str,
         body: Vec<u8>,
-    ) -> Result<Response, Failure> {
-        let until = Instant::now() + self.limit;
-        let answer = self.send(method, path, body, until).await?;
-        let (head, body) = answer.into_parts();
-        let body = match timeout_at(until, body.collect()).await {
+    ) -> Result<Response, HttpError> {
+        let deadline = Instant::now() + self.limit;
+        let response = self.send(method, path, body, deadline).await?;
+        let (head, body) = response.into_parts();
+        let body = match timeout_at(deadline, body.collect()).await {
             Ok(Ok(body)) => body.to_bytes(),
-            Ok(Err(error)) => return Err(self.lost(&format!("the answer broke off: {error}"))),
-            Err(_) => return Err(self.lost("the answer did not end in time")),
+            Ok(Err(error)) => {
+                return Err(self.close_with_error(&format!("the response was cut short: {error}")));
+            }
+            Err(_) => return Err(self.close_with_error("the response body timed out")),
         };
         Ok(Response { status: head.status, headers: head.headers, body })
     }
 
-    /// Sends a request whose answer has no end, and collects it until `enough` finds in it what
-    /// it looks for, or `wait` has passed, which is no error: `None`. The connection ends.
-    pub(crate) async fn ask_until<T>(
+    /// Sends a request with a streaming response, and reads until `parse` returns a value. Returns
+    /// `None` if `wait` passes first. The connection is closed afterwards.
+    pub(crate) async fn request_until<T>(
         &mut self,
         path: &str,
         body: Vec<u8>,
         wait: Duration,
-        enough: impl Fn(&[u8]) -> Option<T>,
-    ) -> Result<Option<T>, Failure> {
-        let until = Instant::now() + wait;
-        let answer = self.send(Method::POST, path, body, until).await?;
-        let mut stream = answer.into_body();
+        parse: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, HttpError> {
+        let deadline = Instant::now() + wait;
+        let response = self.send(Method::POST, path, body, deadline).await?;
+        let mut stream = response.into_body();
         let mut text = BytesMut::new();
         let found = loop {
-            match timeout_at(until, stream.frame()).await {
+            match timeout_at(deadline, stream.frame()).await {
                 Err(_) => break None,
-                Ok(None) => return Err(self.lost("the stream ended")),
-                Ok(Some(Err(error))) => return Err(self.lost(&format!("the stream: {error}"))),
+                Ok(None) => return Err(self.close_with_error("the stream ended")),
+                Ok(Some(Err(error))) => {
+                    return Err(self.close_with_error(&format!("the stream: {error}")));
+                }
                 Ok(Some(Ok(frame))) => text.extend(frame.into_data().ok()),
             }
-            if let Some(found) = enough(&text) {
+            if let Some(found) = parse(&text) {
                 break Some(found);
             }
         };
@@ -136,37 +142,41 @@ impl Connection {
         method: Method,
         path: &str,
         body: Vec<u8>,
-        until: Instant,
-    ) -> Result<hyper::Response<Incoming>, Failure> {
+        deadline: Instant,
+    ) -> Result<hyper::Response<Incoming>, HttpError> {
         let request =
             Request::builder().method(method).uri(path).header(HOST, self.server.to_string());
         let request = request.body(Full::new(Bytes::from(body)));
-        let mut request = request.map_err(|error| Failure::NotSent(format!("{path}: {error}")))?;
-        // A kept connection may have ended while nobody looked: then once more, on a new one.
+        let mut request =
+            request.map_err(|error| HttpError::NotSent(format!("{path}: {error}")))?;
+        // An idle connection may have been closed. If the request wasn't sent, retry on a new one.
         loop {
             let mut open = match self.open.take() {
                 Some(open) if !open.sender.is_closed() => open,
-                Some(_) | None => self.connect(until).await?,
+                Some(_) | None => self.connect(deadline).await?,
             };
-            match timeout_at(until, open.sender.try_send_request(request)).await {
-                Ok(Ok(answer)) => {
+            match timeout_at(deadline, open.sender.try_send_request(request)).await {
+                Ok(Ok(response)) => {
                     self.open = Some(open);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Ok(Err(mut error)) => match error.take_message() {
-                    Some(unsent) if Instant::now() < until => request = unsent,
-                    Some(_) => return Err(Failure::NotSent("closed before it was sent".into())),
-                    None => return Err(Failure::Lost(format!("no answer: {}", error.error()))),
+                    Some(unsent) if Instant::now() < deadline => request = unsent,
+                    Some(_) => return Err(HttpError::NotSent("closed before it was sent".into())),
+                    None => {
+                        return Err(HttpError::NoResponse(format!("no answer: {}", error.error())));
+                    }
                 },
-                Err(_) => return Err(Failure::Lost("no answer in time".to_owned())),
+                Err(_) => return Err(HttpError::NoResponse("no answer in time".to_owned())),
             }
         }
     }
 
-    async fn connect(&self, until: Instant) -> Result<Open, Failure> {
+    async fn connect(&self, deadline: Instant) -> Result<OpenConnection, HttpError> {
         let server = self.server;
-        let not_sent = |why: String| Failure::NotSent(format!("connecting to {server}: {why}"));
-        let stream = match timeout_at(until, TcpStream::connect(server)).await {
+        let not_sent =
+            |reason: String| HttpError::NotSent(format!("connecting to {server}: {reason}"));
+        let stream = match timeout_at(deadline, TcpStream::connect(server)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(not_sent(error.to_string())),
             Err(_) => return Err(not_sent("no connection in time".to_owned())),
@@ -174,14 +184,14 @@ impl Connection {
         stream.set_nodelay(true).map_err(|error| not_sent(error.to_string()))?;
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| not_sent(error.to_string()))?;
-        let mut mover = JoinSet::new();
-        // How it ended is seen by who waits for an answer.
-        mover.spawn(async move { drop(connection.await) });
-        Ok(Open { sender, _mover: mover })
+        let mut task = JoinSet::new();
+        // The caller that waits for a response sees any connection error.
+        task.spawn(async move { drop(connection.await) });
+        Ok(OpenConnection { sender, _task: task })
     }
 
-    fn lost(&mut self, why: &str) -> Failure {
+    fn close_with_error(&mut self, reason: &str) -> HttpError {
         self.open = None;
-        Failure::Lost(why.to_owned())
+        HttpError::NoResponse(reason.to_owned())
     }
 }

@@ -1,23 +1,23 @@
-//! A transaction over lists, done by a door that has conditions only: every list is read, the
-//! steps are done here, and what came of them is written on the condition that all lists are
-//! still as they were read.
+//! Implements list transactions on an API that only has conditional writes. The client reads all
+//! lists, applies the steps locally, and writes the result on the condition that no list has
+//! changed.
 
 use std::collections::BTreeMap;
 
 use crate::history::ListStep;
 
-/// A list as it was read: its elements, and the revision that last changed it.
-pub(super) type Found = (Vec<u64>, u64);
+/// A list's elements and the revision that last modified it.
+pub(super) type VersionedList = (Vec<u64>, u64);
 
-/// What the steps saw and what they leave.
-pub(super) struct Done {
-    /// What each read saw, in the order of the steps.
+/// The results of a transaction's steps.
+pub(super) struct Effects {
+    /// The result of each read, in order.
     pub(super) reads: Vec<Vec<u64>>,
-    /// The lists that changed, as they are to become.
+    /// The new content of each modified list.
     pub(super) changed: BTreeMap<String, Vec<u64>>,
 }
 
-/// The keys of all steps, each once.
+/// Returns the distinct keys of the steps.
 pub(super) fn keys(steps: &[ListStep]) -> Vec<&str> {
     let mut keys: Vec<&str> = steps.iter().map(key).collect();
     keys.sort_unstable();
@@ -31,23 +31,23 @@ fn key(step: &ListStep) -> &str {
     }
 }
 
-/// Does the steps on the lists that were found.
-pub(super) fn perform(steps: &[ListStep], found: &BTreeMap<String, Found>) -> Done {
-    let mut done = Done { reads: Vec::new(), changed: BTreeMap::new() };
+/// Applies the steps to the lists that were read.
+pub(super) fn perform(steps: &[ListStep], found: &BTreeMap<String, VersionedList>) -> Effects {
+    let mut effects = Effects { reads: Vec::new(), changed: BTreeMap::new() };
     let before = |key: &String| found.get(key).map(|(elements, _)| elements.clone());
     for step in steps {
         match step {
             ListStep::Read { key } => {
-                let own = done.changed.get(key).cloned();
-                done.reads.push(own.or_else(|| before(key)).unwrap_or_default());
+                let own = effects.changed.get(key).cloned();
+                effects.reads.push(own.or_else(|| before(key)).unwrap_or_default());
             }
             ListStep::Append { key, element } => {
-                let list = done.changed.entry(key.clone());
+                let list = effects.changed.entry(key.clone());
                 list.or_insert_with(|| before(key).unwrap_or_default()).push(*element);
             }
         }
     }
-    done
+    effects
 }
 
 #[cfg(test)]
@@ -55,15 +55,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_shows_what_its_own_transaction_appended() {
+    fn transaction_reads_its_own_appends() {
         let append = |key: &str, element| ListStep::Append { key: key.into(), element };
         let read = |key: &str| ListStep::Read { key: key.into() };
         let steps = [read("a"), append("a", 7), read("a"), append("b", 8), read("c")];
         let found = BTreeMap::from([("a".to_owned(), (vec![1], 4))]);
-        let done = perform(&steps, &found);
+        let effects = perform(&steps, &found);
         assert_eq!(keys(&steps), ["a", "b", "c"]);
-        assert_eq!(done.reads, [vec![1], vec![1, 7], vec![]]);
+        assert_eq!(effects.reads, [vec![1], vec![1, 7], vec![]]);
         let changed = BTreeMap::from([("a".to_owned(), vec![1, 7]), ("b".to_owned(), vec![8])]);
-        assert_eq!(done.changed, changed);
+        assert_eq!(effects.changed, changed);
     }
 }

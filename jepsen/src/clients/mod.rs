@@ -1,8 +1,9 @@
-//! Clients of the doors under test: an action goes in, an honest outcome comes out.
+//! Clients for the APIs under test. A client performs an action and returns its outcome.
 //!
-//! What surely was not sent, or what the system says it did not do, is not done; everything else
-//! without an answer is unknown. Never: a retry, since one operation of the history is one request
-//! (a conditional append is two, of which only the second changes anything).
+//! An action has failed only if the request definitely wasn't sent, or if the system reports that
+//! it wasn't applied. Every other action without an answer is unknown. Clients never retry, because
+//! one operation in the history is one request. (A conditional append takes two requests, but only
+//! the second one changes anything.)
 
 mod client;
 mod consul;
@@ -17,7 +18,7 @@ mod etcd_lease;
 mod http;
 mod lists;
 
-pub use client::{Client, Doing, NOBODYS};
+pub use client::{Client, OutcomeFuture, PHANTOM_VALUE};
 pub use consul::ConsulClient;
 pub use etcd::EtcdClient;
 pub(crate) use http::Connection;

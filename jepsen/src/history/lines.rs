@@ -1,53 +1,53 @@
-//! A history on disk: one JSON object a line, in the order in which the operations ended.
+//! The file format of a history: one JSON object per line, in the order of completion.
 //!
-//! Never holds more than one line, so that a history may be larger than the memory.
+//! The reader holds only one line at a time, so a history may be larger than memory.
 
 use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 
 use super::op::Op;
 
-/// Longest line that is read, in bytes: a scan of some thousand keys.
+/// The maximum length of a line in bytes. It is enough for a scan of a few thousand keys.
 pub const LINE_BYTES_MAX: usize = 1 << 20;
 
-/// A line that is no operation.
+/// A line that can't be parsed as an operation.
 #[derive(Debug)]
 pub struct BadLine {
-    /// Which, from 1.
+    /// The line number, starting at 1.
     pub line: u64,
-    /// What is wrong with it.
-    pub why: String,
+    /// What is wrong with the line.
+    pub reason: String,
 }
 
 impl fmt::Display for BadLine {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "line {} of the history: {}", self.line, self.why)
+        write!(out, "line {} of the history: {}", self.line, self.reason)
     }
 }
 
 impl std::error::Error for BadLine {}
 
-/// The operations of a history, line by line. Empty lines are passed over.
+/// An iterator over the operations of a history file. It skips empty lines.
 pub struct Lines<R> {
-    from: R,
+    reader: R,
     line: u64,
-    ended: bool,
+    finished: bool,
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Reads from the start of `from`.
-    pub fn new(from: R) -> Self {
-        Self { from, line: 0, ended: false }
+    /// Creates an iterator that reads from `reader`.
+    pub fn new(reader: R) -> Self {
+        Self { reader, line: 0, finished: false }
     }
 
-    fn step(&mut self) -> Result<Option<Op>, String> {
+    fn read_op(&mut self) -> Result<Option<Op>, String> {
         let mut bytes = Vec::new();
         loop {
             bytes.clear();
             self.line += 1;
-            let most = LINE_BYTES_MAX as u64 + 1;
-            let read = Read::by_ref(&mut self.from)
-                .take(most)
+            let limit = LINE_BYTES_MAX as u64 + 1;
+            let read = Read::by_ref(&mut self.reader)
+                .take(limit)
                 .read_until(b'\n', &mut bytes)
                 .map_err(|error| format!("cannot be read: {error}"))?;
             if read == 0 {
@@ -60,8 +60,8 @@ impl<R: BufRead> Lines<R> {
                 continue;
             }
             let op: Op = serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;
-            if op.returned < op.called {
-                return Err(format!("returned at {}, called at {}", op.returned, op.called));
+            if op.completed < op.invoked {
+                return Err(format!("returned at {}, called at {}", op.completed, op.invoked));
             }
             return Ok(Some(op));
         }
@@ -71,14 +71,14 @@ impl<R: BufRead> Lines<R> {
 impl<R: BufRead> Iterator for Lines<R> {
     type Item = Result<Op, BadLine>;
 
-    /// After a bad line there is no other.
+    /// Returns the next operation. The iteration ends after the first bad line.
     fn next(&mut self) -> Option<Self::Item> {
-        if self.ended {
+        if self.finished {
             return None;
         }
-        let step = self.step();
-        self.ended = !matches!(step, Ok(Some(_)));
-        step.map_err(|why| BadLine { line: self.line, why }).transpose()
+        let result = self.read_op();
+        self.finished = !matches!(result, Ok(Some(_)));
+        result.map_err(|reason| BadLine { line: self.line, reason }).transpose()
     }
 }
 
@@ -86,7 +86,7 @@ impl<R: BufRead> Iterator for Lines<R> {
 ///
 /// # Errors
 ///
-/// What the writer says.
+/// Returns the writer's error.
 pub fn write_line(out: &mut impl Write, op: &Op) -> io::Result<()> {
     serde_json::to_writer(&mut *out, op)?;
     out.write_all(b"\n")

@@ -1,6 +1,6 @@
-//! What the clients saw: one record for each operation, and its forms on disk.
+//! The history of a run: one record for each client operation, and the file formats.
 //!
-//! Never: an opinion about what is right. That is the checkers' matter.
+//! This module only records what happened. The checkers decide whether it was correct.
 
 mod edn;
 mod lines;
@@ -10,4 +10,4 @@ mod register;
 pub use edn::{write_appends, write_registers};
 pub use lines::{BadLine, LINE_BYTES_MAX, Lines, write_line};
 pub use op::{Action, Answer, Condition, Instance, Level, ListStep, Op, Outcome, Write};
-pub use register::{Access, End, Step, accesses};
+pub use register::{Access, Completion, RegisterOp, accesses};

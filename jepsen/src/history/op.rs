@@ -1,75 +1,79 @@
-//! The words of a history. Every revision is the system's own: Raft's index at Portolan and
-//! Consul, the revision at etcd.
+//! The types of a history. Revisions come from the system under test: they are Raft indexes for
+//! Portolan and Consul, and revisions for etcd.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// One operation of one client, from its call to what was learned of it.
+/// One client operation, from its invocation to its completion.
 ///
-/// A client does one operation at a time. After an [`Outcome::Unknown`] it goes on under a new
-/// number, because the operation may still take effect.
+/// A client performs one operation at a time. After an [`Outcome::Unknown`] it continues under a
+/// new id, because the operation may still take effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Op {
-    /// Who asked; never used again after an unknown outcome.
+    /// The client's id (Jepsen's "process"). It is never reused after an unknown outcome.
     pub client: u32,
-    /// Which node was asked, from 0.
+    /// The node that received the request, starting at 0.
     pub node: u32,
-    /// When it was sent: nanoseconds since the run began, by one monotonic clock.
-    pub called: u64,
-    /// When the outcome was known, by the same clock; for an unknown one, when the client gave up.
-    pub returned: u64,
-    /// What was asked for.
+    /// The invocation time, in nanoseconds since the start of the run. All clients share one
+    /// monotonic clock.
+    #[serde(rename = "called")]
+    pub invoked: u64,
+    /// The completion time on the same clock. For an unknown outcome, it is the time at which the
+    /// client gave up.
+    #[serde(rename = "returned")]
+    pub completed: u64,
+    /// The request.
     pub action: Action,
-    /// What was learned.
+    /// The result.
     pub outcome: Outcome,
 }
 
-/// How fresh a read has to be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// What the system answers when nothing is said.
+    /// The system's default level.
     Default,
-    /// What the system calls its strongest: Consul's `?consistent`, etcd's linearizable range.
+    /// The system's strongest level: Consul's `?consistent`, or etcd's linearizable range.
     Strong,
-    /// What may be old: Consul's `?stale`, etcd's serializable range.
+    /// The read may return stale data: Consul's `?stale`, or etcd's serializable range.
     Stale,
 }
 
-/// What a write waits for, compared with the newest revision that changed the key.
+/// The precondition of a write. It refers to the last revision that modified the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// It happens in any case.
+    /// The write is unconditional.
     Always,
-    /// The key must not be there.
+    /// The key must not exist.
     Absent,
-    /// The key was last changed by this revision.
+    /// The key must have been last modified at this revision.
     Unchanged(u64),
 }
 
-/// A write to one key. Values are unique within a run, so that a read names its write.
+/// A write to one key. Values are unique within a run, so a value identifies its write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
     /// The key.
     pub key: String,
-    /// What it becomes; `None`: it goes.
+    /// The new value, or `None` to delete the key.
     pub value: Option<u64>,
-    /// When it happens.
+    /// The precondition.
     pub condition: Condition,
 }
 
-/// An instance of a service, as a read shows it.
+/// A service instance, as a read returns it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Instance {
-    /// Node that it is registered on.
+    /// The node on which the instance is registered.
     pub node: String,
-    /// Its id on the node.
+    /// The instance's id on that node.
     pub id: String,
-    /// Its port, unique for each registration of the run, so that a read names it.
+    /// The port. It is unique within a run, so it identifies the registration.
     pub port: u16,
-    /// Whether all its checks pass.
+    /// Whether all health checks of the instance pass.
     pub passing: bool,
 }
 
@@ -77,164 +81,167 @@ pub struct Instance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum ListStep {
-    /// An element is put at the end of a key's list.
+    /// Appends an element to a key's list.
     Append {
         /// The key.
         key: String,
-        /// Unique within the run.
+        /// The element, which is unique within the run.
         element: u64,
     },
-    /// A key's list is read, with what this transaction put there.
+    /// Reads a key's list, including this transaction's earlier appends.
     Read {
         /// The key.
         key: String,
     },
 }
 
-/// What was asked for.
+/// The request of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "snake_case")]
 pub enum Action {
-    /// One write.
+    /// Writes one key.
     Write(Write),
-    /// All of these writes in one transaction, or none.
+    /// Applies several writes atomically.
     Transaction {
-        /// The writes, each to another key.
+        /// The writes. Each has a different key.
         writes: Vec<Write>,
     },
-    /// One key is read.
+    /// Reads one key.
     Read {
         /// The key.
         key: String,
-        /// How fresh.
+        /// The consistency level.
         level: Level,
     },
-    /// All keys below a prefix are read at once.
+    /// Reads all keys with a prefix atomically.
     Scan {
-        /// What they begin with.
+        /// The key prefix.
         prefix: String,
-        /// How fresh.
+        /// The consistency level.
         level: Level,
     },
-    /// A blocking query or a watch on one key, which returned after a change or its time.
+    /// Waits until a key changes or the wait times out (a blocking query or a watch).
     Watch {
         /// The key.
         key: String,
-        /// The revision that the watcher had seen before.
+        /// The last revision that the watcher has seen.
         after: u64,
     },
-    /// An element is put at the end of a key's list (read, then written under a condition).
+    /// Appends an element to a key's list, with a read followed by a conditional write.
     Append {
         /// The key.
         key: String,
-        /// Unique within the run.
+        /// The element, which is unique within the run.
         element: u64,
     },
-    /// A key's list is read.
+    /// Reads a key's list.
     List {
         /// The key.
         key: String,
-        /// How fresh.
+        /// The consistency level.
         level: Level,
     },
-    /// Steps over lists, all at one point in time.
+    /// Performs several list steps atomically.
     Lists {
-        /// In their order.
+        /// The steps, in order.
         steps: Vec<ListStep>,
     },
-    /// A session or lease begins.
-    Open {
-        /// Its time to live, in milliseconds.
+    /// Creates a session or lease.
+    #[serde(rename = "open")]
+    CreateSession {
+        /// The time to live, in milliseconds.
         ttl: u64,
     },
-    /// A session is renewed.
+    /// Renews a session.
     Renew {
-        /// Which.
+        /// The session's id.
         session: String,
     },
-    /// A session is ended by its owner.
-    End {
-        /// Which.
+    /// Destroys a session at its owner's request.
+    #[serde(rename = "end")]
+    DestroySession {
+        /// The session's id.
         session: String,
     },
-    /// Whether a session lives is looked at.
-    Look {
-        /// Which.
+    /// Checks whether a session is alive.
+    #[serde(rename = "look")]
+    SessionInfo {
+        /// The session's id.
         session: String,
     },
-    /// A lock is asked for.
+    /// Tries to acquire a lock.
     Acquire {
         /// The lock's key.
         key: String,
-        /// For whom.
+        /// The session that will hold the lock.
         session: String,
     },
-    /// A lock is given back.
+    /// Releases a lock.
     Release {
         /// The lock's key.
         key: String,
-        /// By whom.
+        /// The session that holds the lock.
         session: String,
     },
-    /// The resource behind a lock is used, with the token that came with the lock. The resource
-    /// is a part of the test: it takes the token if it has seen no higher one.
+    /// Uses the resource that a lock protects, with the lock's fencing token. The resource is part
+    /// of the test. It accepts the token unless it has seen a higher one.
     Use {
         /// The lock's key.
         key: String,
-        /// Which token.
+        /// The fencing token.
         token: u64,
     },
-    /// The resource behind a lock is used and asks for no token: what goes wrong without them.
+    /// Uses the resource without a fencing token, to show what goes wrong without fencing.
     UseUnfenced {
         /// The lock's key.
         key: String,
-        /// For whom.
+        /// The session that believes it holds the lock.
         session: String,
     },
-    /// An instance of a service is entered into the catalog.
+    /// Registers a service instance in the catalog.
     Register {
         /// The service.
         service: String,
         /// The instance.
         instance: Instance,
     },
-    /// An instance of a service is taken out of the catalog.
+    /// Removes a service instance from the catalog.
     Deregister {
         /// The service.
         service: String,
-        /// Node that it is registered on.
+        /// The node on which the instance is registered.
         node: String,
-        /// Its id there.
+        /// The instance's id on that node.
         id: String,
     },
-    /// A service's instances are looked up in the catalog.
+    /// Looks up a service's instances in the catalog.
     Lookup {
         /// The service.
         service: String,
-        /// How fresh.
+        /// The consistency level.
         level: Level,
     },
-    /// A service's instances are asked for over DNS.
+    /// Resolves a service's instances over DNS.
     Resolve {
         /// The service.
         service: String,
     },
-    /// Raft's membership is read.
+    /// Reads the Raft membership.
     Members {
-        /// How fresh.
+        /// The consistency level.
         level: Level,
     },
 }
 
 impl Action {
-    /// Whether it changes nothing, so that one without an answer is not done.
-    pub fn only_reads(&self) -> bool {
+    /// Whether the action changes nothing. Without a response, such an action counts as failed.
+    pub fn is_read_only(&self) -> bool {
         match self {
             Self::Read { .. }
             | Self::Scan { .. }
             | Self::Watch { .. }
             | Self::List { .. }
-            | Self::Look { .. }
+            | Self::SessionInfo { .. }
             | Self::Lookup { .. }
             | Self::Resolve { .. }
             | Self::Members { .. } => true,
@@ -242,9 +249,9 @@ impl Action {
             Self::Write(_)
             | Self::Transaction { .. }
             | Self::Append { .. }
-            | Self::Open { .. }
+            | Self::CreateSession { .. }
             | Self::Renew { .. }
-            | Self::End { .. }
+            | Self::DestroySession { .. }
             | Self::Acquire { .. }
             | Self::Release { .. }
             | Self::Use { .. }
@@ -255,108 +262,114 @@ impl Action {
     }
 }
 
-/// What was learned of an operation.
+/// The completion of an operation. The variants are Jepsen's `:ok`, `:fail` and `:info`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was done, and this is the answer.
-    Done(Answer),
-    /// It was surely not done and never will be.
-    NotDone {
-        /// The system's words.
-        why: String,
+    /// The operation was performed and returned this answer.
+    #[serde(rename = "done")]
+    Ok(Answer),
+    /// The operation definitely did not take effect, and never will.
+    #[serde(rename = "not_done")]
+    Failed {
+        /// The system's error message.
+        #[serde(rename = "why")]
+        reason: String,
     },
-    /// It may have been done, or may yet be.
+    /// The operation may have taken effect, or may still do so.
     Unknown {
-        /// The system's words, or the client's.
-        why: String,
+        /// The error message of the system or the client.
+        #[serde(rename = "why")]
+        reason: String,
     },
 }
 
-/// What a done operation answered.
+/// The result of an operation that was performed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "snake_case")]
 pub enum Answer {
-    /// It was written (also: appended, registered, deregistered, released, ended). The revision
-    /// where the system tells it.
+    /// The write, append, registration, deregistration, release or session deletion succeeded.
     Written {
-        /// The revision that the write has.
+        /// The revision of the write, if the system reports it.
         revision: Option<u64>,
     },
-    /// The condition did not hold, so nothing was written.
+    /// The precondition did not hold, so nothing was written.
     Refused {
-        /// The revision of the whole store at which it did not hold, where the system tells it.
+        /// The store's revision when the precondition was tested, if the system reports it.
         store: Option<u64>,
     },
-    /// A key as it is.
+    /// The state of one key.
     Value {
-        /// `None`: it is not there.
+        /// The value, or `None` if the key doesn't exist.
         value: Option<u64>,
-        /// The revision that last changed it; 0 where it is not there.
+        /// The revision that last modified the key, or 0 if the key doesn't exist.
         revision: u64,
-        /// The revision of the store that the answer showed, where the system tells it.
+        /// The store's revision at the time of the read, if the system reports it.
         store: Option<u64>,
     },
-    /// The keys below a prefix.
+    /// The keys with a prefix.
     Values {
-        /// By key: the value, and the revision that last changed it.
+        /// Maps each key to its value and the revision that last modified it.
         values: BTreeMap<String, (u64, u64)>,
-        /// The revision of the store that the answer showed, where the system tells it.
+        /// The store's revision at the time of the read, if the system reports it.
         store: Option<u64>,
     },
     /// A key's list.
     Elements {
-        /// In their order; empty where the key is not there.
+        /// The elements in order. The list is empty if the key doesn't exist.
         elements: Vec<u64>,
-        /// The revision that last changed it; 0 where it is not there.
+        /// The revision that last modified the key, or 0 if the key doesn't exist.
         revision: u64,
     },
-    /// What a transaction over lists saw.
+    /// The result of a transaction over lists.
     Lists {
-        /// What each of its reads saw, in their order.
+        /// The result of each read, in order.
         reads: Vec<Vec<u64>>,
-        /// The revision of its appends, where there are any and the system tells it.
+        /// The revision of the appends, if there are any and the system reports it.
         revision: Option<u64>,
     },
-    /// A session that began.
-    Opened {
-        /// Its name.
+    /// A session was created.
+    #[serde(rename = "opened")]
+    SessionCreated {
+        /// The session's id.
         session: String,
     },
-    /// A session's life: of a look or a renewal.
+    /// The state of a session, as a session read or a renewal reports it.
     Alive {
-        /// Whether it lives.
+        /// Whether the session is alive.
         alive: bool,
     },
-    /// What became of asking for a lock.
-    Held {
-        /// Whether it is held now; `None` where it is not, else the token: it rises with each
-        /// holder.
+    /// The result of an attempt to acquire a lock.
+    #[serde(rename = "held")]
+    Acquired {
+        /// The fencing token, or `None` if the lock was not acquired. Each new holder gets a higher
+        /// token.
         token: Option<u64>,
     },
-    /// Whether the resource took the token, or the use.
-    Taken {
-        /// Whether it did.
+    /// The result of using the resource.
+    #[serde(rename = "taken")]
+    Used {
+        /// Whether the resource accepted the use.
         accepted: bool,
     },
     /// A service's instances.
     Instances {
-        /// In the order of their ids.
+        /// The instances, sorted by id.
         instances: Vec<Instance>,
-        /// The index that the answer was of, where the system tells it.
+        /// The index of the response, if the system reports it.
         store: Option<u64>,
-        /// How old the answer may be, in milliseconds, where the system tells it.
+        /// The maximum staleness of the response in milliseconds, if the system reports it.
         age: Option<u64>,
     },
-    /// Raft's members.
+    /// The Raft membership.
     Membership {
-        /// The configuration's index, where the system tells it.
+        /// The configuration's index, if the system reports it.
         index: Option<u64>,
-        /// Names of those that vote.
+        /// The names of the voters.
         voters: Vec<String>,
-        /// Names of those that do not.
+        /// The names of the non-voters.
         learners: Vec<String>,
-        /// Who leads, where known.
+        /// The name of the leader, if it is known.
         leader: Option<String>,
     },
 }

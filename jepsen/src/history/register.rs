@@ -1,72 +1,79 @@
-//! A key-value history as operations on single registers: what Knossos and Wing-Gong-Lowe judge.
-//! Revisions serve as names of values only: what a conditional write compares with is the value
-//! that this revision was seen with.
+//! Converts a key-value history into operations on single registers, which is the input of Knossos
+//! and of the Wing-Gong-Lowe checker.
+//!
+//! Revisions only serve to identify values. A write that is conditional on a revision becomes a
+//! compare-and-set on the value that was observed at that revision.
 
 use std::collections::BTreeMap;
 
 use super::op::{Action, Answer, Condition, Op, Outcome, Write};
 
-/// What an operation asked of one register.
+/// An operation on one register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// It was read; what was seen (`None` in an unknown one).
+pub enum RegisterOp {
+    /// A read and the value that it returned (`None` if the outcome is unknown).
     Read(Option<u64>),
-    /// It was written; `None`: deleted.
+    /// A write, or a delete if the value is `None`.
     Write(Option<u64>),
-    /// It was written if it had the first value.
+    /// A compare-and-set from the first value to the second.
     Cas(Option<u64>, Option<u64>),
 }
 
-/// How an operation on a register ended.
+/// How a register operation completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    /// As asked.
-    Done,
-    /// The compared value was another.
+pub enum Completion {
+    /// The operation succeeded.
+    Ok,
+    /// The comparison failed.
     Refused,
-    /// It was surely not done.
-    NotDone,
-    /// It may have been done.
+    /// The operation definitely did not take effect.
+    Failed,
+    /// The operation may have taken effect.
     Unknown,
 }
 
-/// One operation on one register.
+/// One access to a register, taken from a history.
 #[derive(Clone, Debug)]
 pub struct Access<'a> {
-    /// Its place in the history.
+    /// The index of the operation in the history.
     pub op: usize,
     /// The register.
     pub key: &'a str,
-    /// What was asked.
-    pub step: Step,
-    /// How it ended.
-    pub end: End,
+    /// The request.
+    pub step: RegisterOp,
+    /// The completion.
+    pub end: Completion,
 }
 
-/// All operations on single keys, and each write of each transaction, in the order of the
-/// history. A refused transaction of several writes says nothing of any one key and is left out;
-/// so are scans. A conditional write whose revision nobody was shown counts as not conditional
-/// if it was done, and is left out if it was refused.
+/// Returns all single-key operations and the individual writes of transactions, in history order.
+///
+/// Scans are omitted. So is a refused transaction with several writes, because it says nothing
+/// about any single key. If a conditional write refers to a revision that no client observed, it
+/// counts as unconditional if it succeeded and is omitted if it was refused.
 pub fn accesses(ops: &[Op]) -> Vec<Access<'_>> {
-    let names = names(ops);
+    let values_by_revision = values_by_revision(ops);
     let mut all = Vec::new();
-    for (op, what) in ops.iter().enumerate() {
-        let end = match &what.outcome {
-            Outcome::Done(Answer::Refused { .. }) => End::Refused,
-            Outcome::Done(_) => End::Done,
-            Outcome::NotDone { .. } => End::NotDone,
-            Outcome::Unknown { .. } => End::Unknown,
+    for (op, operation) in ops.iter().enumerate() {
+        let end = match &operation.outcome {
+            Outcome::Ok(Answer::Refused { .. }) => Completion::Refused,
+            Outcome::Ok(_) => Completion::Ok,
+            Outcome::Failed { .. } => Completion::Failed,
+            Outcome::Unknown { .. } => Completion::Unknown,
         };
-        match (&what.action, &what.outcome) {
-            (Action::Read { key, .. }, Outcome::Done(Answer::Value { value, .. })) => {
-                all.push(Access { op, key, step: Step::Read(*value), end });
+        match (&operation.action, &operation.outcome) {
+            (Action::Read { key, .. }, Outcome::Ok(Answer::Value { value, .. })) => {
+                all.push(Access { op, key, step: RegisterOp::Read(*value), end });
             }
             (Action::Read { key, .. }, _) => {
-                all.push(Access { op, key, step: Step::Read(None), end });
+                all.push(Access { op, key, step: RegisterOp::Read(None), end });
             }
-            (Action::Write(write), _) => all.extend(access(op, write, end, &names)),
-            (Action::Transaction { writes }, _) if writes.len() == 1 || end != End::Refused => {
-                all.extend(writes.iter().filter_map(|write| access(op, write, end, &names)));
+            (Action::Write(write), _) => all.extend(access(op, write, end, &values_by_revision)),
+            (Action::Transaction { writes }, _)
+                if writes.len() == 1 || end != Completion::Refused =>
+            {
+                all.extend(
+                    writes.iter().filter_map(|write| access(op, write, end, &values_by_revision)),
+                );
             }
             _ => {}
         }
@@ -74,29 +81,36 @@ pub fn accesses(ops: &[Op]) -> Vec<Access<'_>> {
     all
 }
 
-type Names<'a> = BTreeMap<(&'a str, u64), u64>;
+type ValuesByRevision<'a> = BTreeMap<(&'a str, u64), u64>;
 
-fn access<'a>(op: usize, write: &'a Write, end: End, names: &Names<'_>) -> Option<Access<'a>> {
+fn access<'a>(
+    op: usize,
+    write: &'a Write,
+    end: Completion,
+    values_by_revision: &ValuesByRevision<'_>,
+) -> Option<Access<'a>> {
     let step = match write.condition {
-        Condition::Always => Step::Write(write.value),
-        Condition::Absent | Condition::Unchanged(0) => Step::Cas(None, write.value),
-        Condition::Unchanged(revision) => match names.get(&(write.key.as_str(), revision)) {
-            Some(value) => Step::Cas(Some(*value), write.value),
-            None if end == End::Refused => return None,
-            None => Step::Write(write.value),
-        },
+        Condition::Always => RegisterOp::Write(write.value),
+        Condition::Absent | Condition::Unchanged(0) => RegisterOp::Cas(None, write.value),
+        Condition::Unchanged(revision) => {
+            match values_by_revision.get(&(write.key.as_str(), revision)) {
+                Some(value) => RegisterOp::Cas(Some(*value), write.value),
+                None if end == Completion::Refused => return None,
+                None => RegisterOp::Write(write.value),
+            }
+        }
     };
     Some(Access { op, key: &write.key, step, end })
 }
 
-/// By key and revision: the value that it names.
-fn names(ops: &[Op]) -> Names<'_> {
-    let mut names = Names::new();
+/// Maps each observed key and revision to its value.
+fn values_by_revision(ops: &[Op]) -> ValuesByRevision<'_> {
+    let mut values_by_revision = ValuesByRevision::new();
     for op in ops {
-        let Outcome::Done(answer) = &op.outcome else { continue };
-        let mut name = |key, value: Option<u64>, revision| {
+        let Outcome::Ok(answer) = &op.outcome else { continue };
+        let mut record = |key, value: Option<u64>, revision| {
             if let Some(value) = value {
-                names.insert((key, revision), value);
+                values_by_revision.insert((key, revision), value);
             }
         };
         match (&op.action, answer) {
@@ -104,23 +118,23 @@ fn names(ops: &[Op]) -> Names<'_> {
                 Action::Read { key, .. } | Action::Watch { key, .. },
                 Answer::Value { value, revision, .. },
             ) => {
-                name(key.as_str(), *value, *revision);
+                record(key.as_str(), *value, *revision);
             }
             (Action::Write(write), Answer::Written { revision: Some(revision) }) => {
-                name(&write.key, write.value, *revision);
+                record(&write.key, write.value, *revision);
             }
             (Action::Transaction { writes }, Answer::Written { revision: Some(revision) }) => {
                 for write in writes {
-                    name(&write.key, write.value, *revision);
+                    record(&write.key, write.value, *revision);
                 }
             }
             (Action::Scan { .. }, Answer::Values { values, .. }) => {
                 for (key, (value, revision)) in values {
-                    name(key, Some(*value), *revision);
+                    record(key, Some(*value), *revision);
                 }
             }
             _ => {}
         }
     }
-    names
+    values_by_revision
 }

@@ -1,30 +1,31 @@
-//! Wall clocks that go wrong for one process at a time, by libfaketime, while it runs.
+//! Skews the wall clock of a single running process with libfaketime.
 //!
-//! It reaches programs that ask the C library for the time, as Rust's do; not those of Go, and
-//! none that is linked statically. The machine's own clock is never touched.
+//! This works for programs that get the time from the C library, as Rust programs do. It doesn't
+//! work for Go programs or statically linked ones. The machine's own clock is never changed.
 
 use std::fs;
 use std::path::PathBuf;
 
+use procfs::process::{MMapPath, Process};
 use serde::{Deserialize, Serialize};
 
 use super::LabError;
 
-/// How wrong a clock is.
+/// The error of a clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skew {
-    /// How far it is ahead, in milliseconds; behind where negative.
+    /// The offset in milliseconds. A negative value sets the clock back.
     pub ahead_ms: i64,
-    /// How fast it goes, in percent; 100 is right, 200 twice as fast.
+    /// The clock's speed in percent: 100 is correct, and 200 is twice as fast.
     pub percent: u32,
 }
 
 impl Skew {
-    /// The right time.
+    /// A correct clock.
     pub const NONE: Self = Self { ahead_ms: 0, percent: 100 };
 
-    /// As libfaketime wants it.
-    fn text(self) -> String {
+    /// Formats the skew for libfaketime.
+    fn to_faketime(self) -> String {
         let sign = if self.ahead_ms < 0 { '-' } else { '+' };
         let (ahead, percent) = (self.ahead_ms.unsigned_abs(), self.percent);
         let offset = format!("{sign}{}.{:03}", ahead / 1000, ahead % 1000);
@@ -33,76 +34,77 @@ impl Skew {
     }
 }
 
-/// Which of a process's clocks are changed.
+/// The clocks of a process that are skewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Which {
-    /// What tells the date. What measures time goes on as it should.
+pub enum ClockKind {
+    /// Only the wall clock is skewed. The monotonic clock stays correct.
     Wall,
-    /// That, and what measures time as well.
+    /// The wall clock and the monotonic clock are skewed.
     Both,
 }
 
-/// The clock of one process, kept in a file that the process looks at.
+/// The clock of one process. The skew is stored in a file that the process reads.
 #[derive(Debug)]
 pub struct Clock {
     file: PathBuf,
     library: PathBuf,
-    which: Which,
+    kind: ClockKind,
 }
 
 impl Clock {
-    /// A clock that shows the right time, told by this file.
+    /// Creates a clock without skew that is controlled through `file`.
     ///
     /// # Errors
     ///
-    /// If libfaketime is not installed, or the file cannot be written.
-    pub fn new(file: impl Into<PathBuf>, which: Which) -> Result<Self, LabError> {
-        let clock = Self { file: file.into(), library: library()?, which };
+    /// Fails if libfaketime is not installed or the file can't be written.
+    pub fn new(file: impl Into<PathBuf>, kind: ClockKind) -> Result<Self, LabError> {
+        let clock = Self { file: file.into(), library: library()?, kind };
         clock.set(Skew::NONE)?;
         Ok(clock)
     }
 
-    /// What a process needs in its environment to have this clock.
+    /// Returns the environment variables that make a process use this clock.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = vec![
             ("LD_PRELOAD", self.library.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", self.file.display().to_string()),
-            // How long the process may go on by what it read last, in seconds.
+            // The process rereads the file after this many seconds.
             ("FAKETIME_CACHE_DURATION", "1".to_owned()),
         ];
-        if self.which == Which::Wall {
+        if self.kind == ClockKind::Wall {
             environment.push(("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()));
             environment.push(("DONT_FAKE_MONOTONIC", "1".to_owned()));
         }
         environment.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Whether a process that runs has loaded the library. One of Go's asks past it all the same.
+    /// Whether a running process has loaded libfaketime. A Go program bypasses it even then.
     pub fn is_loaded_by(&self, pid: u32) -> bool {
-        let loaded = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
-        loaded.contains(&self.library.display().to_string())
+        let process = i32::try_from(pid).ok().and_then(|pid| Process::new(pid).ok());
+        let Some(maps) = process.and_then(|process| process.maps().ok()) else { return false };
+        maps.iter()
+            .any(|map| matches!(&map.pathname, MMapPath::Path(path) if *path == self.library))
     }
 
-    /// Makes the clock wrong, or right ([`Skew::NONE`]); a process that runs sees it within a
-    /// second.
+    /// Sets the skew; [`Skew::NONE`] resets it. A running process sees the change within a second.
     ///
     /// # Errors
     ///
-    /// If the file cannot be written.
+    /// Fails if the file can't be written.
     pub fn set(&self, skew: Skew) -> Result<(), LabError> {
-        let failed = |error| LabError::new(self.file.display(), error);
-        // Put in place as a whole, because the process may look at any moment.
+        let to_error = |error| LabError::new(self.file.display(), error);
+        // Replace the file atomically, because the process may read it at any moment.
         let new = self.file.with_extension("new");
-        fs::write(&new, skew.text() + "\n").map_err(failed)?;
-        fs::rename(&new, &self.file).map_err(failed)
+        fs::write(&new, skew.to_faketime() + "\n").map_err(to_error)?;
+        fs::rename(&new, &self.file).map_err(to_error)
     }
 }
 
-/// Where the library is, that of programs with threads.
+/// Finds the thread-safe variant of libfaketime.
 fn library() -> Result<PathBuf, LabError> {
-    let failed = |error| LabError::new("/usr/lib", error);
-    for entry in fs::read_dir("/usr/lib").map_err(failed)? {
-        let library = entry.map_err(failed)?.path().join("faketime/libfaketimeMT.so.1");
+    let to_error = |error| LabError::new("/usr/lib", error);
+    for entry in fs::read_dir("/usr/lib").map_err(to_error)? {
+        let library = entry.map_err(to_error)?.path().join("faketime/libfaketimeMT.so.1");
         if library.exists() {
             return Ok(library);
         }
@@ -115,11 +117,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_skew_is_told_in_seconds() {
-        let text = |ahead_ms, percent| Skew { ahead_ms, percent }.text();
-        assert_eq!(Skew::NONE.text(), "+0.000");
-        assert_eq!(text(-61_005, 100), "-61.005");
-        assert_eq!(text(-5, 100), "-0.005");
-        assert_eq!(text(0, 150), "+0.000 x1.50");
+    fn skew_is_formatted_in_seconds() {
+        let to_faketime = |ahead_ms, percent| Skew { ahead_ms, percent }.to_faketime();
+        assert_eq!(Skew::NONE.to_faketime(), "+0.000");
+        assert_eq!(to_faketime(-61_005, 100), "-61.005");
+        assert_eq!(to_faketime(-5, 100), "-0.005");
+        assert_eq!(to_faketime(0, 150), "+0.000 x1.50");
     }
 }

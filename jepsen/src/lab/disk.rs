@@ -1,9 +1,9 @@
-//! A disk that loses its power, lies, fails, is slow or full: an ext4 on a loop device whose file
-//! is served by this process.
+//! A disk that can lose power, ignore flushes, fail, be slow or be full. It is an ext4 file system
+//! on a loop device, whose backing file this process serves over FUSE.
 //!
-//! All its mounts are in a namespace of their own, which a program must be started in to see it
-//! (see [`Program::mounts`](super::process::Program::mounts)). So they are gone with this process,
-//! and so is the content, which is nowhere but in memory.
+//! The mounts are in a separate mount namespace, and a program must be started in that namespace to
+//! see the disk (see [`Program::mounts`](super::process::Program::mounts)). The mounts therefore
+//! disappear with this process. So does the content, which is only in memory.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::fd::OwnedFd;
@@ -19,20 +19,20 @@ use serde::{Deserialize, Serialize};
 
 use super::LabError;
 use super::disk_file::{Content, DiskFile, Faults, NAME};
-use super::space::Space;
+use super::namespace::Namespace;
 use super::tools::run;
 
-/// What of the writes that no flush had followed is gone after a power cut.
+/// Which unflushed writes a power cut loses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Loss {
-    /// All of them.
+    /// All unflushed writes are lost.
     Drop,
-    /// Some of them, each as a whole.
+    /// Some writes are lost completely, and the others survive.
     Subset,
-    /// Some sectors of each.
+    /// Some sectors of each write are lost.
     Torn,
-    /// None.
+    /// No write is lost.
     Nothing,
 }
 
@@ -40,61 +40,61 @@ pub enum Loss {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFault {
-    /// Its power is cut.
+    /// The disk loses power.
     Power(Loss),
     /// Every write fails.
     FailedWrite,
     /// Every flush fails.
     FailedFlush,
-    /// It answers flushes and does not flush. Shows only at the next power cut.
+    /// The disk acknowledges flushes without performing them. The next power cut reveals it.
     Lies,
-    /// Every write and flush takes this much longer.
+    /// Every write and flush is delayed.
     Slow {
-        /// In microseconds.
+        /// The delay in microseconds.
         delay_us: u64,
     },
-    /// Every flush takes this much longer, as on a disk that turns. A power cut is then likely to
-    /// find writes that are not flushed.
+    /// Every flush is delayed, as on a spinning disk. A power cut is then likely to hit unflushed
+    /// writes.
     SlowFlush {
-        /// In microseconds.
+        /// The delay in microseconds.
         delay_us: u64,
     },
-    /// No space is left, but for some hundred kilobytes that ext4 keeps for its own trees.
+    /// The disk is full, except for a few hundred kilobytes that ext4 reserves for its metadata.
     Full,
 }
 
-/// What was on its way when the power went.
+/// The writes that were in flight when the power was cut.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lost {
-    /// Writes that no flush had followed.
+pub struct PowerCutLoss {
+    /// The number of unflushed writes.
     pub writes: u64,
-    /// Their sectors, of 512 bytes.
+    /// The number of 512-byte sectors in those writes.
     pub sectors: u64,
-    /// Those of them that are on the disk all the same.
+    /// The number of those sectors that reached the disk anyway.
     pub sectors_kept: u64,
 }
 
-/// What a disk was asked so far.
+/// The requests that a disk has received so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Reads.
+    /// The number of reads.
     pub reads: u64,
-    /// Writes.
+    /// The number of writes.
     pub writes: u64,
-    /// Flushes.
+    /// The number of flushes.
     pub flushes: u64,
-    /// Writes and flushes that failed.
+    /// The number of writes and flushes that failed.
     pub failed: u64,
 }
 
-/// A disk with an ext4 on it, mounted at a folder inside its own namespace of mounts.
+/// A disk with an ext4 file system, mounted in its own mount namespace.
 #[derive(Debug)]
 pub struct Disk {
-    /// Where it is mounted.
+    /// The mount point.
     folder: PathBuf,
-    /// Where the file behind it is.
-    behind: PathBuf,
-    mounts: Space,
+    /// The FUSE mount that contains the backing file.
+    backing_dir: PathBuf,
+    mounts: Namespace,
     content: Arc<Mutex<Content>>,
     server: Option<JoinHandle<std::io::Result<()>>>,
 }
@@ -106,22 +106,22 @@ impl std::fmt::Debug for Content {
 }
 
 impl Disk {
-    /// Makes a disk of this many mebibytes, and mounts it at this folder, which is made if it is
-    /// not there. What a power cut leaves follows from the seed and from what was written.
+    /// Creates a disk and mounts it at `folder`, which is created if necessary. The seed and the
+    /// writes determine what survives a power cut.
     ///
     /// # Errors
     ///
-    /// If this process may not mount, or FUSE, loop devices or `mkfs.ext4` are missing.
+    /// Fails if this process may not mount, or if FUSE, loop devices or `mkfs.ext4` are missing.
     pub fn new(folder: &Path, mebibytes: usize, seed: u64) -> Result<Self, LabError> {
-        let failed = |error: std::io::Error| LabError::new(folder.display(), error);
-        let behind = folder.with_extension("behind");
-        fs::create_dir_all(folder).map_err(failed)?;
-        fs::create_dir_all(&behind).map_err(failed)?;
-        let mounts = Space::mounts()?;
+        let to_error = |error: std::io::Error| LabError::new(folder.display(), error);
+        let backing_dir = folder.with_extension("behind");
+        fs::create_dir_all(folder).map_err(to_error)?;
+        fs::create_dir_all(&backing_dir).map_err(to_error)?;
+        let mounts = Namespace::mounts()?;
         let content = Arc::new(Mutex::new(Content::new(mebibytes << 20, seed)));
-        let server = serve(&mounts, &behind, Arc::clone(&content))?;
+        let server = serve(&mounts, &backing_dir, Arc::clone(&content))?;
         let folder = folder.to_owned();
-        let disk = Self { folder, behind, mounts, content, server: Some(server) };
+        let disk = Self { folder, backing_dir, mounts, content, server: Some(server) };
         let options = "nodiscard,lazy_itable_init=1,lazy_journal_init=1";
         let file = disk.file();
         run(disk.mounts.command("mkfs.ext4").args(["-q", "-F", "-m0", "-E", options]).arg(file))?;
@@ -129,38 +129,38 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Where it is mounted, for who is inside its namespace.
+    /// Returns the mount point inside the disk's namespace.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The file by which its namespace of mounts is entered, for as long as this value lives.
+    /// Returns the path of the disk's mount namespace. It is valid as long as this value lives.
     pub fn mounts(&self) -> PathBuf {
         self.mounts.path()
     }
 
-    /// A command that runs this program where the disk is seen.
+    /// Returns a command that runs `program` in the disk's mount namespace.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         self.mounts.command(program)
     }
 
-    /// Cuts the power: all that was not flushed is lost, or as much of it as `loss` says, and from
-    /// now on the disk answers errors. What runs on it should be killed, then [`Disk::repair`].
-    pub fn cut_power(&self, loss: Loss) -> Lost {
+    /// Cuts the power. `loss` selects the unflushed data that is lost, and all later requests fail.
+    /// The caller should kill the processes that use the disk and then call [`Disk::repair`].
+    pub fn cut_power(&self, loss: Loss) -> PowerCutLoss {
         self.content.lock().cut_power(loss)
     }
 
-    /// Makes the disk fail. Faults add up until it is [mended](Disk::mend).
+    /// Injects a fault. Faults accumulate until [`Disk::heal`] is called.
     ///
     /// # Errors
     ///
-    /// If it cannot be filled.
+    /// Fails if the disk can't be filled.
     pub fn fail(&self, fault: DiskFault) -> Result<(), LabError> {
         match fault {
             DiskFault::Power(loss) => drop(self.cut_power(loss)),
             DiskFault::FailedWrite => self.content.lock().faults.fail_writes = true,
             DiskFault::FailedFlush => self.content.lock().faults.fail_flushes = true,
-            DiskFault::Lies => self.content.lock().faults.lie = true,
+            DiskFault::Lies => self.content.lock().faults.ignore_flushes = true,
             DiskFault::Slow { delay_us } => {
                 self.content.lock().faults.delay = Duration::from_micros(delay_us);
             }
@@ -172,39 +172,40 @@ impl Disk {
         Ok(())
     }
 
-    /// Ends all faults, and makes room again. A file system that has seen an error stays as it is,
-    /// read-only, until [`Disk::repair`].
+    /// Removes all faults and frees the space. A file system that has seen an error stays read-only
+    /// until [`Disk::repair`] is called.
     ///
     /// # Errors
     ///
-    /// If what fills the disk cannot be removed.
-    pub fn mend(&self) -> Result<(), LabError> {
+    /// Fails if the filler file can't be removed.
+    pub fn heal(&self) -> Result<(), LabError> {
         self.content.lock().faults = Faults::default();
-        run(self.mounts.command("rm").arg("-f").arg(self.ballast())).map(drop)
+        run(self.mounts.command("rm").arg("-f").arg(self.filler_file())).map(drop)
     }
 
-    /// Puts a disk in order on which nothing runs any more: power on, all faults off, the file
-    /// system checked and mounted anew, room made.
+    /// Restores the power, removes all faults, checks and remounts the file system, and frees the
+    /// space. No process may be using the disk.
     ///
     /// # Errors
     ///
-    /// If something still runs on it, or its file system is beyond repair.
+    /// Fails if the disk is still in use or its file system can't be repaired.
     pub fn repair(&self) -> Result<(), LabError> {
         run(self.mounts.command("umount").arg(&self.folder))?;
         self.content.lock().faults = Faults::default();
-        // Status 1 says that it was mended. By the journal alone it would not be looked over.
+        // Status 1 means that errors were corrected. Without `-f`, e2fsck would only replay the
+        // journal.
         let script = "e2fsck -fy \"$0\" || [ $? -lt 4 ]";
         run(self.mounts.command("sh").args(["-c", script]).arg(self.file()))?;
         self.mount()?;
-        self.mend()
+        self.heal()
     }
 
-    /// How many writes it has taken that no flush has followed yet.
+    /// Returns the number of unflushed writes.
     pub fn unflushed(&self) -> usize {
         self.content.lock().unflushed()
     }
 
-    /// What it was asked so far.
+    /// Returns the request counters.
     pub fn counts(&self) -> Counts {
         self.content.lock().counts
     }
@@ -215,65 +216,69 @@ impl Disk {
     }
 
     fn fill(&self) -> Result<(), LabError> {
-        // Each writer takes the last block, and then fails as it should; what the file system held
-        // back for the first one's delayed blocks is free for the next.
+        // Each attempt writes until the disk is full. Its sync frees the space that ext4 had
+        // reserved for delayed allocation, so the next attempt fills that too.
         let script =
             "for n in 1 2 3; do cat /dev/zero >>\"$0\"; sync -f \"$0\"; done; [ -s \"$0\" ]";
-        run(self.mounts.command("sh").args(["-c", script]).arg(self.ballast())).map(drop)
+        run(self.mounts.command("sh").args(["-c", script]).arg(self.filler_file())).map(drop)
     }
 
-    fn ballast(&self) -> PathBuf {
+    fn filler_file(&self) -> PathBuf {
         self.folder.join("ballast")
     }
 
     fn file(&self) -> PathBuf {
-        self.behind.join(NAME)
+        self.backing_dir.join(NAME)
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Errors: that it answers none of the kernel's last writes lets the unmounting end.
+        // Errors are ignored. The unmount finishes even if the kernel's last writes aren't served.
         drop(run(self.mounts.command("umount").arg("-l").arg(&self.folder)));
-        drop(run(self.mounts.command("umount").arg("-l").arg(&self.behind)));
+        drop(run(self.mounts.command("umount").arg("-l").arg(&self.backing_dir)));
         if let Some(server) = self.server.take() {
-            // It ends once the kernel has let go of the file, which who runs on the disk may delay.
+            // The thread ends when the kernel releases the file, which a process on the disk may
+            // delay.
             drop(server);
         }
     }
 }
 
-/// Mounts the file behind a disk, and serves it on a thread of its own.
+/// Mounts a disk's backing file and serves it on a separate thread.
 fn serve(
-    mounts: &Space,
-    behind: &Path,
+    mounts: &Namespace,
+    backing_dir: &Path,
     content: Arc<Mutex<Content>>,
 ) -> Result<JoinHandle<std::io::Result<()>>, LabError> {
-    let failed = |error: std::io::Error| LabError::new("/dev/fuse", error);
-    let device = OpenOptions::new().read(true).write(true).open("/dev/fuse").map_err(failed)?;
-    mount_fuse(mounts, behind, &device)?;
+    let to_error = |error: std::io::Error| LabError::new("/dev/fuse", error);
+    let device = OpenOptions::new().read(true).write(true).open("/dev/fuse").map_err(to_error)?;
+    mount_fuse(mounts, backing_dir, &device)?;
     let session = Session::from_fd(
         DiskFile(content),
         OwnedFd::from(device),
         SessionACL::All,
         Config::default(),
     );
-    let session = session.map_err(failed)?;
-    std::thread::Builder::new().name("disk".to_owned()).spawn(move || session.run()).map_err(failed)
+    let session = session.map_err(to_error)?;
+    std::thread::Builder::new()
+        .name("disk".to_owned())
+        .spawn(move || session.run())
+        .map_err(to_error)
 }
 
-/// The kernel takes the connection to this process by the number of a descriptor of the process
-/// that mounts, which is its standard input.
-fn mount_fuse(mounts: &Space, behind: &Path, device: &File) -> Result<(), LabError> {
+/// Mounts the FUSE file system. The kernel identifies the connection by a file descriptor of the
+/// `mount` process, so the device is passed as its standard input.
+fn mount_fuse(mounts: &Namespace, backing_dir: &Path, device: &File) -> Result<(), LabError> {
     let input = device.try_clone().map_err(|error| LabError::new("/dev/fuse", error))?;
     let options = "fd=0,rootmode=40000,user_id=0,group_id=0,allow_other";
     let mut command = mounts.command("mount");
-    command.args(["-i", "-t", "fuse", "-o", options, "faultdisk"]).arg(behind);
-    let ended = command.stdin(Stdio::from(input)).stderr(Stdio::piped()).output();
-    let ended = ended.map_err(|error| LabError::new("mount", error))?;
-    if ended.status.success() {
+    command.args(["-i", "-t", "fuse", "-o", options, "faultdisk"]).arg(backing_dir);
+    let output = command.stdin(Stdio::from(input)).stderr(Stdio::piped()).output();
+    let output = output.map_err(|error| LabError::new("mount", error))?;
+    if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-    Err(LabError::new("mounting the file behind a disk", said))
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(LabError::new("mounting a disk's backing file", stderr))
 }

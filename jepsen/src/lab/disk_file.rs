@@ -1,5 +1,5 @@
-//! The file behind a failing disk: what was written, what of it a power cut would lose, and how
-//! reads, writes and flushes fail. Served to the kernel by FUSE as the one file of a file system.
+//! The backing file of a faulty disk. It stores the content, tracks what a power cut would lose,
+//! and injects errors. FUSE serves it to the kernel as the only file of a file system.
 
 use std::ffi::OsStr;
 use std::sync::Arc;
@@ -12,45 +12,45 @@ use fuser::{
 };
 use parking_lot::Mutex;
 
-use super::disk::{Counts, Loss, Lost};
+use super::disk::{Counts, Loss, PowerCutLoss};
 use crate::random::Random;
 
-/// Name of the one file.
+/// The name of the only file.
 pub(super) const NAME: &str = "disk";
 const FILE: INodeNo = INodeNo(2);
-/// What a disk writes as a whole or not at all, in bytes.
+/// The size of an atomic write, in bytes.
 const SECTOR: usize = 512;
-/// Most bytes that wait for a flush; older ones have reached the disk by themselves.
+/// The maximum amount of unflushed data. Older writes count as having reached the disk.
 const PENDING_BYTES_MAX: usize = 64 << 20;
-/// How long the kernel may believe what it was told of the file: it never changes.
+/// How long the kernel may cache the file's attributes. They never change.
 const TTL: Duration = Duration::from_hours(1);
 
-/// A write that no flush has followed yet.
-struct Pending {
-    at: usize,
+/// A write that has not been flushed yet.
+struct UnflushedWrite {
+    start: usize,
     old: Vec<u8>,
     new: Vec<u8>,
 }
 
-/// How the disk fails now; each beside the others.
-#[expect(clippy::struct_excessive_bools, reason = "faults that add up, not states of a machine")]
+/// The faults that are active. They can be combined.
+#[expect(clippy::struct_excessive_bools, reason = "the faults are independent of each other")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Faults {
     pub(super) fail_writes: bool,
     pub(super) fail_flushes: bool,
     pub(super) delay: Duration,
-    /// By how much longer than that a flush takes.
+    /// The additional delay of a flush.
     pub(super) flush_delay: Duration,
-    /// A flush is answered and not done.
-    pub(super) lie: bool,
-    /// Without power nothing is answered but errors.
-    pub(super) dead: bool,
+    /// Whether flushes are acknowledged without being performed.
+    pub(super) ignore_flushes: bool,
+    /// Whether the power is off, so that every request fails.
+    pub(super) powered_off: bool,
 }
 
 /// The content of a disk.
 pub(super) struct Content {
     bytes: Vec<u8>,
-    pending: Vec<Pending>,
+    pending: Vec<UnflushedWrite>,
     pending_bytes: usize,
     random: Random,
     pub(super) faults: Faults,
@@ -58,7 +58,7 @@ pub(super) struct Content {
 }
 
 impl Content {
-    /// A disk of zeros.
+    /// Creates a disk filled with zeros.
     pub(super) fn new(bytes: usize, seed: u64) -> Self {
         Self {
             bytes: vec![0; bytes],
@@ -70,17 +70,17 @@ impl Content {
         }
     }
 
-    fn read(&self, at: usize, length: usize) -> Option<&[u8]> {
-        let end = at.saturating_add(length).min(self.bytes.len());
-        self.bytes.get(at.min(end)..end)
+    fn read(&self, start: usize, length: usize) -> Option<&[u8]> {
+        let end = start.saturating_add(length).min(self.bytes.len());
+        self.bytes.get(start.min(end)..end)
     }
 
-    fn write(&mut self, at: usize, new: &[u8]) -> Option<()> {
-        let place = self.bytes.get_mut(at..at.checked_add(new.len())?)?;
-        let old = place.to_vec();
-        place.copy_from_slice(new);
+    fn write(&mut self, start: usize, new: &[u8]) -> Option<()> {
+        let range = self.bytes.get_mut(start..start.checked_add(new.len())?)?;
+        let old = range.to_vec();
+        range.copy_from_slice(new);
         self.pending_bytes += new.len();
-        self.pending.push(Pending { at, old, new: new.to_vec() });
+        self.pending.push(UnflushedWrite { start, old, new: new.to_vec() });
         if self.pending_bytes > PENDING_BYTES_MAX {
             let half = self.pending.len() / 2;
             let written: usize = self.pending.drain(..half).map(|write| write.new.len()).sum();
@@ -89,43 +89,43 @@ impl Content {
         Some(())
     }
 
-    /// How many writes no flush has followed yet.
+    /// Returns the number of unflushed writes.
     pub(super) fn unflushed(&self) -> usize {
         self.pending.len()
     }
 
     fn flush(&mut self) {
-        if !self.faults.lie {
+        if !self.faults.ignore_flushes {
             self.pending.clear();
             self.pending_bytes = 0;
         }
     }
 
-    /// Cuts the power: of what no flush followed, only what `loss` says has reached the disk.
-    /// From now on the disk answers errors, until it is told to live again.
-    pub(super) fn cut_power(&mut self, loss: Loss) -> Lost {
+    /// Cuts the power. `loss` selects the unflushed data that is lost. All requests fail until the
+    /// faults are reset.
+    pub(super) fn cut_power(&mut self, loss: Loss) -> PowerCutLoss {
         let pending = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
-        self.faults.dead = true;
+        self.faults.powered_off = true;
         for write in pending.iter().rev() {
-            self.bytes[write.at..write.at + write.old.len()].copy_from_slice(&write.old);
+            self.bytes[write.start..write.start + write.old.len()].copy_from_slice(&write.old);
         }
-        let mut lost = Lost::default();
+        let mut lost = PowerCutLoss::default();
         for write in &pending {
             lost.writes += 1;
-            let whole = self.random.happens(500_000);
+            let whole = self.random.chance_per_million(500_000);
             for (number, sector) in write.new.chunks(SECTOR).enumerate() {
                 lost.sectors += 1;
                 let kept = match loss {
                     Loss::Drop => false,
                     Loss::Nothing => true,
                     Loss::Subset => whole,
-                    Loss::Torn => self.random.happens(500_000),
+                    Loss::Torn => self.random.chance_per_million(500_000),
                 };
                 if kept {
                     lost.sectors_kept += 1;
-                    let at = write.at + number * SECTOR;
-                    self.bytes[at..at + sector.len()].copy_from_slice(sector);
+                    let start = write.start + number * SECTOR;
+                    self.bytes[start..start + sector.len()].copy_from_slice(sector);
                 }
             }
         }
@@ -133,7 +133,7 @@ impl Content {
     }
 }
 
-/// The file system that has nothing but the disk.
+/// The FUSE file system that contains only the backing file.
 pub(super) struct DiskFile(pub(super) Arc<Mutex<Content>>);
 
 impl DiskFile {
@@ -159,8 +159,9 @@ impl DiskFile {
         }
     }
 
-    /// Waits as long as the disk is slow, without holding the content: its power may go meanwhile.
-    fn dawdle(&self, delay: impl Fn(&Faults) -> Duration) {
+    /// Simulates a slow disk. It doesn't hold the lock while waiting, so the power can be cut
+    /// meanwhile.
+    fn wait(&self, delay: impl Fn(&Faults) -> Duration) {
         let delay = delay(&self.0.lock().faults);
         if !delay.is_zero() {
             std::thread::park_timeout(delay);
@@ -182,7 +183,7 @@ impl Filesystem for DiskFile {
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        // The kernel must not keep a copy: what it kept would survive a power cut.
+        // Bypass the page cache, because cached data would survive a power cut.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
     }
 
@@ -199,11 +200,11 @@ impl Filesystem for DiskFile {
     ) {
         let mut content = self.0.lock();
         content.counts.reads += 1;
-        if content.faults.dead {
+        if content.faults.powered_off {
             return reply.error(Errno::EIO);
         }
-        let (at, size) = (usize::try_from(offset), usize::try_from(size));
-        match at.ok().zip(size.ok()).and_then(|(at, size)| content.read(at, size)) {
+        let (start, size) = (usize::try_from(offset), usize::try_from(size));
+        match start.ok().zip(size.ok()).and_then(|(start, size)| content.read(start, size)) {
             Some(bytes) => reply.data(bytes),
             None => reply.error(Errno::EINVAL),
         }
@@ -221,14 +222,14 @@ impl Filesystem for DiskFile {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        self.dawdle(|faults| faults.delay);
+        self.wait(|faults| faults.delay);
         let mut content = self.0.lock();
         content.counts.writes += 1;
-        if content.faults.dead || content.faults.fail_writes {
+        if content.faults.powered_off || content.faults.fail_writes {
             content.counts.failed += 1;
             return reply.error(Errno::EIO);
         }
-        let written = usize::try_from(offset).ok().and_then(|at| content.write(at, data));
+        let written = usize::try_from(offset).ok().and_then(|start| content.write(start, data));
         match (written, u32::try_from(data.len())) {
             (Some(()), Ok(length)) => reply.written(length),
             _ => reply.error(Errno::ENOSPC),
@@ -236,15 +237,15 @@ impl Filesystem for DiskFile {
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
-        // This is a close, and no flush of a disk.
+        // FUSE calls this when a file is closed. It is not a disk flush.
         reply.ok();
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.dawdle(|faults| faults.delay + faults.flush_delay);
+        self.wait(|faults| faults.delay + faults.flush_delay);
         let mut content = self.0.lock();
         content.counts.flushes += 1;
-        if content.faults.dead || content.faults.fail_flushes {
+        if content.faults.powered_off || content.faults.fail_flushes {
             content.counts.failed += 1;
             return reply.error(Errno::EIO);
         }
@@ -261,7 +262,7 @@ mod tests {
         let mut content = Content::new(8 * SECTOR, seed);
         content.write(0, &[1; 2 * SECTOR]).unwrap();
         content.flush();
-        // Two writes to one place, and one to another.
+        // Two writes overlap, and the third goes elsewhere.
         content.write(0, &[2; SECTOR]).unwrap();
         content.write(0, &[3; 2 * SECTOR]).unwrap();
         content.write(4 * SECTOR, &[4; 4 * SECTOR]).unwrap();
@@ -273,11 +274,11 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_takes_what_was_not_flushed() {
+    fn power_cut_loses_unflushed_writes() {
         let mut content = written(1);
         assert_eq!(sectors(&content), [3, 3, 0, 0, 4, 4, 4, 4]);
         let lost = content.cut_power(Loss::Drop);
-        assert_eq!(lost, Lost { writes: 3, sectors: 7, sectors_kept: 0 });
+        assert_eq!(lost, PowerCutLoss { writes: 3, sectors: 7, sectors_kept: 0 });
         assert_eq!(sectors(&content), [1, 1, 0, 0, 0, 0, 0, 0]);
         let mut content = written(1);
         content.cut_power(Loss::Nothing);
@@ -285,8 +286,8 @@ mod tests {
     }
 
     #[test]
-    fn a_subset_is_of_whole_writes_and_what_is_torn_is_not() {
-        let (mut in_part, mut whole) = (0, 0);
+    fn subset_keeps_whole_writes_and_torn_splits_them() {
+        let (mut torn, mut whole) = (0, 0);
         for seed in 0..64 {
             let mut content = written(seed);
             content.cut_power(Loss::Subset);
@@ -296,16 +297,16 @@ mod tests {
             let mut content = written(seed);
             content.cut_power(Loss::Torn);
             let last = &sectors(&content)[4..];
-            in_part += usize::from(last.contains(&0) && last.contains(&4));
+            torn += usize::from(last.contains(&0) && last.contains(&4));
         }
         assert!((16..48).contains(&whole), "{whole}");
-        assert!(in_part > 40, "{in_part}");
+        assert!(torn > 40, "{torn}");
     }
 
     #[test]
-    fn a_disk_that_lies_loses_what_was_flushed() {
+    fn ignored_flush_loses_the_data() {
         let mut content = Content::new(SECTOR, 0);
-        content.faults.lie = true;
+        content.faults.ignore_flushes = true;
         content.write(0, &[1; SECTOR]).unwrap();
         content.flush();
         content.cut_power(Loss::Drop);
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_written_beyond_the_end() {
+    fn access_beyond_the_end_is_rejected() {
         let mut content = Content::new(SECTOR, 0);
         assert!(content.write(1, &[1; SECTOR]).is_none());
         assert!(content.write(usize::MAX, &[1; SECTOR]).is_none());

@@ -1,19 +1,19 @@
-//! What went wrong in the lab itself, as against in what is tested there.
+//! Errors of the lab itself, as opposed to errors of the system under test.
 
 use std::fmt::Display;
 
-/// A mechanism of the lab that did not do what it was asked to. A run in which that happens has
-/// failed: it is never a verdict on the system under test.
+/// A failure of the lab's own tools. It fails the run, but says nothing about the system under
+/// test.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {why}")]
+#[error("{context}: {reason}")]
 pub struct LabError {
-    what: String,
-    why: String,
+    context: String,
+    reason: String,
 }
 
 impl LabError {
-    /// An error that says what was tried, and why it failed.
-    pub fn new(what: impl Display, why: impl Display) -> Self {
-        Self { what: what.to_string(), why: why.to_string() }
+    /// Creates an error from the attempted action and the reason for its failure.
+    pub fn new(context: impl Display, reason: impl Display) -> Self {
+        Self { context: context.to_string(), reason: reason.to_string() }
     }
 }

@@ -1,8 +1,8 @@
-//! The mechanisms that break things: hosts of their own, processes in them, and every way to hurt
-//! one of them from outside.
+//! The lab provides isolated hosts, runs processes in them, and injects faults from outside.
 //!
-//! Nothing here knows what runs in a host, nor decides what to break when: that is the nemesis.
-//! Everything here needs root on Linux, and is gone once the program ends, however it ends.
+//! It doesn't know what runs on a host. The nemesis decides which faults to inject and when.
+//! Everything here requires root on Linux, and disappears when the program exits, even if it is
+//! killed.
 
 pub mod clock;
 pub mod cuts;
@@ -15,7 +15,7 @@ pub mod syscalls;
 
 mod disk_file;
 mod error;
-mod space;
+mod namespace;
 mod tools;
 
 pub use error::LabError;

@@ -1,9 +1,8 @@
-//! Hosts of their own on one isolated switch, in network namespaces.
+//! Hosts in network namespaces, connected by one isolated switch.
 //!
-//! Every namespace is held by a file descriptor of this process and has no name, so that nothing
-//! of a network outlives the program, however that ends. The switch has no way out: what runs in
-//! a host reaches the other hosts and nothing else. The clients of a run have a host as well, so
-//! that they too can be cut off.
+//! The namespaces have no names and are held only by file descriptors of this process, so a network
+//! never outlives the program. The switch has no uplink, so a host can reach only the other hosts.
+//! The clients have their own host, so that they can be partitioned too.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -12,180 +11,192 @@ use std::process::Command;
 use tappers::{Interface, Tap};
 
 use super::LabError;
-use super::cuts::{Cut, End, Filter};
-use super::space::Space;
-use super::switch::{Switch, Weather};
+use super::cuts::{Cut, Endpoint, Filter};
+use super::namespace::Namespace;
+use super::switch::{LinkQuality, Switch};
 
-/// The network inside: `.1` is the first host, `.253` the client.
+/// The subnet of the network. `.1` is the first host, and `.253` is the clients' host.
 const SUBNET: [u8; 3] = [10, 77, 0];
 const CLIENT: u8 = 253;
 
-/// Most hosts that one network may have, the client not counted.
+/// The maximum number of hosts in a network, not counting the clients' host.
 pub const HOSTS_MAX: u8 = 64;
 
 /// A switch, the hosts on it and the client's host.
 #[derive(Debug)]
 pub struct Network {
-    middle: Middle,
+    fabric: Fabric,
     hosts: Vec<Host>,
     client: Host,
 }
 
-/// What joins the hosts.
+/// The device that connects the hosts.
 #[derive(Debug)]
-enum Middle {
-    /// The kernel's bridge: as fast as can be, and can only be cut.
+enum Fabric {
+    /// A kernel bridge. It is fast, but it only supports cuts.
     Bridge(Filter),
-    /// The switch of this process, which can also be slow and lose things.
+    /// A switch in this process. It can also delay and drop packets.
     Switch(Switch),
 }
 
-/// One host: a place where processes run, with an address that the others reach.
+/// A host on which processes run.
 #[derive(Debug)]
 pub struct Host {
-    /// Its address inside the network.
+    /// The host's address in the network.
     pub address: Ipv4Addr,
-    space: Space,
+    namespace: Namespace,
 }
 
 impl Network {
-    /// Makes a bridge with this many hosts, and the client's host.
+    /// Creates a bridge with `hosts` hosts and the clients' host.
     ///
     /// # Errors
     ///
-    /// If there are more than [`HOSTS_MAX`] hosts, or this process may not make namespaces.
+    /// Fails if there are more than [`HOSTS_MAX`] hosts, or if this process may not create
+    /// namespaces.
     pub fn new(hosts: u8) -> Result<Self, LabError> {
-        let bridge = Space::network()?;
+        let bridge = Namespace::network()?;
         bridge.ip(&["link add br0 type bridge".to_owned(), "link set br0 up".to_owned()])?;
-        let attach = |space: &Space, number: u8| {
-            let (port, other_end) = (port(number), space.path());
+        let attach = |namespace: &Namespace, number: u8| {
+            let (port, other_end) = (port(number), namespace.path());
             bridge.ip(&[
                 format!("link add {port} type veth peer name eth0 netns {}", other_end.display()),
                 format!("link set {port} master br0 up"),
             ])
         };
-        let (hosts, client) = all_hosts(hosts, attach)?;
+        let (hosts, client) = create_hosts(hosts, attach)?;
         let ports = (1..).take(hosts.len()).map(port).collect();
         let filter = Filter::new(bridge, ports, port(CLIENT));
-        Ok(Self { middle: Middle::Bridge(filter), hosts, client })
+        Ok(Self { fabric: Fabric::Bridge(filter), hosts, client })
     }
 
-    /// The same around a switch in this process, for networks with [`Weather`]. The fates of
-    /// packets follow from the seed.
+    /// Like [`Network::new`], but uses a switch in this process, which supports [`LinkQuality`].
+    /// The seed determines what happens to each packet.
     ///
     /// # Errors
     ///
-    /// As [`Network::new`], or if there are no TAP devices here.
-    pub fn with_weather(hosts: u8, seed: u64) -> Result<Self, LabError> {
+    /// Fails like [`Network::new`], or if TAP devices are unavailable.
+    pub fn with_switch(hosts: u8, seed: u64) -> Result<Self, LabError> {
         let mut taps = Vec::new();
-        let attach = |space: &Space, _number: u8| {
-            taps.push(tap(space)?);
+        let attach = |namespace: &Namespace, _number: u8| {
+            taps.push(tap(namespace)?);
             Ok(())
         };
-        let (hosts, client) = all_hosts(hosts, attach)?;
-        Ok(Self { middle: Middle::Switch(Switch::start(taps, seed)?), hosts, client })
+        let (hosts, client) = create_hosts(hosts, attach)?;
+        Ok(Self { fabric: Fabric::Switch(Switch::start(taps, seed)?), hosts, client })
     }
 
-    /// The hosts, in the order of their addresses.
+    /// Returns the hosts, sorted by address.
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
 
-    /// The host of the clients, on the same switch.
+    /// Returns the clients' host.
     pub fn client(&self) -> &Host {
         &self.client
     }
 
-    /// From now on exactly these ways are cut: what was cut before and is not in it is healed.
+    /// Replaces the current cut. Links that are not in `cut` are healed.
     ///
     /// # Errors
     ///
-    /// If the cut names a host that there is not, or `nft` is missing or refuses.
+    /// Fails if the cut refers to an unknown host, or if `nft` is missing or fails.
     pub fn set_cut(&self, cut: &Cut) -> Result<(), LabError> {
-        match &self.middle {
-            Middle::Bridge(filter) => filter.set(cut),
-            Middle::Switch(switch) => {
-                let ways = cut.ways().map(|(from, to)| Ok((self.port(from)?, self.port(to)?)));
-                switch.rules.lock().cut = ways.collect::<Result<_, LabError>>()?;
+        match &self.fabric {
+            Fabric::Bridge(filter) => filter.set(cut),
+            Fabric::Switch(switch) => {
+                let links = cut.links().map(|(from, to)| Ok((self.port(from)?, self.port(to)?)));
+                switch.rules.lock().cut = links.collect::<Result<_, LabError>>()?;
                 Ok(())
             }
         }
     }
 
-    /// Mends all cuts.
+    /// Heals all cuts.
     ///
     /// # Errors
     ///
-    /// If `nft` is missing or refuses.
+    /// Fails if `nft` is missing or fails.
     pub fn heal(&self) -> Result<(), LabError> {
         self.set_cut(&Cut::none())
     }
 
-    /// How many packets the cuts have dropped so far, over all of them.
+    /// Returns the number of packets that all cuts have dropped so far.
     ///
     /// # Errors
     ///
-    /// If `nft` is missing or refuses.
+    /// Fails if `nft` is missing or fails.
     pub fn dropped(&self) -> Result<u64, LabError> {
-        match &self.middle {
-            Middle::Bridge(filter) => filter.dropped(),
-            Middle::Switch(switch) => Ok(switch.rules.lock().cut_packets),
+        match &self.fabric {
+            Fabric::Bridge(filter) => filter.dropped(),
+            Fabric::Switch(switch) => Ok(switch.rules.lock().cut_packets),
         }
     }
 
-    /// Makes all ways between hosts this good or bad; those to and from the client stay calm.
+    /// Sets the quality of all links between hosts. The clients' links are not affected.
     ///
     /// # Errors
     ///
-    /// If this network is not one [with weather](Network::with_weather).
-    pub fn set_weather(&self, weather: &Weather) -> Result<(), LabError> {
+    /// Fails unless the network was created by [`Network::with_switch`].
+    pub fn set_link_quality(&self, link_quality: &LinkQuality) -> Result<(), LabError> {
         let all = 0..self.hosts.len();
-        let ways = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
-        let ways: Vec<_> = ways.map(|(from, to)| (End::Host(from), End::Host(to))).collect();
-        self.set_weather_on(&ways, weather)
+        let links = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
+        let links: Vec<_> =
+            links.map(|(from, to)| (Endpoint::Host(from), Endpoint::Host(to))).collect();
+        self.set_link_quality_on(&links, link_quality)
     }
 
-    /// Makes these ways this good or bad, and leaves all others as they are.
+    /// Sets the quality of the given links and leaves the others unchanged.
     ///
     /// # Errors
     ///
-    /// As [`Network::set_weather`], or if a way names a host that there is not.
-    pub fn set_weather_on(&self, ways: &[(End, End)], weather: &Weather) -> Result<(), LabError> {
-        let Middle::Switch(switch) = &self.middle else {
-            return Err(LabError::new("weather", "this network is a bridge, which has none"));
+    /// Fails like [`Network::set_link_quality`], or if a link refers to an unknown host.
+    pub fn set_link_quality_on(
+        &self,
+        links: &[(Endpoint, Endpoint)],
+        link_quality: &LinkQuality,
+    ) -> Result<(), LabError> {
+        let Fabric::Switch(switch) = &self.fabric else {
+            return Err(LabError::new("link quality", "a bridge cannot degrade its links"));
         };
-        let ways = ways.iter().map(|(from, to)| Ok((self.port(*from)?, self.port(*to)?)));
-        let ways = ways.collect::<Result<Vec<_>, LabError>>()?;
-        switch.rules.lock().weather.extend(ways.into_iter().map(|way| (way, *weather)));
+        let links = links.iter().map(|(from, to)| Ok((self.port(*from)?, self.port(*to)?)));
+        let links = links.collect::<Result<Vec<_>, LabError>>()?;
+        switch
+            .rules
+            .lock()
+            .link_quality
+            .extend(links.into_iter().map(|link| (link, *link_quality)));
         Ok(())
     }
 
-    /// The number of an end's port on the switch.
-    fn port(&self, end: End) -> Result<usize, LabError> {
+    /// Returns an endpoint's port number on the switch.
+    fn port(&self, end: Endpoint) -> Result<usize, LabError> {
         match end {
-            End::Client => Ok(self.hosts.len()),
-            End::Host(number) if number < self.hosts.len() => Ok(number),
-            End::Host(number) => Err(LabError::new("a way", format!("there is no host {number}"))),
+            Endpoint::Client => Ok(self.hosts.len()),
+            Endpoint::Host(number) if number < self.hosts.len() => Ok(number),
+            Endpoint::Host(number) => {
+                Err(LabError::new("a link", format!("there is no host {number}")))
+            }
         }
     }
 }
 
-/// The name of a port on the bridge.
+/// Returns the name of a port on the bridge.
 fn port(number: u8) -> String {
     format!("p{number}")
 }
 
-/// The hosts, then the client's, each attached to what is in the middle.
-fn all_hosts(
+/// Creates the hosts and the clients' host, and connects each one with `attach`.
+fn create_hosts(
     hosts: u8,
-    mut attach: impl FnMut(&Space, u8) -> Result<(), LabError>,
+    mut attach: impl FnMut(&Namespace, u8) -> Result<(), LabError>,
 ) -> Result<(Vec<Host>, Host), LabError> {
     if hosts > HOSTS_MAX {
         return Err(LabError::new("network", format!("{hosts} hosts, at most {HOSTS_MAX}")));
     }
     let mut host = |number| {
         let host = Host::new(number)?;
-        attach(&host.space, number)?;
+        attach(&host.namespace, number)?;
         host.set_up()?;
         Ok(host)
     };
@@ -193,63 +204,64 @@ fn all_hosts(
     Ok((hosts, host(CLIENT)?))
 }
 
-/// A device of a host whose other end this process holds.
-fn tap(space: &Space) -> Result<Tap, LabError> {
-    let failed = |error: std::io::Error| LabError::new("a TAP device", error);
+/// Creates a TAP device in a host. This process holds the other end.
+fn tap(namespace: &Namespace) -> Result<Tap, LabError> {
+    let to_error = |error: std::io::Error| LabError::new("a TAP device", error);
     let make = || {
-        space.enter()?;
-        let mut tap = Tap::new_named(Interface::new("eth0").map_err(failed)?).map_err(failed)?;
-        tap.set_nonblocking(true).map_err(failed)?;
+        namespace.enter()?;
+        let mut tap =
+            Tap::new_named(Interface::new("eth0").map_err(to_error)?).map_err(to_error)?;
+        tap.set_nonblocking(true).map_err(to_error)?;
         Ok(tap)
     };
-    let made = std::thread::scope(|scope| scope.spawn(make).join());
-    made.map_err(|_panic| LabError::new("a TAP device", "its maker panicked"))?
+    let result = std::thread::scope(|scope| scope.spawn(make).join());
+    result.map_err(|_panic| LabError::new("a TAP device", "the thread that creates it panicked"))?
 }
 
 impl Host {
     fn new(number: u8) -> Result<Self, LabError> {
         let [a, b, c] = SUBNET;
-        Ok(Self { address: Ipv4Addr::new(a, b, c, number), space: Space::network()? })
+        Ok(Self { address: Ipv4Addr::new(a, b, c, number), namespace: Namespace::network()? })
     }
 
     fn set_up(&self) -> Result<(), LabError> {
-        self.space.ip(&[
+        self.namespace.ip(&[
             "link set lo up".to_owned(),
             format!("address add {}/24 dev eth0", self.address),
             "link set eth0 up".to_owned(),
         ])
     }
 
-    /// A command that runs this program inside this host. The child becomes the program: its id
-    /// is the program's.
+    /// Returns a command that runs `program` on this host. The child execs the program, so it has
+    /// the program's process id.
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        self.space.command(program)
+        self.namespace.command(program)
     }
 
-    /// The file by which its namespace is entered, for as long as this value lives.
+    /// Returns the path of the host's namespace. It is valid as long as this value lives.
     pub fn path(&self) -> PathBuf {
-        self.space.path()
+        self.namespace.path()
     }
 
-    /// Moves the calling thread into this host, for good: its sockets, and the threads and
-    /// processes that it starts from now on. A runtime made on such a thread is inside as a whole.
+    /// Moves the calling thread to this host permanently. This applies to the sockets, threads and
+    /// processes that it creates afterwards, including a whole runtime.
     ///
     /// # Errors
     ///
-    /// If the kernel refuses, as it does for who is not root.
+    /// Fails if the kernel refuses, for example because the caller is not root.
     pub fn enter(&self) -> Result<(), LabError> {
-        self.space.enter()
+        self.namespace.enter()
     }
 
-    /// Runs this on a thread inside this host, and waits for what it returns.
+    /// Runs `work` in a thread on this host and returns its result.
     ///
     /// # Errors
     ///
-    /// As [`Host::enter`], or if the thread panicked.
+    /// Fails like [`Host::enter`], or if the thread panics.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
         let enter_and_work = || self.enter().map(|()| work());
-        let ended = std::thread::scope(|scope| scope.spawn(enter_and_work).join());
-        ended.map_err(|_panic| {
+        let result = std::thread::scope(|scope| scope.spawn(enter_and_work).join());
+        result.map_err(|_panic| {
             LabError::new(format!("work inside {}", self.address), "it panicked")
         })?
     }

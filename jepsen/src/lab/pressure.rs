@@ -1,7 +1,7 @@
-//! Shortage of memory, processor time, threads and file descriptors, for one process at a time.
+//! Limits the memory, processor time, threads and file descriptors of a single process.
 //!
-//! The first three are limits of a control group of its own (version 1 or 2, as the machine has
-//! it), the last one is a limit of the process.
+//! The first three use a dedicated control group (version 1 or 2, whichever the machine has). File
+//! descriptors use the process's resource limit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,128 +11,128 @@ use serde::{Deserialize, Serialize};
 
 use super::LabError;
 
-/// What a process is short of.
+/// A resource limit for a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pressure {
-    /// It may take this much memory from now on, in bytes; beyond that the kernel kills it.
+    /// Limits further memory use to this many bytes. The kernel kills the process if it needs more.
     Memory(u64),
-    /// It gets this much of one processor, in percent.
+    /// Limits the process to this percentage of one processor.
     Processor(u32),
-    /// It may have this many threads and children.
+    /// Limits the number of threads and child processes.
     Threads(u32),
-    /// It may open no file descriptor of this number or a higher one.
+    /// Limits file descriptors to numbers below this one.
     Files(u64),
 }
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// What the names of all groups of all runs begin with.
+/// The name prefix of all control groups that the lab creates.
 const PREFIX: &str = "portolan-lab-";
-/// Period of the limit of processor time, in microseconds.
+/// The period of the processor quota, in microseconds.
 const PERIOD_US: u64 = 100_000;
 
-/// Limits that one process at a time is put under. Dropping it takes the limits away.
+/// A control group for one process at a time. Dropping it removes the limits.
 #[derive(Debug)]
 pub struct Group {
     name: String,
-    layout: Layout,
+    version: CgroupVersion,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Layout {
-    /// A tree for each kind of limit.
-    Apart,
-    /// One tree.
-    United,
+enum CgroupVersion {
+    /// Each controller has its own hierarchy.
+    V1,
+    /// All controllers share one hierarchy.
+    V2,
 }
 
-/// One limit: its tree where each has its own, its file there, and its file in the one tree; then
-/// what means that there is none, in either.
+/// Describes one limit: its hierarchy in version 1, its file in each version, and the value that
+/// means "unlimited" in each version.
 struct Limit {
     tree: &'static str,
-    apart: &'static str,
-    united: &'static str,
-    none: [&'static str; 2],
+    v1: &'static str,
+    v2: &'static str,
+    unlimited: [&'static str; 2],
 }
 
 const MEMORY: Limit = Limit {
     tree: "memory",
-    apart: "memory.limit_in_bytes",
-    united: "memory.max",
-    none: ["-1", "max"],
+    v1: "memory.limit_in_bytes",
+    v2: "memory.max",
+    unlimited: ["-1", "max"],
 };
 const PROCESSOR: Limit =
-    Limit { tree: "cpu", apart: "cpu.cfs_quota_us", united: "cpu.max", none: ["-1", "max 100000"] };
+    Limit { tree: "cpu", v1: "cpu.cfs_quota_us", v2: "cpu.max", unlimited: ["-1", "max 100000"] };
 const THREADS: Limit =
-    Limit { tree: "pids", apart: "pids.max", united: "pids.max", none: ["max", "max"] };
+    Limit { tree: "pids", v1: "pids.max", v2: "pids.max", unlimited: ["max", "max"] };
 const LIMITS: [Limit; 3] = [MEMORY, PROCESSOR, THREADS];
 
 impl Group {
-    /// A group without limits and processes. What dead runs left behind goes.
+    /// Creates an empty group without limits, and removes groups left behind by dead runs.
     ///
     /// # Errors
     ///
-    /// If this machine has no control groups, or does not let this process make any.
+    /// Fails if the machine has no control groups or this process may not create one.
     pub fn new(name: &str) -> Result<Self, LabError> {
-        let united = Path::new(ROOT).join("cgroup.controllers").exists();
-        let layout = if united { Layout::United } else { Layout::Apart };
+        let is_v2 = Path::new(ROOT).join("cgroup.controllers").exists();
+        let version = if is_v2 { CgroupVersion::V2 } else { CgroupVersion::V1 };
         let name = format!("{PREFIX}{}-{name}", std::process::id());
-        let group = Self { name, layout };
+        let group = Self { name, version };
         for limit in &LIMITS {
-            sweep(&group.tree(limit));
+            remove_stale_groups(&group.tree(limit));
             let folder = group.folder(limit);
             fs::create_dir_all(&folder).map_err(|error| {
                 LabError::new(format!("control group {}", folder.display()), error)
             })?;
         }
-        if layout == Layout::United {
+        if version == CgroupVersion::V2 {
             write(&Path::new(ROOT).join("cgroup.subtree_control"), "+memory +cpu +pids")?;
         }
         Ok(group)
     }
 
-    /// Puts a process under the limits of this group.
+    /// Moves a process into this group.
     ///
     /// # Errors
     ///
-    /// If the process is gone.
-    pub fn admit(&self, pid: u32) -> Result<(), LabError> {
+    /// Fails if the process no longer exists.
+    pub fn add_process(&self, pid: u32) -> Result<(), LabError> {
         for limit in &LIMITS {
             write(&self.folder(limit).join("cgroup.procs"), &pid.to_string())?;
         }
         Ok(())
     }
 
-    /// Makes a process short of something; it stays short of what it was short of before.
+    /// Applies a limit to a process, in addition to its earlier limits.
     ///
     /// # Errors
     ///
-    /// If the process is gone.
-    pub fn press(&self, pid: u32, pressure: Pressure) -> Result<(), LabError> {
-        self.admit(pid)?;
+    /// Fails if the process no longer exists.
+    pub fn apply_pressure(&self, pid: u32, pressure: Pressure) -> Result<(), LabError> {
+        self.add_process(pid)?;
         match pressure {
             Pressure::Memory(bytes) => self.limit(&MEMORY, &bytes.to_string()),
-            Pressure::Threads(most) => self.limit(&THREADS, &most.to_string()),
-            Pressure::Files(most) => limit_files(pid, Some(most)),
+            Pressure::Threads(max) => self.limit(&THREADS, &max.to_string()),
+            Pressure::Files(max) => limit_files(pid, Some(max)),
             Pressure::Processor(percent) => {
                 let quota = u64::from(percent) * PERIOD_US / 100;
-                match self.layout {
-                    Layout::Apart => self.limit(&PROCESSOR, &quota.to_string()),
-                    Layout::United => self.limit(&PROCESSOR, &format!("{quota} {PERIOD_US}")),
+                match self.version {
+                    CgroupVersion::V1 => self.limit(&PROCESSOR, &quota.to_string()),
+                    CgroupVersion::V2 => self.limit(&PROCESSOR, &format!("{quota} {PERIOD_US}")),
                 }
             }
         }
     }
 
-    /// Takes all limits away, also those of this process if it still runs.
+    /// Removes all limits of the group, and the descriptor limit of `pid` if it is given.
     ///
     /// # Errors
     ///
-    /// If the kernel refuses.
-    pub fn relieve(&self, pid: Option<u32>) -> Result<(), LabError> {
+    /// Fails if the kernel refuses.
+    pub fn clear_limits(&self, pid: Option<u32>) -> Result<(), LabError> {
         for limit in &LIMITS {
-            let [apart, united] = limit.none;
-            self.limit(limit, if self.layout == Layout::Apart { apart } else { united })?;
+            let [v1, v2] = limit.unlimited;
+            self.limit(limit, if self.version == CgroupVersion::V1 { v1 } else { v2 })?;
         }
         match pid {
             Some(pid) => limit_files(pid, None),
@@ -141,14 +141,14 @@ impl Group {
     }
 
     fn limit(&self, limit: &Limit, value: &str) -> Result<(), LabError> {
-        let file = if self.layout == Layout::Apart { limit.apart } else { limit.united };
+        let file = if self.version == CgroupVersion::V1 { limit.v1 } else { limit.v2 };
         write(&self.folder(limit).join(file), value)
     }
 
     fn tree(&self, limit: &Limit) -> PathBuf {
-        match self.layout {
-            Layout::Apart => Path::new(ROOT).join(limit.tree),
-            Layout::United => PathBuf::from(ROOT),
+        match self.version {
+            CgroupVersion::V1 => Path::new(ROOT).join(limit.tree),
+            CgroupVersion::V2 => PathBuf::from(ROOT),
         }
     }
 
@@ -160,9 +160,9 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         for limit in &LIMITS {
-            // Who is still inside goes up again, or the group could not go.
-            let inside = fs::read_to_string(self.folder(limit).join("cgroup.procs"));
-            for pid in inside.unwrap_or_default().lines() {
+            // A group must be empty to be removed, so move its processes to the parent group.
+            let members = fs::read_to_string(self.folder(limit).join("cgroup.procs"));
+            for pid in members.unwrap_or_default().lines() {
                 drop(write(&self.tree(limit).join("cgroup.procs"), pid));
             }
             drop(fs::remove_dir(self.folder(limit)));
@@ -170,8 +170,8 @@ impl Drop for Group {
     }
 }
 
-/// Removes groups of dead runs; a group with a process in it cannot be removed.
-fn sweep(tree: &Path) {
+/// Removes the groups of dead runs. A group that still contains a process can't be removed.
+fn remove_stale_groups(tree: &Path) {
     let entries = fs::read_dir(tree).into_iter().flatten().flatten();
     for entry in entries {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -182,16 +182,16 @@ fn sweep(tree: &Path) {
     }
 }
 
-fn limit_files(pid: u32, most: Option<u64>) -> Result<(), LabError> {
-    let what = format!("file descriptors of process {pid}");
+fn limit_files(pid: u32, max: Option<u64>) -> Result<(), LabError> {
+    let context = format!("file descriptors of process {pid}");
     let number = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let number = number.ok_or_else(|| LabError::new(&what, "no such process"))?;
-    // Only the soft limit: the hard one could never be raised again.
+    let number = number.ok_or_else(|| LabError::new(&context, "no such process"))?;
+    // Change only the soft limit, because the hard limit could not be raised again.
     let own = rustix::process::getrlimit(Resource::Nofile);
-    let limit = Rlimit { current: most.or(own.current), maximum: own.maximum };
+    let limit = Rlimit { current: max.or(own.current), maximum: own.maximum };
     prlimit(Some(number), Resource::Nofile, limit)
         .map(drop)
-        .map_err(|error| LabError::new(what, error))
+        .map_err(|error| LabError::new(context, error))
 }
 
 fn write(file: &Path, value: &str) -> Result<(), LabError> {

@@ -1,8 +1,8 @@
-//! A switch in this process, for networks that are slow and lose things: delay, jitter, loss,
-//! duplication, reordering, corruption and a limit of the rate, for each way apart.
+//! A software switch that simulates a bad network. Each link has its own delay, jitter, loss,
+//! duplication, reordering, corruption and rate limit.
 //!
-//! Each host has a TAP device whose other end is here. The fates of packets follow from a seed;
-//! their order in time does not, so a run is alike rather than the same.
+//! Each host has a TAP device that is connected to this switch. A seed determines what happens to
+//! the packets, but not their timing, so two runs are similar but not identical.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -20,40 +20,40 @@ use tappers::Tap;
 use super::LabError;
 use crate::random::Random;
 
-/// Longest time in which the switch does not look whether it is to stop, or the weather changed.
-const LOOK_US: u64 = 50_000;
-/// Most packets that are on their way at once; more are lost.
+/// The switch checks at least this often whether it should stop or its rules have changed.
+const POLL_INTERVAL_US: u64 = 50_000;
+/// The maximum number of packets in flight. Further packets are dropped.
 const QUEUE_MAX: usize = 50_000;
-/// Longest time that a packet waits for its turn where the rate is limited; then it is lost.
-const TURN_US_MAX: u64 = 500_000;
-/// Longest frame that a device gives, in bytes.
+/// On a rate-limited link, a packet that would wait longer than this is dropped.
+const QUEUE_DELAY_US_MAX: u64 = 500_000;
+/// The maximum size of a frame from a device, in bytes.
 const FRAME_BYTES_MAX: usize = 65_600;
-/// Frames that are taken from one device before the next one has its turn.
+/// The maximum number of frames read from one device before the next device is served.
 const BURST: usize = 64;
 
-/// How good or bad the ways of a network are. Shares are in a million.
+/// The quality of a network link. Probabilities are in parts per million.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Weather {
-    /// How long a packet is on its way, in microseconds.
+pub struct LinkQuality {
+    /// The delay of a packet, in microseconds.
     pub delay_us: u32,
-    /// Up to how much longer it may be, in microseconds.
+    /// The maximum additional random delay, in microseconds.
     pub jitter_us: u32,
-    /// Share of packets that are lost.
+    /// The probability that a packet is lost.
     pub loss: u32,
-    /// Share of packets that come twice.
+    /// The probability that a packet is duplicated.
     pub duplicate: u32,
-    /// Share of packets that others overtake.
+    /// The probability that a packet is overtaken by later ones.
     pub reorder: u32,
-    /// Share of packets of which a bit is turned. Only a checksum stands between such a packet
-    /// and the process; a run that does not say so has none.
+    /// The probability that one bit of a packet is flipped. Only a checksum protects the process
+    /// from such a packet, so a run has no corruption unless it asks for it.
     pub corrupt: u32,
-    /// Bits a second that pass; 0 is no limit.
+    /// The rate limit in bits per second, or 0 for no limit.
     pub rate_bits: u64,
 }
 
-impl Weather {
-    /// A network without any fault.
-    pub const CALM: Self = Self {
+impl LinkQuality {
+    /// A link without any faults.
+    pub const PERFECT: Self = Self {
         delay_us: 0,
         jitter_us: 0,
         loss: 0,
@@ -64,16 +64,16 @@ impl Weather {
     };
 }
 
-/// What the switch does with packets, and did; ports are numbered from 0.
+/// The switch's rules and counters. Ports are numbered from 0.
 #[derive(Debug, Default)]
 pub(crate) struct Rules {
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    pub(crate) weather: BTreeMap<(usize, usize), Weather>,
-    /// Packets that a cut has dropped so far.
+    pub(crate) link_quality: BTreeMap<(usize, usize), LinkQuality>,
+    /// The number of packets that cuts have dropped so far.
     pub(crate) cut_packets: u64,
 }
 
-/// A switch that runs on a thread of its own until it is dropped.
+/// A switch that runs on its own thread until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Switch {
     pub(crate) rules: Arc<Mutex<Rules>>,
@@ -82,7 +82,7 @@ pub(crate) struct Switch {
 }
 
 impl Switch {
-    /// Starts a switch between these devices.
+    /// Starts a switch that connects the given devices.
     pub(crate) fn start(taps: Vec<Tap>, seed: u64) -> Result<Self, LabError> {
         let (rules, stop) = (Arc::<Mutex<Rules>>::default(), Arc::<AtomicBool>::default());
         let worker = Worker {
@@ -90,7 +90,7 @@ impl Switch {
             taps,
             random: Random::new(seed),
             rules: Arc::clone(&rules),
-            ways: BTreeMap::new(),
+            links: BTreeMap::new(),
             queue: BinaryHeap::new(),
             sent: 0,
         };
@@ -106,7 +106,7 @@ impl Drop for Switch {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A switch that panicked has cut everybody off, which no run overlooks.
+            // A panic can be ignored here: it disconnects all hosts, so the run fails anyway.
             drop(thread.join());
         }
     }
@@ -114,7 +114,7 @@ impl Drop for Switch {
 
 type Mac = [u8; 6];
 
-/// A packet on its way; ordered by when it is due, then by when it was sent.
+/// A packet in flight. Packets are ordered by delivery time, then by sending order.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Packet {
     due_us: u64,
@@ -123,12 +123,12 @@ struct Packet {
     frame: Vec<u8>,
 }
 
-/// What a way remembers of the packets before.
+/// The state that a link keeps between packets.
 #[derive(Debug, Clone, Copy, Default)]
-struct Way {
-    /// When the rate lets the next one pass.
+struct LinkState {
+    /// The time at which the rate limit allows the next packet.
     free_us: u64,
-    /// When the last one is due: those after it come no earlier, unless they are reordered.
+    /// The delivery time of the last packet. Only reordering lets a packet arrive out of order.
     last_us: u64,
 }
 
@@ -137,7 +137,7 @@ struct Worker {
     macs: Vec<Option<Mac>>,
     random: Random,
     rules: Arc<Mutex<Rules>>,
-    ways: BTreeMap<(usize, usize), Way>,
+    links: BTreeMap<(usize, usize), LinkState>,
     queue: BinaryHeap<Reverse<Packet>>,
     sent: u64,
 }
@@ -147,25 +147,25 @@ impl Worker {
         let mut frame = vec![0; FRAME_BYTES_MAX];
         while !stop.load(Ordering::Relaxed) {
             for port in self.ready() {
-                self.take_all(port, &mut frame);
+                self.forward_burst(port, &mut frame);
             }
             self.deliver();
         }
     }
 
-    /// Takes what waits at a port, as long as it is not the others' turn.
-    fn take_all(&mut self, port: usize, frame: &mut [u8]) {
+    /// Forwards up to [`BURST`] frames that are waiting at a port.
+    fn forward_burst(&mut self, port: usize, frame: &mut [u8]) {
         for _ in 0..BURST {
-            // No more is there, or the host is gone: in either case there is none now.
+            // An error means that no frame is waiting or that the host is gone.
             let Ok(length) = self.taps[port].recv(frame) else { return };
-            self.take(port, &frame[..length]);
+            self.forward(port, &frame[..length]);
         }
     }
 
-    /// The ports at which frames wait, once some do or a packet is due.
+    /// Waits until a frame arrives or a packet is due, and returns the ports that have frames.
     fn ready(&self) -> Vec<usize> {
         let next = self.queue.peek().map_or(u64::MAX, |packet| packet.0.due_us);
-        let wait = Duration::from_micros(next.saturating_sub(now_us()).min(LOOK_US));
+        let wait = Duration::from_micros(next.saturating_sub(now_us()).min(POLL_INTERVAL_US));
         let mut polled: Vec<_> =
             self.taps.iter().map(|tap| PollFd::new(tap, PollFlags::IN)).collect();
         let timeout = Timespec::try_from(wait).ok();
@@ -176,69 +176,77 @@ impl Worker {
         (0..polled.len()).filter(|port| ready(&polled[*port])).collect()
     }
 
-    /// Takes a frame in, and sends it on to whom it is for.
-    fn take(&mut self, from: usize, frame: &[u8]) {
+    /// Forwards a frame to its recipients.
+    fn forward(&mut self, from: usize, frame: &[u8]) {
         let (Some(to), Some(sender)) = (mac(frame, 0), mac(frame, 6)) else { return };
         self.macs[from] = Some(sender);
-        let for_all = to[0] & 1 == 1;
+        let is_multicast = to[0] & 1 == 1;
         let ports = 0..self.taps.len();
-        let is_for = |port: &usize| {
-            *port != from && (for_all || self.macs[*port].is_none_or(|mac| mac == to))
+        let is_recipient = |port: &usize| {
+            *port != from && (is_multicast || self.macs[*port].is_none_or(|mac| mac == to))
         };
-        let receivers: Vec<usize> = ports.filter(is_for).collect();
+        let receivers: Vec<usize> = ports.filter(is_recipient).collect();
         for receiver in receivers {
             self.send(from, receiver, frame);
         }
     }
 
     fn send(&mut self, from: usize, to: usize, frame: &[u8]) {
-        let weather = {
+        let link_quality = {
             let mut rules = self.rules.lock();
             if rules.cut.contains(&(from, to)) && !is_arp(frame) {
                 rules.cut_packets += 1;
                 return;
             }
-            rules.weather.get(&(from, to)).copied().unwrap_or(Weather::CALM)
+            rules.link_quality.get(&(from, to)).copied().unwrap_or(LinkQuality::PERFECT)
         };
-        if self.random.happens(weather.loss) || self.queue.len() >= QUEUE_MAX {
+        if self.random.chance_per_million(link_quality.loss) || self.queue.len() >= QUEUE_MAX {
             return;
         }
-        let Some(due_us) = self.due(from, to, frame.len(), &weather) else { return };
+        let Some(due_us) = self.due(from, to, frame.len(), &link_quality) else { return };
         let mut frame = frame.to_vec();
-        if self.random.happens(weather.corrupt) && frame.len() > 14 {
-            let place = 14 + self.random.place(frame.len() - 14);
-            frame[place] ^= 1 << self.random.below(8);
+        if self.random.chance_per_million(link_quality.corrupt) && frame.len() > 14 {
+            let offset = 14 + self.random.index(frame.len() - 14);
+            frame[offset] ^= 1 << self.random.below(8);
         }
-        if self.random.happens(weather.duplicate) {
+        if self.random.chance_per_million(link_quality.duplicate) {
             let late = due_us + self.random.below(5_000);
             self.enqueue(late, to, frame.clone());
         }
         self.enqueue(due_us, to, frame);
     }
 
-    /// When a packet comes; none if it waits too long for its turn.
-    fn due(&mut self, from: usize, to: usize, bytes: usize, weather: &Weather) -> Option<u64> {
+    /// Returns a packet's delivery time, or `None` if the rate limit would delay it for too long.
+    fn due(
+        &mut self,
+        from: usize,
+        to: usize,
+        bytes: usize,
+        link_quality: &LinkQuality,
+    ) -> Option<u64> {
         let now = now_us();
-        let jitter = self.random.below(u64::from(weather.jitter_us) + 1);
-        let overtaken = self.random.happens(weather.reorder);
-        let later = if overtaken { 1_000 + self.random.below(20_000) } else { 0 };
-        let way = self.ways.entry((from, to)).or_default();
+        let jitter = self.random.below(u64::from(link_quality.jitter_us) + 1);
+        let reordered = self.random.chance_per_million(link_quality.reorder);
+        let extra_delay = if reordered { 1_000 + self.random.below(20_000) } else { 0 };
+        let link = self.links.entry((from, to)).or_default();
         let bits = u64::try_from(bytes).unwrap_or(u64::MAX).saturating_mul(8);
         let mut sent = now;
-        if let Some(takes_us) = bits.saturating_mul(1_000_000).checked_div(weather.rate_bits) {
-            let turn = way.free_us.max(now);
-            if turn > now + TURN_US_MAX {
+        if let Some(transmit_us) =
+            bits.saturating_mul(1_000_000).checked_div(link_quality.rate_bits)
+        {
+            let start = link.free_us.max(now);
+            if start > now + QUEUE_DELAY_US_MAX {
                 return None;
             }
-            sent = turn + takes_us;
-            way.free_us = sent;
+            sent = start + transmit_us;
+            link.free_us = sent;
         }
-        let due = sent + u64::from(weather.delay_us) + jitter;
-        if overtaken {
-            return Some(due + later);
+        let due = sent + u64::from(link_quality.delay_us) + jitter;
+        if reordered {
+            return Some(due + extra_delay);
         }
-        way.last_us = way.last_us.max(due);
-        Some(way.last_us)
+        link.last_us = link.last_us.max(due);
+        Some(link.last_us)
     }
 
     fn enqueue(&mut self, due_us: u64, to: usize, frame: Vec<u8>) {
@@ -246,20 +254,20 @@ impl Worker {
         self.queue.push(Reverse(Packet { due_us, number: self.sent, to, frame }));
     }
 
-    /// Hands over all packets that are due.
+    /// Delivers all packets that are due.
     fn deliver(&mut self) {
         let now = now_us();
         while self.queue.peek().is_some_and(|packet| packet.0.due_us <= now) {
             if let Some(Reverse(packet)) = self.queue.pop() {
-                // A device that takes no more loses the packet, as any network card does.
+                // A full device drops the packet, as a real network card does.
                 drop(self.taps[packet.to].send(&packet.frame));
             }
         }
     }
 }
 
-fn mac(frame: &[u8], at: usize) -> Option<Mac> {
-    frame.get(at..at + 6)?.try_into().ok()
+fn mac(frame: &[u8], offset: usize) -> Option<Mac> {
+    frame.get(offset..offset + 6)?.try_into().ok()
 }
 
 fn is_arp(frame: &[u8]) -> bool {

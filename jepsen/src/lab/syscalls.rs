@@ -1,5 +1,5 @@
-//! System calls of one process that fail or are slow, by strace: for programs of any language,
-//! on any disk.
+//! Uses strace to make a process's system calls fail or slow down. This works for programs in any
+//! language and on any disk.
 
 use std::path::PathBuf;
 
@@ -8,22 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::LabError;
 use super::process::{Daemon, Program};
 
-/// What becomes of every `fsync` and `fdatasync` of a process.
+/// A fault for every `fsync` and `fdatasync` call of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncFault {
-    /// It fails with EIO, and nothing is synced.
+    /// The call fails with EIO and syncs nothing.
     Fails,
-    /// It takes this much longer.
+    /// The call is delayed.
     Slow {
-        /// In microseconds.
+        /// The delay in microseconds.
         delay_us: u64,
     },
 }
 
 impl SyncFault {
-    /// As strace wants it.
-    fn text(self) -> String {
+    /// Formats the fault as an strace expression.
+    fn to_strace(self) -> String {
         match self {
             Self::Fails => "inject=fsync,fdatasync:error=EIO".to_owned(),
             Self::Slow { delay_us } => format!("inject=fsync,fdatasync:delay_enter={delay_us}"),
@@ -31,23 +31,23 @@ impl SyncFault {
     }
 }
 
-/// A tracer that breaks the calls of a process, until it is dropped.
+/// A tracer that injects faults into a process's system calls until it is dropped.
 #[derive(Debug)]
 pub struct Tracer {
     _strace: Daemon,
 }
 
 impl Tracer {
-    /// Breaks the syncs of a process that runs, all its threads, from about now on. What strace
-    /// says goes to the log, which is empty while all is well.
+    /// Attaches to all threads of a running process. The fault takes effect shortly afterwards. The
+    /// log receives strace's messages and stays empty if there is no problem.
     ///
     /// # Errors
     ///
-    /// If strace cannot be started.
+    /// Fails if strace can't be started.
     pub fn attach(pid: u32, fault: SyncFault, log: impl Into<PathBuf>) -> Result<Self, LabError> {
         let program = Program::new("strace", "strace", log)
             .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e"])
-            .args([fault.text(), "-p".to_owned(), pid.to_string()]);
+            .args([fault.to_strace(), "-p".to_owned(), pid.to_string()]);
         Daemon::start_outside(program).map(|strace| Self { _strace: strace })
     }
 }

@@ -1,181 +1,182 @@
-//! What a nemesis breaks: a cluster, as the runner of faults sees it.
+//! The interface through which the nemesis injects faults into a cluster.
 
-use super::{Admin, Binary};
+use super::{AdminAction, Binary};
 use crate::lab::LabError;
 use crate::lab::clock::Skew;
 use crate::lab::cuts::Cut;
 use crate::lab::disk::DiskFault;
 use crate::lab::pressure::Pressure;
-use crate::lab::switch::Weather;
+use crate::lab::switch::LinkQuality;
 
-/// Why a fault, or its mending, did not take place.
+/// The reason why a fault could not be injected or healed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotDone {
-    /// This cluster cannot be broken in this way at all.
+pub enum FaultError {
+    /// This cluster doesn't support the fault.
     #[error("not possible here")]
-    Impossible,
-    /// The system under test said no, in its words. That is its right, under other faults.
+    Unsupported,
+    /// The system under test refused with this message. That is legitimate during other faults.
     #[error("refused: {0}")]
     Refused(String),
-    /// The lab failed: the run has.
+    /// The lab failed, which fails the run.
     #[error(transparent)]
     Lab(#[from] LabError),
 }
 
-/// What became of one call.
-pub type Effect = Result<(), NotDone>;
+/// The result of injecting or healing a fault.
+pub type FaultResult = Result<(), FaultError>;
 
-/// A cluster that can be broken. Calls come from several threads at once, each for another kind
-/// of fault, and may block for as long as the thing takes (at most some ten seconds: what waits
-/// longer should give up and say so). All of them must be safe to repeat: a dead node may be
-/// killed, a running one started, a healthy one mended.
+/// A cluster into which faults can be injected.
 ///
-/// What has a body here is optional: without one of its own it is [`NotDone::Impossible`].
+/// Each fault kind calls these methods from its own thread. A method may block until it is done,
+/// but should give up with an error after about ten seconds. All methods must be idempotent: the
+/// nemesis may kill a dead node, start a running one, or heal a healthy one.
+///
+/// Methods with a default body are optional. They return [`FaultError::Unsupported`] by default.
 pub trait Cluster: Sync {
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     fn nodes(&self) -> usize;
 
-    /// Who leads, as far as it can be told at once.
+    /// Returns the leader, if it can be determined quickly.
     fn leader(&self) -> Option<usize>;
 
-    /// The process of a node, if it runs (also: stands).
+    /// Returns a node's process id if the node is running or paused.
     fn pid(&self, node: usize) -> Option<u32>;
 
-    /// Starts a node on what it has on disk, and does not wait until it serves.
+    /// Starts a node with its existing data, without waiting until it is ready.
     ///
     /// # Errors
     ///
-    /// If it cannot be started.
-    fn start(&self, node: usize) -> Effect;
+    /// Fails if the node can't be started.
+    fn start(&self, node: usize) -> FaultResult;
 
-    /// Kills a node at once, and waits until it is gone.
+    /// Kills a node and waits until it has exited.
     ///
     /// # Errors
     ///
-    /// If it cannot be killed.
-    fn kill(&self, node: usize) -> Effect;
+    /// Fails if the node can't be killed.
+    fn kill(&self, node: usize) -> FaultResult;
 
-    /// Asks a node to stop (SIGTERM), and waits some seconds until it is gone.
+    /// Asks a node to stop (SIGTERM) and waits a few seconds for it to exit.
     ///
     /// # Errors
     ///
-    /// [`NotDone::Refused`] if it is not gone in time; it is killed then.
-    fn terminate(&self, node: usize) -> Effect;
+    /// If the node doesn't exit in time, it is killed and [`FaultError::Refused`] is returned.
+    fn terminate(&self, node: usize) -> FaultResult;
 
-    /// Stops a node in its tracks (SIGSTOP).
+    /// Pauses a node (SIGSTOP).
     ///
     /// # Errors
     ///
-    /// [`NotDone::Refused`] if it does not run.
-    fn pause(&self, node: usize) -> Effect;
+    /// Returns [`FaultError::Refused`] if the node is not running.
+    fn pause(&self, node: usize) -> FaultResult;
 
-    /// Lets a node go on (SIGCONT).
+    /// Resumes a node (SIGCONT).
     ///
     /// # Errors
     ///
-    /// [`NotDone::Refused`] if it does not run.
-    fn resume(&self, node: usize) -> Effect;
+    /// Returns [`FaultError::Refused`] if the node is not running.
+    fn resume(&self, node: usize) -> FaultResult;
 
-    /// Cuts exactly these ways from now on.
+    /// Replaces the set of links that are cut.
     ///
     /// # Errors
     ///
-    /// If the switch refuses.
-    fn cut(&self, cut: &Cut) -> Effect;
+    /// Fails if the switch can't apply the cut.
+    fn cut(&self, cut: &Cut) -> FaultResult;
 
-    /// How many packets cuts have dropped so far, over the whole run. By it a partition is seen
-    /// to have been one.
+    /// Returns the number of packets that cuts have dropped during the run. The nemesis uses it to
+    /// verify that a partition had an effect.
     fn dropped(&self) -> Option<u64> {
         None
     }
 
-    /// Makes the network between all nodes this good or bad.
+    /// Sets the quality of the links between all nodes.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn weather(&self, weather: &Weather) -> Effect {
-        let _ = weather;
-        Err(NotDone::Impossible)
+    /// Fails if the links can't be changed.
+    fn link_quality(&self, link_quality: &LinkQuality) -> FaultResult {
+        let _ = link_quality;
+        Err(FaultError::Unsupported)
     }
 
-    /// Sets a node's wall clock wrong by so much, or right ([`Skew::NONE`]).
+    /// Skews a node's wall clock; [`Skew::NONE`] resets it.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn clock(&self, node: usize, skew: Skew) -> Effect {
+    /// Fails if the clock can't be set.
+    fn clock(&self, node: usize, skew: Skew) -> FaultResult {
         let _ = (node, skew);
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Makes a node's disk fail. A power cut also kills the node.
+    /// Injects a disk fault on a node. A power cut also kills the node.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn disk(&self, node: usize, fault: &DiskFault) -> Effect {
+    /// Fails if the fault can't be injected.
+    fn disk(&self, node: usize, fault: &DiskFault) -> FaultResult {
         let _ = (node, fault);
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Makes a node's disk whole, checks its file system, and starts the node if it is down.
+    /// Heals a node's disk, checks its file system, and starts the node if it is down.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn mend_disk(&self, node: usize) -> Effect {
+    /// Fails if the disk can't be repaired.
+    fn heal_disk(&self, node: usize) -> FaultResult {
         let _ = node;
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Makes a node short of something, or of nothing (`None`).
+    /// Limits one of a node's resources; `None` removes all limits.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn pressure(&self, node: usize, pressure: Option<Pressure>) -> Effect {
+    /// Fails if the limit can't be changed.
+    fn pressure(&self, node: usize, pressure: Option<Pressure>) -> FaultResult {
         let _ = (node, pressure);
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Takes a node out of the cluster; it may go on running.
+    /// Removes a node from the cluster. Its process may keep running.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn remove(&self, node: usize) -> Effect {
+    /// Fails if the node can't be removed.
+    fn remove(&self, node: usize) -> FaultResult {
         let _ = node;
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Takes a removed node in again, with an empty disk if the system asks for that.
+    /// Adds a removed node again, with an empty disk if the system requires that.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn add(&self, node: usize) -> Effect {
+    /// Fails if the node can't be added.
+    fn add(&self, node: usize) -> FaultResult {
         let _ = node;
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 
-    /// Does what an operator does.
+    /// Performs an administrative action.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn administer(&self, what: Admin) -> Effect {
-        let _ = what;
-        Err(NotDone::Impossible)
+    /// Fails if the action is unsupported or refused.
+    fn administer(&self, action: AdminAction) -> FaultResult {
+        let _ = action;
+        Err(FaultError::Unsupported)
     }
 
-    /// Stops a node in order and starts it with this program.
+    /// Stops a node gracefully and starts it with the given binary.
     ///
     /// # Errors
     ///
-    /// If it cannot be.
-    fn restart_with(&self, node: usize, binary: Binary) -> Effect {
+    /// Fails if the node can't be restarted.
+    fn restart_with(&self, node: usize, binary: Binary) -> FaultResult {
         let _ = (node, binary);
-        Err(NotDone::Impossible)
+        Err(FaultError::Unsupported)
     }
 }

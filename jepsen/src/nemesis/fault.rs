@@ -1,4 +1,4 @@
-//! Everything that can be broken, as data.
+//! The faults that the nemesis can inject, as plain data.
 
 use std::time::Duration;
 
@@ -8,40 +8,40 @@ use super::Shape;
 use crate::lab::clock::Skew;
 use crate::lab::disk::DiskFault;
 use crate::lab::pressure::Pressure;
-use crate::lab::switch::Weather;
+use crate::lab::switch::LinkQuality;
 
-/// A class of faults. Faults of one kind never overlap; those of two kinds may.
+/// A kind of fault. Faults of the same kind never overlap, but faults of different kinds may.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Nodes no longer hear each other.
+    /// The network is partitioned.
     Partition,
-    /// A node is killed, and started again.
+    /// A node is killed and restarted.
     Kill,
-    /// All nodes are killed at once, and started again.
+    /// All nodes are killed at once and restarted.
     KillAll,
-    /// A node is asked to stop, and started again.
+    /// A node is stopped gracefully and restarted.
     Terminate,
-    /// A node stands still, at one stretch or in a stutter.
+    /// A node is paused, either once or repeatedly.
     Pause,
-    /// A node's wall clock goes wrong.
+    /// A node's wall clock is skewed.
     Clock,
-    /// The network is slow and loses things.
+    /// The network delays, drops, duplicates or reorders packets; see [`LinkQuality`].
     Weather,
-    /// A node's disk fails, is slow, is full, or loses its power.
+    /// A node's disk fails, is slow, is full or loses power.
     Disk,
-    /// A node is short of memory, processor time, file descriptors or threads.
+    /// A node's memory, processor time, file descriptors or threads are limited.
     Pressure,
-    /// A node leaves the cluster, and comes back.
+    /// A node is removed from the cluster and added again.
     Membership,
-    /// An operator does what operators do.
+    /// An operator performs an administrative action.
     Admin,
-    /// A node runs another version for a while.
+    /// A node temporarily runs a different version.
     Upgrade,
 }
 
 impl Kind {
-    /// All of them, in order.
+    /// All kinds, in order.
     pub const ALL: [Self; 12] = [
         Self::Partition,
         Self::Kill,
@@ -57,7 +57,7 @@ impl Kind {
         Self::Upgrade,
     ];
 
-    /// Its name, as the command line and the journal have it.
+    /// Returns the kind's name on the command line and in the journal.
     pub fn name(self) -> &'static str {
         match self {
             Self::Partition => "partition",
@@ -75,98 +75,101 @@ impl Kind {
         }
     }
 
-    /// The kind of this name.
+    /// Returns the kind with this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 }
 
-/// Which node a fault is for.
+/// The node that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// The node of this number.
+    /// The node with this index.
     Node(usize),
-    /// Who leads when the fault begins; where nobody is known to, the node of this number.
+    /// The leader when the fault starts. If no leader is known, the node with this index is used.
     Leader(usize),
 }
 
 impl Target {
-    /// The node among this many that is meant, when this one leads.
+    /// Resolves the target to a node index, given the cluster's size and its leader.
     pub fn node(self, nodes: usize, leader: Option<usize>) -> usize {
         let node = match self {
             Self::Node(node) => node,
-            Self::Leader(instead) => leader.unwrap_or(instead),
+            Self::Leader(fallback) => leader.unwrap_or(fallback),
         };
         node % nodes.max(1)
     }
 }
 
-/// What an operator does.
+/// An administrative action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Admin {
-    /// A snapshot is taken and kept.
+pub enum AdminAction {
+    /// Takes a snapshot.
     Snapshot,
-    /// The snapshot taken last is put back into the living cluster.
+    /// Restores the last snapshot into the running cluster.
     Restore,
-    /// The leader is told to hand over its office.
+    /// Transfers the leadership.
     TransferLeader,
-    /// Old revisions are thrown away.
+    /// Discards old revisions.
     Compact,
 }
 
-/// Which program a node runs.
+/// The binary that a node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Binary {
-    /// The one under test.
+    /// The binary under test.
     Own,
-    /// The other one: an earlier release, say.
+    /// The second binary, such as an earlier release.
     Other,
 }
 
-/// One thing that is broken, and what mends it.
+/// One fault. Each variant also describes how the fault is healed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// A partition; healed.
+    /// Partitions the network, and later reconnects it.
     Partition(Shape),
-    /// Kill -9; started.
+    /// Kills a node with SIGKILL, and later restarts it.
     Kill(Target),
-    /// Kill -9 of all at once; all started.
+    /// Kills all nodes at once with SIGKILL, and later restarts them.
     KillAll,
-    /// SIGTERM; started.
+    /// Stops a node with SIGTERM, and later restarts it.
     Terminate(Target),
-    /// SIGSTOP; SIGCONT.
+    /// Pauses a node with SIGSTOP, and later resumes it with SIGCONT.
     Pause(Target),
-    /// Paused and resumed in turn, at these lengths.
+    /// Pauses and resumes a node repeatedly.
     Stutter {
-        /// Who.
-        whom: Target,
-        /// How long it stands.
-        stand: Duration,
-        /// How long it runs in between.
-        go: Duration,
+        /// The affected node.
+        #[serde(rename = "whom")]
+        target: Target,
+        /// The length of each pause.
+        #[serde(rename = "stand")]
+        paused_for: Duration,
+        /// How long the node runs between pauses.
+        #[serde(rename = "go")]
+        running_for: Duration,
     },
-    /// A wrong wall clock; set right.
+    /// Skews a node's wall clock, and later resets it.
     Clock(Target, Skew),
-    /// A bad network; a good one.
-    Weather(Weather),
-    /// A disk that fails; one that does not, and the node started again.
+    /// Degrades the network links, and later restores them.
+    Weather(LinkQuality),
+    /// Makes a node's disk fail, and later repairs it and restarts the node.
     Disk(Target, DiskFault),
-    /// A shortage; plenty.
+    /// Limits a node's resources, and later removes the limit.
     Pressure(Target, Pressure),
-    /// Taken out of the cluster; taken in again.
+    /// Removes a node from the cluster, and later adds it again.
     Remove(Target),
-    /// Done once; nothing to mend.
-    Admin(Admin),
-    /// Another version; its own.
+    /// Performs an action once. There is nothing to heal.
+    Admin(AdminAction),
+    /// Restarts a node with the second binary, and later with the original one.
     Upgrade(Target),
 }
 
 impl Fault {
-    /// The class that it is of.
+    /// Returns the fault's kind.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Partition(_) => Kind::Partition,

@@ -1,4 +1,4 @@
-//! What a nemesis did: a line for each fault, and the sum of them.
+//! The nemesis's journal, with one line per fault, and the report that sums it up.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,91 +7,100 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Effect, Fault, Kind, NotDone};
+use super::{Fault, FaultError, FaultResult, Kind};
 use crate::lab::LabError;
 
-/// One fault, as it happened. Times are nanoseconds since the run began, by the history's clock.
+/// The record of one fault. Times are nanoseconds since the start of the run, on the history's
+/// clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The class that it is of.
+    /// The fault's kind.
     pub kind: Kind,
-    /// What was broken.
+    /// The fault.
     pub fault: Fault,
-    /// Who led before.
+    /// The leader before the fault.
     pub leader: Option<usize>,
-    /// The nodes that were meant.
+    /// The targeted nodes.
     pub nodes: Vec<usize>,
-    /// When the breaking began.
-    pub began: u64,
-    /// When it was done.
-    pub broken: u64,
-    /// What became of it: `done`, or why it did not take effect.
+    /// When the injection started.
+    #[serde(rename = "began")]
+    pub started: u64,
+    /// When the injection finished.
+    #[serde(rename = "broken")]
+    pub injected_at: u64,
+    /// The result of the injection: `done`, or the reason why it had no effect.
     pub effect: String,
-    /// When the mending began.
-    pub mending: u64,
-    /// When it was done.
-    pub mended: u64,
-    /// What became of the mending.
-    pub mending_effect: String,
+    /// When the healing started.
+    #[serde(rename = "mending")]
+    pub heal_started: u64,
+    /// When the healing finished.
+    #[serde(rename = "mended")]
+    pub healed: u64,
+    /// The result of the healing.
+    #[serde(rename = "mending_effect")]
+    pub heal_effect: String,
 }
 
-/// What an effect is called in the journal.
+/// The journal's text for a successful injection or healing.
 pub(super) const DONE: &str = "done";
 
-/// What became of the faults of one kind.
+/// The results of all faults of one kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
-    /// How many were to happen.
+pub struct FaultCounts {
+    /// The number of planned faults.
     pub planned: usize,
-    /// How many did.
-    pub happened: usize,
-    /// How many the system refused, or did not show.
+    /// The number of faults that took effect.
+    #[serde(rename = "happened")]
+    pub injected: usize,
+    /// The number of faults that the system refused or that had no visible effect.
     pub refused: usize,
-    /// How many this cluster cannot have.
-    pub impossible: usize,
+    /// The number of faults that this cluster doesn't support.
+    #[serde(rename = "impossible")]
+    pub unsupported: usize,
 }
 
-/// What became of all faults of a run.
+/// The results of all faults of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// By kind, every one that was wanted.
-    pub tallies: BTreeMap<Kind, Tally>,
-    /// Where the lab itself failed, or a mending did.
+    /// The counts for every requested kind.
+    #[serde(rename = "tallies")]
+    pub counts_by_kind: BTreeMap<Kind, FaultCounts>,
+    /// The errors of the lab and of healing.
     pub failures: Vec<String>,
-    /// The nodes that were down when all was mended, though no fault explained it.
+    /// The nodes that were unexpectedly down after all faults were healed.
     pub down: Vec<usize>,
 }
 
 impl Report {
-    /// The kinds that were wanted and never happened.
+    /// Returns the requested kinds that never took effect.
     pub fn missing(&self) -> Vec<Kind> {
-        let never = self.tallies.iter().filter(|(_, tally)| tally.happened == 0);
+        let never = self.counts_by_kind.iter().filter(|(_, counts)| counts.injected == 0);
         never.map(|(kind, _)| *kind).collect()
     }
 
-    /// Why the run has failed whatever its history says: wanted faults that never happened, or a
-    /// lab that broke. None if it has not.
+    /// Returns the reason why the run has failed regardless of its history: a requested fault never
+    /// took effect, or the lab failed. Otherwise returns `None`.
     pub fn failure(&self) -> Option<String> {
         let missing: Vec<&str> = self.missing().into_iter().map(Kind::name).collect();
-        let mut why = self.failures.clone();
+        let mut reasons = self.failures.clone();
         if !missing.is_empty() {
-            why.push(format!("never happened: {}", missing.join(", ")));
+            reasons.push(format!("never happened: {}", missing.join(", ")));
         }
-        (!why.is_empty()).then(|| why.join("; "))
+        (!reasons.is_empty()).then(|| reasons.join("; "))
     }
 
-    pub(super) fn count(&mut self, kind: Kind, effect: &Effect) {
-        let tally = self.tallies.entry(kind).or_default();
+    pub(super) fn count(&mut self, kind: Kind, effect: &FaultResult) {
+        let counts = self.counts_by_kind.entry(kind).or_default();
         match effect {
-            Ok(()) => tally.happened += 1,
-            Err(NotDone::Refused(_)) => tally.refused += 1,
-            Err(NotDone::Impossible) => tally.impossible += 1,
-            Err(NotDone::Lab(error)) => self.failures.push(format!("{}: {error}", kind.name())),
+            Ok(()) => counts.injected += 1,
+            Err(FaultError::Refused(_)) => counts.refused += 1,
+            Err(FaultError::Unsupported) => counts.unsupported += 1,
+            Err(FaultError::Lab(error)) => self.failures.push(format!("{}: {error}", kind.name())),
         }
     }
 }
 
-/// The file that entries go to, a line each.
+/// The journal file, with one entry per line.
 pub(super) struct Journal(File);
 
 impl Journal {
@@ -99,10 +108,10 @@ impl Journal {
         File::create(file).map(Self).map_err(|error| LabError::new(file.display(), error))
     }
 
-    /// Writes an entry at once: what a run that is killed did must be there.
+    /// Writes an entry without buffering, so that it survives if the run is killed.
     pub(super) fn write(&mut self, entry: &Entry) -> Result<(), LabError> {
-        let failed = |error: &dyn std::error::Error| LabError::new("the journal", error);
-        let line = serde_json::to_string(entry).map_err(|error| failed(&error))?;
-        self.0.write_all((line + "\n").as_bytes()).map_err(|error| failed(&error))
+        let to_error = |error: &dyn std::error::Error| LabError::new("the journal", error);
+        let line = serde_json::to_string(entry).map_err(|error| to_error(&error))?;
+        self.0.write_all((line + "\n").as_bytes()).map_err(|error| to_error(&error))
     }
 }

@@ -1,9 +1,9 @@
-//! Who breaks what and when: a plan that follows from a seed, and the runner that carries it out.
+//! The nemesis generates a plan of faults from a seed and executes it.
 //!
-//! A plan is data and says everything but who leads at the moment of a fault. The runner knows no
-//! system: it breaks a [`Cluster`], writes down what it did and whether that took effect, and
-//! mends everything at the end. A run whose faults did not happen has failed, whatever the
-//! checkers say.
+//! A plan is plain data. It fixes everything except which node is the leader when a fault starts.
+//! The runner works with any [`Cluster`]: it injects the faults, records whether they took effect,
+//! and heals everything at the end. If the requested faults never took effect, the run fails
+//! regardless of the checkers' verdicts.
 
 mod cluster;
 mod fault;
@@ -12,9 +12,9 @@ mod plan;
 mod run;
 mod shape;
 
-pub use cluster::{Cluster, Effect, NotDone};
-pub use fault::{Admin, Binary, Fault, Kind, Target};
-pub use journal::{Entry, Report, Tally};
-pub use plan::{Pace, Plan, Planned};
+pub use cluster::{Cluster, FaultError, FaultResult};
+pub use fault::{AdminAction, Binary, Fault, Kind, Target};
+pub use journal::{Entry, FaultCounts, Report};
+pub use plan::{Plan, PlannedFault, Timing};
 pub use run::run;
 pub use shape::Shape;

@@ -1,107 +1,114 @@
-//! Plans: which fault when, from a seed and nothing else.
+//! Generates the schedule of faults from a seed.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Admin, Fault, Kind, Shape, Target};
+use super::{AdminAction, Fault, Kind, Shape, Target};
 use crate::lab::clock::Skew;
 use crate::lab::disk::{DiskFault, Loss};
 use crate::lab::pressure::Pressure;
-use crate::lab::switch::Weather;
+use crate::lab::switch::LinkQuality;
 use crate::random::Random;
 
-/// How often things break, and for how long.
+/// The frequency and duration of faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pace {
-    /// Shortest and longest time between two faults of one kind.
+pub struct Timing {
+    /// The minimum and maximum time between two faults of the same kind.
     pub gap: (Duration, Duration),
-    /// Shortest and longest time that a fault lasts.
+    /// The minimum and maximum duration of a fault.
     pub length: (Duration, Duration),
 }
 
-impl Default for Pace {
+impl Default for Timing {
     fn default() -> Self {
         let seconds = |from, to| (Duration::from_secs(from), Duration::from_secs(to));
         Self { gap: seconds(1, 5), length: seconds(1, 8) }
     }
 }
 
-/// One fault, and when: times since the faults began.
+/// A scheduled fault. Times are relative to the start of the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Planned {
-    /// When it begins.
+pub struct PlannedFault {
+    /// When the fault is injected.
     pub at: Duration,
-    /// When it is mended.
+    /// When the fault is healed.
     pub heal_at: Duration,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
 }
 
 /// All faults of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What it follows from, with the rest of this.
+    /// The seed. Together with the other fields, it determines the faults.
     pub seed: u64,
-    /// How many nodes it is for.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How long the faults go on.
+    /// The duration of the plan.
     pub length: Duration,
-    /// The kinds that it has, in order, each once.
+    /// The fault kinds, sorted and without duplicates.
     pub kinds: Vec<Kind>,
-    /// The faults in the order in which they begin. All are mended within the length.
-    pub faults: Vec<Planned>,
+    /// The faults, sorted by start time. All of them are healed within `length`.
+    pub faults: Vec<PlannedFault>,
 }
 
 impl Plan {
-    /// The plan of this seed. Each kind has faults of its own, which do not change with the other
-    /// kinds, and goes through all its varieties before any comes again. Every kind happens at
-    /// least once, however short the run.
-    pub fn new(seed: u64, nodes: usize, length: Duration, kinds: &[Kind], pace: Pace) -> Self {
+    /// Generates the plan for a seed.
+    ///
+    /// The faults of one kind don't depend on the other kinds. Each kind goes through all of its
+    /// variants before it repeats one, and occurs at least once even in a short run.
+    pub fn new(seed: u64, nodes: usize, length: Duration, kinds: &[Kind], timing: Timing) -> Self {
         let mut kinds = kinds.to_vec();
         kinds.sort_unstable();
         kinds.dedup();
-        let lanes = kinds.iter().map(|kind| lane(seed, nodes, length, *kind, pace));
-        let mut faults: Vec<Planned> = lanes.flatten().collect();
+        let per_kind = kinds.iter().map(|kind| faults_of_kind(seed, nodes, length, *kind, timing));
+        let mut faults: Vec<PlannedFault> = per_kind.flatten().collect();
         faults.sort_by_key(|planned| (planned.at, planned.fault.kind()));
         Self { seed, nodes, length, kinds, faults }
     }
 
-    /// The faults of one kind, in order.
-    pub fn lane(&self, kind: Kind) -> impl Iterator<Item = &Planned> {
+    /// Returns the faults of one kind, in order.
+    pub fn faults_of_kind(&self, kind: Kind) -> impl Iterator<Item = &PlannedFault> {
         self.faults.iter().filter(move |planned| planned.fault.kind() == kind)
     }
 }
 
-fn lane(seed: u64, nodes: usize, length: Duration, kind: Kind, pace: Pace) -> Vec<Planned> {
-    let mut random = Random::part(seed, kind as u64 + 1);
-    let mut varieties = Vec::new();
-    let mut lane = Vec::new();
+fn faults_of_kind(
+    seed: u64,
+    nodes: usize,
+    length: Duration,
+    kind: Kind,
+    timing: Timing,
+) -> Vec<PlannedFault> {
+    let mut random = Random::substream(seed, kind as u64 + 1);
+    let mut variants = Vec::new();
+    let mut faults = Vec::new();
     let mut now = Duration::ZERO;
     loop {
-        if varieties.is_empty() {
-            varieties = varieties_of(kind, nodes, &mut random);
-            random.shuffle(&mut varieties);
+        if variants.is_empty() {
+            variants = variants_of(kind, nodes, &mut random);
+            random.shuffle(&mut variants);
         }
-        let Some(fault) = varieties.pop() else { return lane };
-        let mut at = now + random.time(pace.gap.0, pace.gap.1);
-        let mut heal_at = at + random.time(pace.length.0, pace.length.1);
+        let Some(fault) = variants.pop() else { return faults };
+        let mut at = now + random.duration(timing.gap.0, timing.gap.1);
+        let mut heal_at = at + random.duration(timing.length.0, timing.length.1);
         if heal_at > length {
-            if !lane.is_empty() {
-                return lane;
+            if !faults.is_empty() {
+                return faults;
             }
-            // The first one has a place in any case.
+            // Make the first fault fit, so that every kind occurs at least once.
             at = at.min(length / 4);
             heal_at = length * 3 / 4;
         }
         now = heal_at;
-        lane.push(Planned { at, heal_at, fault });
+        faults.push(PlannedFault { at, heal_at, fault });
     }
 }
 
-/// One of everything that a kind can do.
-fn varieties_of(kind: Kind, nodes: usize, random: &mut Random) -> Vec<Fault> {
-    let mut node = || random.place(nodes);
+/// Returns one fault for each variant of a kind.
+fn variants_of(kind: Kind, nodes: usize, random: &mut Random) -> Vec<Fault> {
+    let mut node = || random.index(nodes);
     let (any, leader, other) = (Target::Node(node()), Target::Leader(node()), node());
     match kind {
         Kind::Partition => shapes(nodes, random).into_iter().map(Fault::Partition).collect(),
@@ -114,13 +121,18 @@ fn varieties_of(kind: Kind, nodes: usize, random: &mut Random) -> Vec<Fault> {
             stutter(leader, random),
             stutter(Target::Node(other), random),
         ],
-        Kind::Clock => clocks(any, leader, random),
-        Kind::Weather => weathers(random),
-        Kind::Disk => disks(any, leader),
-        Kind::Pressure => pressures(any, leader),
+        Kind::Clock => clock_faults(any, leader, random),
+        Kind::Weather => link_faults(random),
+        Kind::Disk => disk_faults(any, leader),
+        Kind::Pressure => pressure_faults(any, leader),
         Kind::Membership => vec![Fault::Remove(any), Fault::Remove(leader)],
         Kind::Admin => {
-            let all = [Admin::Snapshot, Admin::Restore, Admin::TransferLeader, Admin::Compact];
+            let all = [
+                AdminAction::Snapshot,
+                AdminAction::Restore,
+                AdminAction::TransferLeader,
+                AdminAction::Compact,
+            ];
             all.into_iter().map(Fault::Admin).collect()
         }
         Kind::Upgrade => vec![Fault::Upgrade(any), Fault::Upgrade(leader)],
@@ -128,8 +140,8 @@ fn varieties_of(kind: Kind, nodes: usize, random: &mut Random) -> Vec<Fault> {
 }
 
 fn shapes(nodes: usize, random: &mut Random) -> Vec<Shape> {
-    let (any, leader) = (Target::Node(random.place(nodes)), Target::Leader(random.place(nodes)));
-    let other = random.place(nodes);
+    let (any, leader) = (Target::Node(random.index(nodes)), Target::Leader(random.index(nodes)));
+    let other = random.index(nodes);
     let mut half = |size: usize| {
         let mut all: Vec<usize> = (0..nodes).collect();
         random.shuffle(&mut all);
@@ -141,29 +153,33 @@ fn shapes(nodes: usize, random: &mut Random) -> Vec<Shape> {
     vec![
         Shape::Isolate(any),
         Shape::Isolate(leader),
-        Shape::Deaf(any),
-        Shape::Deaf(leader),
-        Shape::Mute(any),
-        Shape::Mute(leader),
+        Shape::DropInbound(any),
+        Shape::DropInbound(leader),
+        Shape::DropOutbound(any),
+        Shape::DropOutbound(leader),
         Shape::Halves(minority),
         Shape::HalvesOneWay(small),
         Shape::HalvesOneWay(majority),
         Shape::Link(leader, other),
-        Shape::Bridge(random.place(nodes)),
+        Shape::Bridge(random.index(nodes)),
         Shape::Ring,
         Shape::Clients(leader),
-        Shape::Gone(leader),
+        Shape::Unreachable(leader),
     ]
 }
 
-fn stutter(whom: Target, random: &mut Random) -> Fault {
+fn stutter(target: Target, random: &mut Random) -> Fault {
     let ms = Duration::from_millis;
-    // Around the election timeout, where it hurts most.
-    Fault::Stutter { whom, stand: random.time(ms(50), ms(1500)), go: random.time(ms(20), ms(400)) }
+    // Pauses near the election timeout are the most disruptive.
+    Fault::Stutter {
+        target,
+        paused_for: random.duration(ms(50), ms(1500)),
+        running_for: random.duration(ms(20), ms(400)),
+    }
 }
 
-fn clocks(any: Target, leader: Target, random: &mut Random) -> Vec<Fault> {
-    let mut jump = |most_ms: u64| i64::try_from(random.below(most_ms) + 100).unwrap_or(i64::MAX);
+fn clock_faults(any: Target, leader: Target, random: &mut Random) -> Vec<Fault> {
+    let mut jump = |max_ms: u64| i64::try_from(random.below(max_ms) + 100).unwrap_or(i64::MAX);
     let skew = |ahead_ms| Skew { ahead_ms, percent: 100 };
     vec![
         Fault::Clock(any, skew(jump(5_000))),
@@ -175,20 +191,26 @@ fn clocks(any: Target, leader: Target, random: &mut Random) -> Vec<Fault> {
     ]
 }
 
-fn weathers(random: &mut Random) -> Vec<Fault> {
-    let calm = Weather::CALM;
-    let mut us = |most: u64| u32::try_from(random.below(most) + 1_000).unwrap_or(u32::MAX);
+fn link_faults(random: &mut Random) -> Vec<Fault> {
+    let perfect = LinkQuality::PERFECT;
+    let mut us = |max: u64| u32::try_from(random.below(max) + 1_000).unwrap_or(u32::MAX);
     let all = vec![
-        Weather { delay_us: us(100_000), jitter_us: us(50_000), ..calm },
-        Weather { loss: 150_000, ..calm },
-        Weather { delay_us: us(10_000), duplicate: 100_000, reorder: 200_000, ..calm },
-        Weather { rate_bits: 2_000_000, ..calm },
-        Weather { delay_us: 75_000, jitter_us: 50_000, loss: 20_000, reorder: 50_000, ..calm },
+        LinkQuality { delay_us: us(100_000), jitter_us: us(50_000), ..perfect },
+        LinkQuality { loss: 150_000, ..perfect },
+        LinkQuality { delay_us: us(10_000), duplicate: 100_000, reorder: 200_000, ..perfect },
+        LinkQuality { rate_bits: 2_000_000, ..perfect },
+        LinkQuality {
+            delay_us: 75_000,
+            jitter_us: 50_000,
+            loss: 20_000,
+            reorder: 50_000,
+            ..perfect
+        },
     ];
     all.into_iter().map(Fault::Weather).collect()
 }
 
-fn disks(any: Target, leader: Target) -> Vec<Fault> {
+fn disk_faults(any: Target, leader: Target) -> Vec<Fault> {
     vec![
         Fault::Disk(any, DiskFault::Power(Loss::Drop)),
         Fault::Disk(leader, DiskFault::Power(Loss::Torn)),
@@ -200,7 +222,7 @@ fn disks(any: Target, leader: Target) -> Vec<Fault> {
     ]
 }
 
-fn pressures(any: Target, leader: Target) -> Vec<Fault> {
+fn pressure_faults(any: Target, leader: Target) -> Vec<Fault> {
     vec![
         Fault::Pressure(leader, Pressure::Processor(5)),
         Fault::Pressure(any, Pressure::Memory(64 << 20)),
@@ -216,8 +238,8 @@ mod tests {
     const MINUTE: Duration = Duration::from_mins(1);
 
     #[test]
-    fn a_seed_makes_the_same_plan_and_another_seed_another() {
-        let plan = |seed| Plan::new(seed, 3, MINUTE, &Kind::ALL, Pace::default());
+    fn seed_determines_the_plan() {
+        let plan = |seed| Plan::new(seed, 3, MINUTE, &Kind::ALL, Timing::default());
         assert_eq!(plan(4), plan(4));
         assert_ne!(plan(4).faults, plan(5).faults);
         let text = serde_json::to_string(&plan(4)).unwrap();
@@ -225,26 +247,26 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_keeps_its_faults_beside_other_kinds() {
-        let alone = Plan::new(9, 5, MINUTE, &[Kind::Pause], Pace::default());
-        let beside = Plan::new(9, 5, MINUTE, &Kind::ALL, Pace::default());
-        assert!(alone.faults.iter().eq(beside.lane(Kind::Pause)));
+    fn faults_of_one_kind_do_not_depend_on_other_kinds() {
+        let alone = Plan::new(9, 5, MINUTE, &[Kind::Pause], Timing::default());
+        let combined = Plan::new(9, 5, MINUTE, &Kind::ALL, Timing::default());
+        assert!(alone.faults.iter().eq(combined.faults_of_kind(Kind::Pause)));
     }
 
     #[test]
-    fn faults_of_a_kind_are_apart_and_all_end_in_time() {
+    fn faults_of_one_kind_do_not_overlap_and_end_in_time() {
         for (nodes, seconds) in [(1, 1), (3, 20), (5, 300)] {
             for seed in 0..200 {
                 let length = Duration::from_secs(seconds);
-                keeps_time(&Plan::new(seed, nodes, length, &Kind::ALL, Pace::default()));
+                assert_valid_timing(&Plan::new(seed, nodes, length, &Kind::ALL, Timing::default()));
             }
         }
     }
 
-    fn keeps_time(plan: &Plan) {
+    fn assert_valid_timing(plan: &Plan) {
         for kind in Kind::ALL {
             let mut before = Duration::ZERO;
-            for planned in plan.lane(kind) {
+            for planned in plan.faults_of_kind(kind) {
                 assert!(before <= planned.at && planned.at < planned.heal_at, "{plan:?}");
                 assert!(planned.heal_at <= plan.length, "{plan:?}");
                 before = planned.heal_at;
@@ -254,16 +276,16 @@ mod tests {
     }
 
     #[test]
-    fn a_long_plan_has_every_variety_of_every_kind() {
-        let plan = Plan::new(1, 3, MINUTE * 10, &Kind::ALL, Pace::default());
+    fn long_plan_has_every_variant_of_every_kind() {
+        let plan = Plan::new(1, 3, MINUTE * 10, &Kind::ALL, Timing::default());
         for kind in Kind::ALL {
-            let wanted = varieties_of(kind, 3, &mut Random::new(0)).len();
+            let expected = variants_of(kind, 3, &mut Random::new(0)).len();
             let first: Vec<_> =
-                plan.lane(kind).take(wanted).map(|planned| &planned.fault).collect();
+                plan.faults_of_kind(kind).take(expected).map(|planned| &planned.fault).collect();
             for (at, fault) in first.iter().enumerate() {
                 assert!(!first[..at].contains(fault), "{fault:?} twice in {first:?}");
             }
-            assert_eq!(first.len(), wanted);
+            assert_eq!(first.len(), expected);
         }
     }
 }

@@ -1,44 +1,47 @@
-//! Carries a plan out: a thread for each kind, each of which breaks, waits and mends.
+//! Executes a plan. Each fault kind has a thread that injects a fault, waits, and heals it.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use procfs::process::Process;
 
 use super::journal::{DONE, Journal};
-use super::{Binary, Cluster, Effect, Entry, Fault, Kind, NotDone, Plan, Planned, Report};
+use super::{
+    Binary, Cluster, Entry, Fault, FaultError, FaultResult, Kind, Plan, PlannedFault, Report,
+};
 use crate::lab::LabError;
 use crate::lab::clock::Skew;
 use crate::lab::cuts::Cut;
 use crate::lab::disk::DiskFault;
-use crate::lab::switch::Weather;
+use crate::lab::switch::LinkQuality;
 
-/// How often a waiting thread looks whether to stop.
-const LOOK: Duration = Duration::from_millis(20);
-/// How long a signal may take until it shows.
-const SHOWS_WITHIN: Duration = Duration::from_millis(500);
+/// How often a waiting thread checks whether it should stop.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a signal may take to have a visible effect.
+const SIGNAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What all threads of a run share.
+/// The state that all threads of a run share.
 struct Run<'a> {
     cluster: &'a dyn Cluster,
     now: &'a (dyn Fn() -> u64 + Sync),
     stop: &'a AtomicBool,
-    /// When the plan's time began, by `now`.
-    began: u64,
+    /// The start time of the plan, as returned by `now`.
+    started: u64,
     journal: Mutex<Journal>,
     report: Mutex<Report>,
 }
 
-/// Breaks a cluster as planned, mends it, and says what happened. Blocks for the plan's length, or
-/// until `stop` is set, and as long as the mending takes; it belongs on a thread of its own.
+/// Injects and heals the planned faults, and returns a report.
 ///
-/// `now` is the clock of the history: nanoseconds since the run began. The journal gets a line
-/// for each fault (an [`Entry`]).
+/// The function blocks until the plan ends or `stop` is set, and then until everything is healed,
+/// so it should run on its own thread. `now` is the history's clock, in nanoseconds since the start
+/// of the run. The journal gets one [`Entry`] per fault.
 ///
 /// # Errors
 ///
-/// If the journal cannot be written. Faults that did not happen are in the report.
+/// Fails if the journal can't be written. Faults that had no effect are listed in the report.
 pub fn run(
     cluster: &dyn Cluster,
     plan: &Plan,
@@ -48,241 +51,249 @@ pub fn run(
 ) -> Result<Report, LabError> {
     let mut report = Report::default();
     for kind in &plan.kinds {
-        report.tallies.entry(*kind).or_default().planned = plan.lane(*kind).count();
+        report.counts_by_kind.entry(*kind).or_default().planned =
+            plan.faults_of_kind(*kind).count();
     }
     let journal = Mutex::new(Journal::create(journal)?);
-    let run = Run { cluster, now, stop, began: now(), journal, report: Mutex::new(report) };
-    let done: Vec<_> = std::thread::scope(|scope| {
+    let run = Run { cluster, now, stop, started: now(), journal, report: Mutex::new(report) };
+    let results: Vec<_> = std::thread::scope(|scope| {
         let run = &run;
         let start = |kind: &Kind| {
             let kind = *kind;
-            scope.spawn(move || run.lane(plan.lane(kind)))
+            scope.spawn(move || run.run_faults(plan.faults_of_kind(kind)))
         };
-        let lanes: Vec<_> = plan.kinds.iter().map(start).collect();
-        lanes.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
+        let threads: Vec<_> = plan.kinds.iter().map(start).collect();
+        threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
     });
-    for lane in done {
-        lane.map_err(|_panic| LabError::new("the nemesis", "a thread panicked"))??;
+    for result in results {
+        result.map_err(|_panic| LabError::new("the nemesis", "a thread panicked"))??;
     }
     let mut report = run.report.into_inner();
-    mend_all(cluster, &mut report);
+    heal_all(cluster, &mut report);
     Ok(report)
 }
 
 impl Run<'_> {
-    fn lane<'p>(&self, faults: impl Iterator<Item = &'p Planned>) -> Result<(), LabError> {
+    fn run_faults<'p>(
+        &self,
+        faults: impl Iterator<Item = &'p PlannedFault>,
+    ) -> Result<(), LabError> {
         for planned in faults {
             if !self.wait(planned.at) {
                 return Ok(());
             }
-            self.happen(planned)?;
+            self.run_fault(planned)?;
         }
         Ok(())
     }
 
-    /// One fault from its beginning to its end.
-    fn happen(&self, planned: &Planned) -> Result<(), LabError> {
+    /// Injects one fault, waits, heals it and records it.
+    fn run_fault(&self, planned: &PlannedFault) -> Result<(), LabError> {
         let fault = &planned.fault;
         let leader = self.cluster.leader();
-        let nodes = nodes_of(fault, self.cluster.nodes(), leader);
+        let nodes = affected_nodes(fault, self.cluster.nodes(), leader);
         let dropped = self.cluster.dropped();
-        let began = (self.now)();
-        let mut effect = self.begin(fault, &nodes, leader);
-        let broken = (self.now)();
-        if let (Fault::Stutter { stand, go, .. }, Ok(())) = (fault, &effect) {
-            self.stutter(nodes[0], *stand, *go, planned.heal_at);
+        let started = (self.now)();
+        let mut effect = self.inject(fault, &nodes, leader);
+        let injected_at = (self.now)();
+        if let (Fault::Stutter { paused_for, running_for, .. }, Ok(())) = (fault, &effect) {
+            self.stutter(nodes[0], *paused_for, *running_for, planned.heal_at);
         } else if effect.is_ok() && !matches!(fault, Fault::Admin(_)) {
             self.wait(planned.heal_at);
         }
         if fault.kind() == Kind::Partition && effect.is_ok() {
-            effect = has_dropped(dropped, self.cluster.dropped());
+            effect = verify_packets_dropped(dropped, self.cluster.dropped());
         }
-        let mending = (self.now)();
-        // Also what did not take effect is mended: it may have done so in part.
-        let mending_effect = self.mend(fault, &nodes);
+        let heal_started = (self.now)();
+        // A failed injection is healed too, because it may have had a partial effect.
+        let heal_effect = self.heal(fault, &nodes);
         let entry = Entry {
             kind: fault.kind(),
             fault: fault.clone(),
             leader,
             nodes,
-            began,
-            broken,
-            effect: said(&effect),
-            mending,
-            mended: (self.now)(),
-            mending_effect: said(&mending_effect),
+            started,
+            injected_at,
+            effect: describe(&effect),
+            heal_started,
+            healed: (self.now)(),
+            heal_effect: describe(&heal_effect),
         };
         let mut report = self.report.lock();
         report.count(fault.kind(), &effect);
-        if let Err(NotDone::Lab(error)) = mending_effect {
-            report.failures.push(format!("mending {}: {error}", fault.kind().name()));
+        if let Err(FaultError::Lab(error)) = heal_effect {
+            report.failures.push(format!("healing {}: {error}", fault.kind().name()));
         }
         drop(report);
         self.journal.lock().write(&entry)
     }
 
-    fn begin(&self, fault: &Fault, nodes: &[usize], leader: Option<usize>) -> Effect {
+    fn inject(&self, fault: &Fault, nodes: &[usize], leader: Option<usize>) -> FaultResult {
         let cluster = self.cluster;
-        let one = nodes.first().copied().unwrap_or_default();
+        let node = nodes.first().copied().unwrap_or_default();
         match fault {
             Fault::Partition(shape) => cluster.cut(&shape.cut(cluster.nodes(), leader)),
-            Fault::Kill(_) => cluster.kill(one).and_then(|()| is_down(cluster, one)),
+            Fault::Kill(_) => cluster.kill(node).and_then(|()| verify_down(cluster, node)),
             Fault::KillAll => kill_all(cluster, nodes),
-            Fault::Terminate(_) => cluster.terminate(one).and_then(|()| is_down(cluster, one)),
-            Fault::Pause(_) | Fault::Stutter { .. } => {
-                cluster.pause(one).and_then(|()| stands(cluster, one))
+            Fault::Terminate(_) => {
+                cluster.terminate(node).and_then(|()| verify_down(cluster, node))
             }
-            Fault::Clock(_, skew) => cluster.clock(one, *skew),
-            Fault::Weather(weather) => cluster.weather(weather),
+            Fault::Pause(_) | Fault::Stutter { .. } => {
+                cluster.pause(node).and_then(|()| verify_paused(cluster, node))
+            }
+            Fault::Clock(_, skew) => cluster.clock(node, *skew),
+            Fault::Weather(link_quality) => cluster.link_quality(link_quality),
             Fault::Disk(_, disk) => {
-                cluster.disk(one, disk)?;
+                cluster.disk(node, disk)?;
                 match disk {
-                    DiskFault::Power(_) => is_down(cluster, one),
+                    DiskFault::Power(_) => verify_down(cluster, node),
                     _ => Ok(()),
                 }
             }
-            Fault::Pressure(_, pressure) => cluster.pressure(one, Some(*pressure)),
-            Fault::Remove(_) => cluster.remove(one),
-            Fault::Admin(what) => cluster.administer(*what),
-            Fault::Upgrade(_) => cluster.restart_with(one, Binary::Other),
+            Fault::Pressure(_, pressure) => cluster.pressure(node, Some(*pressure)),
+            Fault::Remove(_) => cluster.remove(node),
+            Fault::Admin(action) => cluster.administer(*action),
+            Fault::Upgrade(_) => cluster.restart_with(node, Binary::Other),
         }
     }
 
-    fn mend(&self, fault: &Fault, nodes: &[usize]) -> Effect {
+    fn heal(&self, fault: &Fault, nodes: &[usize]) -> FaultResult {
         let cluster = self.cluster;
-        let one = nodes.first().copied().unwrap_or_default();
+        let node = nodes.first().copied().unwrap_or_default();
         match fault {
             Fault::Partition(_) => cluster.cut(&Cut::none()),
-            Fault::Kill(_) | Fault::Terminate(_) => cluster.start(one),
+            Fault::Kill(_) | Fault::Terminate(_) => cluster.start(node),
             Fault::KillAll => nodes.iter().try_for_each(|node| cluster.start(*node)),
-            // One that was killed while it stood has nothing to go on with.
-            Fault::Pause(_) | Fault::Stutter { .. } if cluster.pid(one).is_none() => Ok(()),
-            Fault::Pause(_) | Fault::Stutter { .. } => cluster.resume(one),
-            Fault::Clock(..) => cluster.clock(one, Skew::NONE),
-            Fault::Weather(_) => cluster.weather(&Weather::CALM),
-            Fault::Disk(..) => cluster.mend_disk(one),
-            // Who is short of something may have died of it.
-            Fault::Pressure(..) => cluster.pressure(one, None).and_then(|()| cluster.start(one)),
-            Fault::Remove(_) => cluster.add(one),
+            // A node that was killed while paused can't be resumed.
+            Fault::Pause(_) | Fault::Stutter { .. } if cluster.pid(node).is_none() => Ok(()),
+            Fault::Pause(_) | Fault::Stutter { .. } => cluster.resume(node),
+            Fault::Clock(..) => cluster.clock(node, Skew::NONE),
+            Fault::Weather(_) => cluster.link_quality(&LinkQuality::PERFECT),
+            Fault::Disk(..) => cluster.heal_disk(node),
+            // The limit may have killed the node.
+            Fault::Pressure(..) => cluster.pressure(node, None).and_then(|()| cluster.start(node)),
+            Fault::Remove(_) => cluster.add(node),
             Fault::Admin(_) => Ok(()),
-            Fault::Upgrade(_) => cluster.restart_with(one, Binary::Own),
+            Fault::Upgrade(_) => cluster.restart_with(node, Binary::Own),
         }
     }
 
-    /// Lets a node go and stand in turn, until this time of the plan.
-    fn stutter(&self, node: usize, stand: Duration, go: Duration, until: Duration) {
+    /// Alternately resumes and pauses a node until the plan reaches `until`.
+    fn stutter(&self, node: usize, paused_for: Duration, running_for: Duration, until: Duration) {
         let length = |at: Duration, more: Duration| (at + more).min(until);
         loop {
-            let goes_on = self.wait(length(self.elapsed(), stand));
-            if !goes_on || self.elapsed() >= until || self.cluster.resume(node).is_err() {
+            let keep_going = self.wait(length(self.elapsed(), paused_for));
+            if !keep_going || self.elapsed() >= until || self.cluster.resume(node).is_err() {
                 return;
             }
-            let goes_on = self.wait(length(self.elapsed(), go));
-            if !goes_on || self.elapsed() >= until || self.cluster.pause(node).is_err() {
+            let keep_going = self.wait(length(self.elapsed(), running_for));
+            if !keep_going || self.elapsed() >= until || self.cluster.pause(node).is_err() {
                 return;
             }
         }
     }
 
     fn elapsed(&self) -> Duration {
-        Duration::from_nanos((self.now)().saturating_sub(self.began))
+        Duration::from_nanos((self.now)().saturating_sub(self.started))
     }
 
-    /// Waits until this time of the plan; says no if the run is to stop instead.
+    /// Waits until the plan reaches `until`. Returns false if the run is stopped first.
     fn wait(&self, until: Duration) -> bool {
         loop {
             if self.stop.load(Ordering::Relaxed) {
                 return false;
             }
-            let left = until.saturating_sub(self.elapsed());
-            if left.is_zero() {
+            let remaining = until.saturating_sub(self.elapsed());
+            if remaining.is_zero() {
                 return true;
             }
-            std::thread::park_timeout(left.min(LOOK));
+            std::thread::park_timeout(remaining.min(POLL_INTERVAL));
         }
     }
 }
 
-fn said(effect: &Effect) -> String {
+fn describe(effect: &FaultResult) -> String {
     match effect {
         Ok(()) => DONE.to_owned(),
-        Err(why) => why.to_string(),
+        Err(reason) => reason.to_string(),
     }
 }
 
-/// The nodes that a fault is for, of this many, when this one leads.
-fn nodes_of(fault: &Fault, nodes: usize, leader: Option<usize>) -> Vec<usize> {
+/// Returns the nodes that a fault affects, given the cluster's size and its leader.
+fn affected_nodes(fault: &Fault, nodes: usize, leader: Option<usize>) -> Vec<usize> {
     match fault {
-        Fault::Kill(whom)
-        | Fault::Terminate(whom)
-        | Fault::Pause(whom)
-        | Fault::Stutter { whom, .. }
-        | Fault::Clock(whom, _)
-        | Fault::Disk(whom, _)
-        | Fault::Pressure(whom, _)
-        | Fault::Remove(whom)
-        | Fault::Upgrade(whom) => vec![whom.node(nodes, leader)],
+        Fault::Kill(target)
+        | Fault::Terminate(target)
+        | Fault::Pause(target)
+        | Fault::Stutter { target, .. }
+        | Fault::Clock(target, _)
+        | Fault::Disk(target, _)
+        | Fault::Pressure(target, _)
+        | Fault::Remove(target)
+        | Fault::Upgrade(target) => vec![target.node(nodes, leader)],
         Fault::Partition(_) | Fault::KillAll | Fault::Weather(_) => (0..nodes).collect(),
         Fault::Admin(_) => leader.into_iter().collect(),
     }
 }
 
-/// Kills all nodes as near to the same moment as can be.
-fn kill_all(cluster: &dyn Cluster, nodes: &[usize]) -> Effect {
-    let killed: Vec<Effect> = std::thread::scope(|scope| {
+/// Kills all nodes in parallel, so that they die at nearly the same moment.
+fn kill_all(cluster: &dyn Cluster, nodes: &[usize]) -> FaultResult {
+    let killed: Vec<FaultResult> = std::thread::scope(|scope| {
         let kills = nodes.iter().map(|node| scope.spawn(move || cluster.kill(*node)));
         let kills: Vec<_> = kills.collect();
-        let panicked = |_| Err(NotDone::Lab(LabError::new("a kill", "it panicked")));
+        let panicked = |_| Err(FaultError::Lab(LabError::new("a kill", "it panicked")));
         kills.into_iter().map(|kill| kill.join().unwrap_or_else(panicked)).collect()
     });
-    killed.into_iter().collect::<Effect>()?;
-    nodes.iter().try_for_each(|node| is_down(cluster, *node))
+    killed.into_iter().collect::<FaultResult>()?;
+    nodes.iter().try_for_each(|node| verify_down(cluster, *node))
 }
 
-fn is_down(cluster: &dyn Cluster, node: usize) -> Effect {
+fn verify_down(cluster: &dyn Cluster, node: usize) -> FaultResult {
     match cluster.pid(node) {
         None => Ok(()),
-        Some(pid) => Err(NotDone::Refused(format!("node {node} runs as {pid}"))),
+        Some(pid) => Err(FaultError::Refused(format!("node {node} runs as {pid}"))),
     }
 }
 
-/// Whether a node's process stands, which the kernel may take a moment to bring about.
-fn stands(cluster: &dyn Cluster, node: usize) -> Effect {
+/// Waits until a node's process is paused, which may take the kernel a moment.
+fn verify_paused(cluster: &dyn Cluster, node: usize) -> FaultResult {
     let mut last = None;
-    let looks = SHOWS_WITHIN.as_millis() / LOOK.as_millis();
-    for _ in 0..looks {
+    let attempts = SIGNAL_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis();
+    for _ in 0..attempts {
         let Some(pid) = cluster.pid(node) else { break };
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The name before the state is in brackets, and may hold anything.
-        let after_name = stat.rsplit(')').next().unwrap_or_default();
-        let state = after_name.chars().find(|sign| !sign.is_whitespace());
+        let state = process_state(pid);
         if state == Some('T') {
             return Ok(());
         }
         last = state;
-        std::thread::park_timeout(LOOK);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
-    Err(NotDone::Refused(format!("node {node} does not stand: {last:?}")))
+    Err(FaultError::Refused(format!("node {node} is not paused; its state is {last:?}")))
 }
 
-/// A cut through which nobody wanted to send cut nothing.
-fn has_dropped(before: Option<u64>, after: Option<u64>) -> Effect {
+fn process_state(pid: u32) -> Option<char> {
+    let process = Process::new(i32::try_from(pid).ok()?).ok()?;
+    Some(process.stat().ok()?.state)
+}
+
+/// Verifies that a partition dropped packets. Otherwise it had no effect.
+fn verify_packets_dropped(before: Option<u64>, after: Option<u64>) -> FaultResult {
     match (before, after) {
         (Some(before), Some(after)) if after <= before => {
-            Err(NotDone::Refused("no packet was dropped".to_owned()))
+            Err(FaultError::Refused("no packet was dropped".to_owned()))
         }
         _ => Ok(()),
     }
 }
 
-/// Once all faults are mended: no cut, and every node runs.
-fn mend_all(cluster: &dyn Cluster, report: &mut Report) {
+/// Removes any remaining cut and starts every node, after all faults have been healed.
+fn heal_all(cluster: &dyn Cluster, report: &mut Report) {
     report.down = (0..cluster.nodes()).filter(|node| cluster.pid(*node).is_none()).collect();
-    let mut mended = vec![cluster.cut(&Cut::none())];
-    mended.extend((0..cluster.nodes()).map(|node| cluster.start(node)));
-    for effect in mended {
-        if let Err(why) = effect {
-            report.failures.push(format!("mending all: {why}"));
+    let mut healed = vec![cluster.cut(&Cut::none())];
+    healed.extend((0..cluster.nodes()).map(|node| cluster.start(node)));
+    for effect in healed {
+        if let Err(reason) = effect {
+            report.failures.push(format!("healing all: {reason}"));
         }
     }
 }

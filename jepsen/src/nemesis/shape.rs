@@ -1,97 +1,104 @@
-//! The shapes that a partition can have, and what each of them cuts.
+//! The shapes of network partitions, and the links that each of them cuts.
 
 use serde::{Deserialize, Serialize};
 
 use super::Target;
-use crate::lab::cuts::{Cut, End};
+use crate::lab::cuts::{Cut, Endpoint};
 
-/// A shape of a partition. Nodes are numbered from 0; the clients reach all nodes unless said.
+/// The shape of a partition. Nodes are numbered from 0. Unless noted, the clients reach all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Shape {
-    /// One node and all others no longer hear each other.
+    /// One node is cut off from the other nodes in both directions.
     Isolate(Target),
-    /// One node is heard by the others and hears none of them.
-    Deaf(Target),
-    /// One node hears the others and is heard by none of them.
-    Mute(Target),
-    /// These and all others no longer hear each other.
+    /// One node can send to the others, but can't receive from them.
+    #[serde(rename = "deaf")]
+    DropInbound(Target),
+    /// One node can receive from the others, but can't send to them.
+    #[serde(rename = "mute")]
+    DropOutbound(Target),
+    /// These nodes are cut off from the others in both directions.
     Halves(Vec<usize>),
-    /// These are no longer heard by the others, and hear them.
+    /// These nodes can receive from the others, but can't send to them.
     HalvesOneWay(Vec<usize>),
-    /// The link between two nodes is gone, in both directions; each still reaches all others.
+    /// The link between two nodes is cut in both directions. Both still reach all other nodes.
     Link(Target, usize),
-    /// Two halves that do not hear each other, and one node that hears and is heard by both.
+    /// Two halves are cut off from each other, and one node can still communicate with both.
     Bridge(usize),
-    /// Each node hears a majority, and no two nodes hear the same one: all stand in a ring and
-    /// reach only the next ones on either side.
+    /// The nodes form a ring and reach only their nearest neighbours. Each node sees a majority,
+    /// but no two nodes see the same one.
     Ring,
-    /// One node and the clients no longer hear each other, and the nodes all do.
+    /// One node is cut off from the clients, but not from the other nodes.
     Clients(Target),
-    /// One node and all others, and the clients too, no longer hear each other: a dead host.
-    Gone(Target),
+    /// One node is cut off from the other nodes and from the clients, like a dead host.
+    #[serde(rename = "gone")]
+    Unreachable(Target),
 }
 
 impl Shape {
-    /// The ways that it cuts among this many nodes, when this one leads. Where nobody is known to
-    /// lead, the node that the target names instead.
+    /// Returns the links to cut, given the cluster's size and its leader. If no leader is known,
+    /// the target's fallback node is used.
     pub fn cut(&self, nodes: usize, leader: Option<usize>) -> Cut {
         let node = |target: &Target| target.node(nodes, leader);
-        let others = |inside: &[usize]| ends((0..nodes).filter(|node| !inside.contains(node)));
+        let others = |inside: &[usize]| endpoints((0..nodes).filter(|node| !inside.contains(node)));
         match self {
             Self::Isolate(target) => {
-                let one = node(target);
-                Cut::two_way(&[End::Host(one)], &others(&[one]))
+                let index = node(target);
+                Cut::two_way(&[Endpoint::Host(index)], &others(&[index]))
             }
-            Self::Deaf(target) => {
-                let one = node(target);
-                Cut::one_way(&others(&[one]), &[End::Host(one)])
+            Self::DropInbound(target) => {
+                let index = node(target);
+                Cut::one_way(&others(&[index]), &[Endpoint::Host(index)])
             }
-            Self::Mute(target) => {
-                let one = node(target);
-                Cut::one_way(&[End::Host(one)], &others(&[one]))
+            Self::DropOutbound(target) => {
+                let index = node(target);
+                Cut::one_way(&[Endpoint::Host(index)], &others(&[index]))
             }
-            Self::Halves(half) => Cut::two_way(&ends(half.iter().copied()), &others(half)),
-            Self::HalvesOneWay(half) => Cut::one_way(&ends(half.iter().copied()), &others(half)),
+            Self::Halves(half) => Cut::two_way(&endpoints(half.iter().copied()), &others(half)),
+            Self::HalvesOneWay(half) => {
+                Cut::one_way(&endpoints(half.iter().copied()), &others(half))
+            }
             Self::Link(target, other) => {
-                let one = node(target);
-                // A link has two ends.
-                let other = if *other == one { (one + 1) % nodes.max(1) } else { *other };
-                Cut::two_way(&[End::Host(one)], &[End::Host(other)])
+                let index = node(target);
+                // The two ends of a link must be different nodes.
+                let other = if *other == index { (index + 1) % nodes.max(1) } else { *other };
+                Cut::two_way(&[Endpoint::Host(index)], &[Endpoint::Host(other)])
             }
             Self::Bridge(bridge) => {
                 let rest: Vec<usize> = (0..nodes).filter(|node| node != bridge).collect();
                 let (low, high) = rest.split_at(rest.len() / 2);
-                Cut::two_way(&ends(low.iter().copied()), &ends(high.iter().copied()))
+                Cut::two_way(&endpoints(low.iter().copied()), &endpoints(high.iter().copied()))
             }
             Self::Ring => ring(nodes),
-            Self::Clients(target) => Cut::two_way(&[End::Host(node(target))], &[End::Client]),
-            Self::Gone(target) => {
-                let one = node(target);
-                let rest = [others(&[one]), vec![End::Client]].concat();
-                Cut::two_way(&[End::Host(one)], &rest)
+            Self::Clients(target) => {
+                Cut::two_way(&[Endpoint::Host(node(target))], &[Endpoint::Client])
+            }
+            Self::Unreachable(target) => {
+                let index = node(target);
+                let rest = [others(&[index]), vec![Endpoint::Client]].concat();
+                Cut::two_way(&[Endpoint::Host(index)], &rest)
             }
         }
     }
 }
 
-fn ends(nodes: impl Iterator<Item = usize>) -> Vec<End> {
-    nodes.map(End::Host).collect()
+fn endpoints(nodes: impl Iterator<Item = usize>) -> Vec<Endpoint> {
+    nodes.map(Endpoint::Host).collect()
 }
 
-/// Each node keeps as many neighbours as make a majority with it, half of them on either side.
-/// Of three nodes every one already hears every other in its majority's ring, so one link goes.
+/// Cuts the links so that each node keeps just enough neighbours for a majority, half on each side.
+/// A ring of three nodes would be fully connected, so a single link is cut instead.
 fn ring(nodes: usize) -> Cut {
     if nodes < 4 {
         return Shape::Bridge(0).cut(nodes, None);
     }
     let reach = (nodes / 2).div_ceil(2);
     let mut cut = Cut::none();
-    for one in 0..nodes {
-        for other in one + 1..nodes {
-            let between = (other - one).min(nodes - (other - one));
-            if between > reach {
-                cut = cut.and(&Cut::two_way(&[End::Host(one)], &[End::Host(other)]));
+    for index in 0..nodes {
+        for other in index + 1..nodes {
+            let distance = (other - index).min(nodes - (other - index));
+            if distance > reach {
+                cut = cut.and(&Cut::two_way(&[Endpoint::Host(index)], &[Endpoint::Host(other)]));
             }
         }
     }
@@ -102,24 +109,25 @@ fn ring(nodes: usize) -> Cut {
 mod tests {
     use super::*;
 
-    /// Who hears whom of `nodes` nodes, a line each; the last line and column are the clients.
-    fn picture(shape: &Shape, nodes: usize, leader: Option<usize>) -> Vec<String> {
-        let cut: Vec<(End, End)> = shape.cut(nodes, leader).ways().collect();
-        let all: Vec<End> = (0..nodes).map(End::Host).chain([End::Client]).collect();
-        let line = |to: &End| {
+    /// Draws the cut as a matrix with a row per receiver and a column per sender. The last row and
+    /// column are the clients.
+    fn matrix(shape: &Shape, nodes: usize, leader: Option<usize>) -> Vec<String> {
+        let cut: Vec<(Endpoint, Endpoint)> = shape.cut(nodes, leader).links().collect();
+        let all: Vec<Endpoint> = (0..nodes).map(Endpoint::Host).chain([Endpoint::Client]).collect();
+        let line = |to: &Endpoint| {
             all.iter().map(|from| if cut.contains(&(*from, *to)) { 'x' } else { '.' }).collect()
         };
         all.iter().map(line).collect()
     }
 
     #[test]
-    fn every_shape_cuts_its_ways_and_no_other() {
+    fn each_shape_cuts_exactly_its_links() {
         let (leader, second) = (Target::Leader(0), Target::Node(1));
         let table: Vec<(Shape, [&str; 4])> = vec![
             (Shape::Isolate(second), [".x..", "x.x.", ".x..", "...."]),
             (Shape::Isolate(leader), ["..x.", "..x.", "xx..", "...."]),
-            (Shape::Deaf(second), ["....", "x.x.", "....", "...."]),
-            (Shape::Mute(second), [".x..", "....", ".x..", "...."]),
+            (Shape::DropInbound(second), ["....", "x.x.", "....", "...."]),
+            (Shape::DropOutbound(second), [".x..", "....", ".x..", "...."]),
             (Shape::Halves(vec![0]), [".xx.", "x...", "x...", "...."]),
             (Shape::HalvesOneWay(vec![0]), ["....", "x...", "x...", "...."]),
             (Shape::Link(leader, 0), ["..x.", "....", "x...", "...."]),
@@ -127,23 +135,23 @@ mod tests {
             (Shape::Bridge(1), ["..x.", "....", "x...", "...."]),
             (Shape::Ring, ["....", "..x.", ".x..", "...."]),
             (Shape::Clients(second), ["....", "...x", "....", ".x.."]),
-            (Shape::Gone(second), [".x..", "x.xx", ".x..", ".x.."]),
+            (Shape::Unreachable(second), [".x..", "x.xx", ".x..", ".x.."]),
         ];
-        for (shape, wanted) in table {
-            assert_eq!(picture(&shape, 3, Some(2)), wanted, "{shape:?}");
+        for (shape, expected) in table {
+            assert_eq!(matrix(&shape, 3, Some(2)), expected, "{shape:?}");
         }
     }
 
     #[test]
-    fn a_ring_gives_every_node_a_majority_of_its_own() {
-        let lines = picture(&Shape::Ring, 5, None);
+    fn ring_gives_each_node_a_different_majority() {
+        let lines = matrix(&Shape::Ring, 5, None);
         assert_eq!(lines, ["..xx..", "...xx.", "x...x.", "xx....", ".xx...", "......"]);
         for nodes in 4..12 {
-            let lines = picture(&Shape::Ring, nodes, None);
+            let lines = matrix(&Shape::Ring, nodes, None);
             let lines = &lines[..nodes];
             for line in lines {
-                let heard = line.chars().take(nodes).filter(|sign| *sign == '.').count();
-                assert!(heard > nodes / 2, "{nodes}: {lines:?}");
+                let reachable = line.chars().take(nodes).filter(|cell| *cell == '.').count();
+                assert!(reachable > nodes / 2, "{nodes}: {lines:?}");
             }
             let views: std::collections::BTreeSet<_> = lines.iter().collect();
             assert_eq!(views.len(), nodes, "{nodes}: {lines:?}");

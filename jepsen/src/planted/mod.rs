@@ -1,4 +1,5 @@
-//! The bugs that the patches in `jepsen/planted` add to a copy of the program, to show that the tests find them.
+//! The planted bugs verify that the tests can find real defects. The patches in `jepsen/planted`
+//! add them to a copy of the program.
 //!
 //! `PORTOLAN_PLANTED=B05` activates one of them.
 

@@ -1,201 +1,201 @@
 //! The table of planted bugs.
 
-/// Where a planted bug should be found.
+/// The kind of test that should find a planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
     /// A unit or property test of the module.
     Unit,
-    /// Real code on a simulated disk, network and clock.
+    /// The real code runs on a simulated disk, network and clock.
     Simulation,
-    /// Real processes that are killed, paused and cut off, their history judged.
+    /// Real processes are killed, paused and partitioned, and their history is checked.
     Processes,
-    /// Real processes on a disk whose power is cut.
+    /// Real processes run on a disk that loses power.
     PowerCut,
 }
 
 /// One planted bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Bug {
-    /// Its name in `PORTOLAN_PLANTED`, and in lower case that of its patch.
+    /// The bug's name in `PORTOLAN_PLANTED`. In lower case, it is also the name of its patch.
     pub number: &'static str,
-    /// What is wrong.
-    pub what: &'static str,
-    /// Where it stands.
-    pub place: &'static str,
-    /// How it shows to a client, or in a comparison of replicas.
-    pub shows: &'static str,
-    /// What should find it, the likeliest first.
+    /// The defect. The first line of the patch repeats this text.
+    pub description: &'static str,
+    /// The files that the patch changes, separated by commas.
+    pub files: &'static str,
+    /// How the bug appears to a client, or in a comparison of replicas.
+    pub symptom: &'static str,
+    /// The kinds of tests that should find the bug, most likely first.
     pub expected: &'static [Layer],
 }
 
-/// Every planted bug, by number.
+/// All planted bugs, sorted by number.
 pub const BUGS: &[Bug] = &[
     Bug {
         number: "B01",
-        what: "a group is acknowledged before it is written and synced",
-        place: "raft/src/wal/writer.rs",
-        shows: "acknowledged write lost",
+        description: "a group of writes is acknowledged before it is written and synced",
+        files: "raft/src/wal/writer.rs",
+        symptom: "acknowledged write lost",
         expected: &[Layer::PowerCut, Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B02",
-        what: "a vote that was given is kept in memory only",
-        place: "raft/src/wal/handle.rs",
-        shows: "two leaders of one term, after a restart between two votes",
+        description: "a granted vote is not persisted",
+        files: "raft/src/wal/handle.rs",
+        symptom: "two leaders of one term, after a restart between two votes",
         expected: &[Layer::Simulation, Layer::PowerCut],
     },
     Bug {
         number: "B03",
-        what: "a joint configuration is kept and sent as its last set alone, so that who is not the leader of the change counts one majority; openraft's own count is not ours to change",
-        place: "raft/src/types.rs",
-        shows: "commit or election without a majority of the old set",
+        description: "a joint configuration is stored and sent as only its last set, so servers other than the proposer count a single majority (openraft's own quorum count can't be patched)",
+        files: "raft/src/types.rs",
+        symptom: "commit or election without a majority of the old set",
         expected: &[Layer::Simulation, Layer::Unit],
     },
     Bug {
         number: "B04",
-        what: "at a start the whole log counts as committed, whatever terms it is of; openraft's own rule is not ours to change",
-        place: "raft/src/log.rs",
-        shows: "an entry applied that the next leader overwrites: replicas differ",
+        description: "at startup the whole log counts as committed, regardless of its terms (openraft's own commit rule can't be patched)",
+        files: "raft/src/log.rs",
+        symptom: "the next leader overwrites an applied entry: replicas differ",
         expected: &[Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B05",
-        what: "a linearizable read takes this server's own committed index",
-        place: "raft/src/barrier.rs",
-        shows: "stale read",
+        description: "a linearizable read uses the local commit index",
+        files: "raft/src/barrier.rs",
+        symptom: "stale read",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B06",
-        what: "a linearizable read does not wait until its index is applied here",
-        place: "raft/src/handle.rs",
-        shows: "stale read on a follower",
+        description: "a linearizable read does not wait until its index is applied locally",
+        files: "raft/src/handle.rs",
+        symptom: "stale read on a follower",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B07",
-        what: "a read index by who was elected once, in place of a majority's votes of now",
-        place: "raft/src/read_index.rs",
-        shows: "stale read of a paused or cut-off leader",
+        description: "a leader grants a read index because it was once elected, without confirming its majority",
+        files: "raft/src/read_index.rs",
+        symptom: "stale read of a paused or cut-off leader",
         expected: &[Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B08",
-        what: "the position is written when a batch is applied, its rows later and apart",
-        place: "src/store/machine.rs, src/store/engine.rs",
-        shows: "entries skipped after a crash: replicas differ",
+        description: "the applied position is written with a batch, but its rows are written later and separately",
+        files: "src/server/store/engine.rs, src/server/store/machine.rs",
+        symptom: "entries skipped after a crash: replicas differ",
         expected: &[Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B09",
-        what: "a state that comes as a snapshot has no sessions",
-        place: "src/store/machine.rs",
-        shows: "session lost, replicas differ",
+        description: "a state installed from a snapshot has no sessions",
+        files: "src/server/store/machine.rs, src/server/store/tables/mod.rs",
+        symptom: "session lost, replicas differ",
         expected: &[Layer::Unit, Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B10",
-        what: "a blocking read takes the first change behind its index for the known one",
-        place: "src/replica/read.rs",
-        shows: "no wake-up, or late, after a change",
+        description: "a blocking read treats the first change after its index as already seen",
+        files: "src/server/replica/read.rs",
+        symptom: "a blocking read wakes late or never after a change",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B11",
-        what: "one publication wakes eight places and drops the rest silently; our hub has no queues that could be full",
-        place: "src/watch/hub.rs",
-        shows: "no wake-up after a change",
+        description: "a publication wakes only eight subscriptions and silently drops the rest (the hub has no queues that could overflow)",
+        files: "src/server/watch/hub.rs",
+        symptom: "no wake-up after a change",
         expected: &[Layer::Processes, Layer::Unit],
     },
     Bug {
         number: "B12",
-        what: "an answer bears the store's index of now in place of its own",
-        place: "src/replica/read.rs",
-        shows: "a change between answer and index is never told; revisions do not replay",
+        description: "a response carries the store's current index instead of its own",
+        files: "src/server/replica/read.rs",
+        symptom: "a change between the read and its index is missed; the revisions contradict a replay",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B13",
-        what: "an expiry that was proposed is not checked again when it is applied",
-        place: "src/store/sessions.rs",
-        shows: "session that was renewed ends before its TTL",
+        description: "a proposed session expiry is not checked again when it is applied",
+        files: "src/server/store/sessions.rs",
+        symptom: "a renewed session expires before its TTL",
         expected: &[Layer::Unit, Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B14",
-        what: "cluster time is the leader's wall clock",
-        place: "src/replica/clock.rs",
-        shows: "sessions end early when a clock jumps, or another server leads",
+        description: "cluster time is the leader's wall clock",
+        files: "src/server/replica/clock.rs",
+        symptom: "sessions end early when a clock jumps, or another server leads",
         expected: &[Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B15",
-        what: "any session may release a lock that is held",
-        place: "src/store/kv.rs",
-        shows: "two holders of one lock",
+        description: "any session may release a lock that is held",
+        files: "src/server/store/kv.rs",
+        symptom: "two holders of one lock",
         expected: &[Layer::Unit, Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B16",
-        what: "compare-and-set asks whether it is the same key, not whether it changed; our condition is an index and never was a value",
-        place: "src/store/kv.rs",
-        shows: "lost update",
+        description: "compare-and-set only checks that the key is the same, not that it is unchanged (the condition is an index, not a value)",
+        files: "src/server/store/kv.rs",
+        symptom: "lost update",
         expected: &[Layer::Unit, Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B17",
-        what: "a forwarded write without an answer is asked again; there is no table of requests that could be lost",
-        place: "src/replica/write.rs",
-        shows: "a write refused by its own first try, or done twice",
+        description: "a forwarded write without a response is sent again (there is no request table that could be lost)",
+        files: "src/server/replica/write.rs",
+        symptom: "a write is refused because of its own first attempt, or is applied twice",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B18",
-        what: "the keys of a session that ends get indexes in the order of a hash map",
-        place: "src/store/sessions.rs",
-        shows: "replicas differ after a session with two locks ended",
+        description: "the keys of an ending session get their indexes in hash map order",
+        files: "src/server/store/sessions.rs",
+        symptom: "replicas differ after a session with two locks ended",
         expected: &[Layer::Simulation, Layer::Processes],
     },
     Bug {
         number: "B19",
-        what: "a server without a vote counts as one of those that a majority needs, when a server is to go; openraft's own count is not ours to change",
-        place: "src/replica/autopilot/plan.rs",
-        shows: "a removal that takes the majority away",
+        description: "a non-voter counts towards the quorum when a server is removed (openraft's own quorum count can't be patched)",
+        files: "src/server/replica/autopilot/plan.rs",
+        symptom: "a removal loses the quorum",
         expected: &[Layer::Unit, Layer::Processes],
     },
     Bug {
         number: "B20",
-        what: "a server that hears of no leader answers linearizable reads from what it has: a removed one hears of none",
-        place: "src/replica/read.rs",
-        shows: "stale read",
+        description: "a server without a known leader, such as a removed one, answers linearizable reads from its local state",
+        files: "src/server/replica/read.rs",
+        symptom: "stale read",
         expected: &[Layer::Processes, Layer::Simulation],
     },
     Bug {
         number: "B21",
-        what: "a reaping takes young tombstones too, and does not say so in the index of what was reaped",
-        place: "src/store/kv.rs",
-        shows: "the index of a prefix falls; a deletion is never told",
+        description: "reaping also removes recent tombstones, without advancing the reaped index",
+        files: "src/server/store/kv.rs",
+        symptom: "the index of a prefix decreases; a deletion is never reported",
         expected: &[Layer::Unit, Layer::Simulation],
     },
     Bug {
         number: "B22",
-        what: "an answer kept by the DNS server is valid for its name, whatever the index",
-        place: "src/dns/cache.rs",
-        shows: "an instance that was deregistered is answered",
+        description: "a cached DNS answer is served for its name regardless of the index",
+        files: "src/discovery/dns/cache.rs",
+        symptom: "a deregistered instance is still returned",
         expected: &[Layer::Unit, Layer::Processes],
     },
     Bug {
         number: "B24",
-        what: "a failed sync of the log is a warning",
-        place: "raft/src/wal/writer.rs",
-        shows: "acknowledged write lost after EIO and a power cut",
+        description: "a failed sync of the log only causes a warning",
+        files: "raft/src/wal/writer.rs",
+        symptom: "acknowledged write lost after EIO and a power cut",
         expected: &[Layer::PowerCut, Layer::Simulation],
     },
     Bug {
         number: "B25",
-        what: "no pre-vote",
-        place: "raft/src/start.rs",
-        shows: "who was cut off deposes the leader when it comes back",
+        description: "pre-vote is disabled",
+        files: "raft/src/start.rs",
+        symptom: "a partitioned server deposes the leader when it reconnects",
         expected: &[Layer::Simulation, Layer::Processes],
     },
 ];
@@ -212,19 +212,15 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_has_a_patch_of_the_file_that_the_table_names() {
+    fn every_bug_has_a_matching_patch() {
         for bug in BUGS {
             let patch = read(&format!("jepsen/planted/{}.patch", bug.number.to_lowercase()));
             assert!(patch.contains(&format!("planted!(\"{}\")", bug.number)), "{}", bug.number);
-            for place in bug.place.split(", ") {
-                assert!(
-                    patch.contains(&format!("+++ b/{place}\n")),
-                    "{} is in {place}",
-                    bug.number
-                );
+            for file in bug.files.split(", ") {
+                assert!(patch.contains(&format!("+++ b/{file}\n")), "{} is in {file}", bug.number);
             }
             assert!(
-                patch.starts_with(&format!("{}: {}\n", bug.number, bug.what)),
+                patch.starts_with(&format!("{}: {}\n", bug.number, bug.description)),
                 "{}",
                 bug.number
             );
@@ -232,6 +228,10 @@ mod tests {
         }
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/planted");
         let patches = std::fs::read_dir(folder).expect("the folder can be read").count();
-        assert_eq!(patches, BUGS.len() + 1, "b00 has the macro, each other patch one bug");
+        assert_eq!(
+            patches,
+            BUGS.len() + 1,
+            "b00 adds the macro, and each other patch adds one bug"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Writers at work, and what they remember.
+//! The writers that generate the load, and their record of writes.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -9,25 +9,25 @@ use super::options::System;
 use crate::lab::LabError;
 use crate::lab::network::Network;
 
-/// Writers at once: enough that several writes wait for one flush.
+/// The number of concurrent writers. It is high enough that several writes share one flush.
 const WRITERS: usize = 4;
 
-/// How long a writer rests after a write that was not acknowledged.
-const REST: Duration = Duration::from_millis(5);
+/// How long a writer waits after a write that was not acknowledged.
+const BACKOFF: Duration = Duration::from_millis(5);
 
-/// What became of the writes between two cuts: whether each key, with its value, was acknowledged.
+/// The writes between two cuts. Each key maps to its value and whether it was acknowledged.
 pub(super) type Written = BTreeMap<String, (String, bool)>;
 
-/// What the writers are told, and tell.
+/// The state shared with the writers: a stop flag and their count of acknowledged writes.
 #[derive(Default)]
 pub(super) struct Signals {
     pub(super) stop: AtomicBool,
     pub(super) acknowledged: AtomicU64,
 }
 
-/// Writes unique keys below a prefix until told to stop, in the clients' host, while `meanwhile`
-/// goes on here. Gives all that was written, and what `meanwhile` gave.
-pub(super) fn during<T>(
+/// Writes unique keys with a prefix from the clients' host while `meanwhile` runs on this thread.
+/// Returns all writes and the result of `meanwhile`.
+pub(super) fn write_during<T>(
     (system, servers): (System, &[Ipv4Addr]),
     network: &Network,
     prefix: &str,
@@ -43,7 +43,7 @@ pub(super) fn during<T>(
             })
         };
         let writers: Vec<_> = (0..WRITERS).map(writer).collect();
-        let gave = meanwhile(signals);
+        let result = meanwhile(signals);
         signals.stop.store(true, Ordering::Relaxed);
         let mut all = Written::new();
         for writer in writers {
@@ -51,11 +51,11 @@ pub(super) fn during<T>(
             let written: Result<Written, LabError> = writer.join().map_err(panicked)?;
             all.extend(written?);
         }
-        Ok((all, gave))
+        Ok((all, result))
     })
 }
 
-/// Writes one key after another to one server, and to the next one when that fails.
+/// Writes keys to one server, and switches to the next server after a failure.
 fn write(
     system: System,
     servers: &[Ipv4Addr],
@@ -63,19 +63,19 @@ fn write(
     signals: &Signals,
 ) -> Written {
     let mut written = Written::new();
-    let mut at = writer;
+    let mut server_index = writer;
     let mut number = 0_u64;
     while !signals.stop.load(Ordering::Relaxed) {
         let key = format!("{prefix}{writer}-{number}");
         let value = format!("{number} of {writer} of {prefix}");
-        let acknowledged = system.put(servers[at % servers.len()], &key, &value);
+        let acknowledged = system.put(servers[server_index % servers.len()], &key, &value);
         written.insert(key, (value, acknowledged));
         number += 1;
         if acknowledged {
             signals.acknowledged.fetch_add(1, Ordering::Relaxed);
         } else {
-            at += 1;
-            std::thread::park_timeout(REST);
+            server_index += 1;
+            std::thread::park_timeout(BACKOFF);
         }
     }
     written

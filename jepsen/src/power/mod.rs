@@ -1,10 +1,10 @@
-//! Power cuts under a writing load, one after another: is what was acknowledged still there?
+//! Cuts the power repeatedly during writes, and checks that acknowledged writes survive.
 //!
-//! Servers run on disks that lose what was not flushed. A cut takes the power of one server or of
-//! all in the midst of writes, kills what runs, checks the file systems, starts the servers again,
-//! and looks. Writes are of unique keys, so that nothing but what was written can be there.
+//! The servers run on disks that lose unflushed data. Each round cuts the power of one or all
+//! servers during writes, kills them, checks the file systems, restarts them, and reads the keys.
+//! Each write has a unique key, so any other key or value is an error.
 //!
-//! The checks are worth nothing unless they can fail: [`Control`] has the ways to make sure.
+//! [`Control`] provides negative controls, which prove that these checks can fail.
 
 mod http;
 mod load;

@@ -1,4 +1,4 @@
-//! What is asked of a run of power cuts, and what it says.
+//! The options and the report of a power-cut test.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::lab::disk::Loss;
 use crate::random::Random;
 
-/// Whose servers lose their power.
+/// The system whose servers lose power.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum System {
@@ -17,22 +17,22 @@ pub enum System {
     Etcd,
 }
 
-/// What a cut leaves of what was not flushed.
+/// Which unflushed data survives a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Nothing.
+    /// No unflushed data survives.
     Drop,
-    /// Some sectors of each write.
+    /// Some sectors of each write survive.
     Torn,
-    /// Some writes, each as a whole.
+    /// Some writes survive completely, and the others are lost.
     Subset,
-    /// One of the three, another one each time.
+    /// Each cut picks one of the other three modes at random.
     Mixed,
 }
 
 impl Mode {
-    /// The mode of this name.
+    /// Returns the mode with this name.
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "drop" => Some(Self::Drop),
@@ -48,75 +48,77 @@ impl Mode {
             Self::Drop => Loss::Drop,
             Self::Torn => Loss::Torn,
             Self::Subset => Loss::Subset,
-            Self::Mixed => [Loss::Drop, Loss::Torn, Loss::Subset][random.place(3)],
+            Self::Mixed => [Loss::Drop, Loss::Torn, Loss::Subset][random.index(3)],
         }
     }
 }
 
-/// What is made wrong on purpose: with any of these a run must find something.
+/// A deliberate defect that serves as a negative control. A run with a defect must report findings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Control {
-    /// Nothing is.
+    /// No defect is added.
     Honest,
-    /// The disks answer flushes and do not flush.
+    /// The disks acknowledge flushes without performing them.
     DiskLies,
-    /// The servers do not ask for flushes (etcd's `--unsafe-no-fsync`).
+    /// The servers don't request flushes (etcd's `--unsafe-no-fsync`).
     NoSync,
 }
 
-/// What to do.
+/// The options of a power-cut test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// Whose servers.
+    /// The system under test.
     pub system: System,
-    /// The program that they run.
+    /// The server binary.
     pub program: PathBuf,
-    /// How many servers: 1 to 7.
+    /// The number of servers, from 1 to 7.
     pub nodes: u8,
     /// How many times the power is cut.
     pub cuts: u32,
-    /// What a cut leaves.
+    /// Which unflushed data survives a power cut.
     pub mode: Mode,
-    /// What the moments, victims and losses follow from.
+    /// The seed that selects the times of the cuts, the affected servers and the lost data.
     pub seed: u64,
-    /// What is wrong on purpose.
+    /// The deliberate defect, if any.
     pub control: Control,
-    /// Where logs and points of mounting go; made if it is not there.
+    /// The folder for logs and mount points. It is created if necessary.
     pub folder: PathBuf,
 }
 
-/// What a run of power cuts found.
+/// The result of a power-cut test.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// Cuts that were done and looked at.
+    /// The number of cuts that were performed and checked.
     pub cuts: u32,
-    /// Those of them that took the power of all servers at once.
-    pub cuts_of_all: u32,
-    /// Writes that were acknowledged.
+    /// The number of cuts that hit all servers at once.
+    #[serde(rename = "cuts_of_all")]
+    pub full_cluster_cuts: u32,
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
-    /// Writes of unknown outcome, and how many of them were there.
+    /// The number of writes with an unknown outcome.
     pub unknown: u64,
-    /// See above.
-    pub unknown_there: u64,
-    /// Writes that had reached a disk's cache and were not flushed when its power went.
+    /// The number of writes with an unknown outcome that were present afterwards.
+    #[serde(rename = "unknown_there")]
+    pub unknown_present: u64,
+    /// The number of disk writes that were still unflushed when the power was cut.
     pub unflushed: u64,
-    /// Sectors of those, and how many the cuts left on the disk.
+    /// The number of sectors in those unflushed writes.
     pub sectors: u64,
-    /// See above.
+    /// The number of those sectors that survived.
     pub sectors_kept: u64,
-    /// What was wrong, at most a hundred things. Empty: the promise was kept.
+    /// Up to a hundred violations. The list is empty if the guarantees held.
     pub findings: Vec<String>,
-    /// Longest time from the start of the servers until one of them took a write, in milliseconds.
+    /// The longest time from a restart until the servers accepted a write, in milliseconds.
     pub longest_recovery_ms: u64,
     /// How long the whole run took, in milliseconds.
     pub took_ms: u64,
 }
 
 impl Report {
-    /// Whether all that was promised was kept, and there was something to keep.
+    /// Whether the guarantees held, in a run with at least one cut and one acknowledged write.
     pub fn is_valid(&self) -> bool {
         self.findings.is_empty() && self.cuts > 0 && self.acknowledged > 0
     }

@@ -1,4 +1,4 @@
-//! How the servers of each system are started, written to and read.
+//! Starts, writes to and reads from the servers of each system.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,16 +9,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::http::ask;
+use super::http::request;
 use super::options::{Control, Options, System};
 use crate::lab::process::Program;
 
-/// How long one request may take before its outcome is unknown.
-const REQUEST_LIMIT: Duration = Duration::from_secs(2);
-/// How long all keys of a cut may take to read.
-const READ_LIMIT: Duration = Duration::from_secs(10);
+/// After this timeout, a request's outcome is unknown.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for reading all keys of one cut.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a server holds: the index or revision that it is at, and a digest of all its state.
+/// A server's state: its index or revision, and a hash of all its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Digest {
     pub(super) at: String,
@@ -26,14 +26,14 @@ pub(super) struct Digest {
 }
 
 impl System {
-    fn door(self, address: Ipv4Addr) -> SocketAddr {
+    fn api_address(self, address: Ipv4Addr) -> SocketAddr {
         match self {
             Self::Ours => (address, 8500).into(),
             Self::Etcd => (address, 2379).into(),
         }
     }
 
-    /// What the server of this number runs, with its data below this folder.
+    /// Returns the command for the server with index `number`, which stores its data in `data`.
     pub(super) fn program(
         self,
         options: &Options,
@@ -43,8 +43,8 @@ impl System {
     ) -> Program {
         let name = format!("n{}", number + 1);
         let log = options.folder.join(format!("{name}.log"));
-        // Where the disk is seen, this process's own folder is not the one that paths begin at. A
-        // name without a file is one to look for in the usual places.
+        // Entering the disk's namespace changes the working directory, so the path must be
+        // absolute. A name that isn't a file here is left for the search in `PATH`.
         let file = options.program.canonicalize().unwrap_or_else(|_none| options.program.clone());
         let program = Program::new(&name, file, log);
         let own = all[number];
@@ -59,7 +59,7 @@ impl System {
                     .args(joins)
                     .args(["-hcl", "disable_update_check = true"])
                     .args(["-hcl", "limits { http_max_conns_per_client = 10000 }"])
-                    // Small, so that cuts come upon snapshots and purges too.
+                    // The thresholds are low so that cuts also hit snapshots and log purges.
                     .args(["-hcl", "raft_snapshot_threshold = 64"])
                     .args(["-hcl", "raft_snapshot_interval = \"1ms\""])
                     .args(["-hcl", "raft_trailing_logs = 16"])
@@ -84,45 +84,49 @@ impl System {
         }
     }
 
-    /// Writes a key; whether it was acknowledged. If not, it may have been written all the same.
+    /// Writes a key and returns whether the write was acknowledged. If not, it may still have taken
+    /// effect.
     pub(super) fn put(self, server: Ipv4Addr, key: &str, value: &str) -> bool {
-        let door = self.door(server);
-        let answer = match self {
-            Self::Ours => ask(door, ("PUT", &format!("/v1/kv/{key}")), value, REQUEST_LIMIT),
+        let api_address = self.api_address(server);
+        let response = match self {
+            Self::Ours => {
+                request(api_address, ("PUT", &format!("/v1/kv/{key}")), value, REQUEST_TIMEOUT)
+            }
             Self::Etcd => {
                 let body = json!({"key": STANDARD.encode(key), "value": STANDARD.encode(value)});
-                ask(door, ("POST", "/v3/kv/put"), &body.to_string(), REQUEST_LIMIT)
+                request(api_address, ("POST", "/v3/kv/put"), &body.to_string(), REQUEST_TIMEOUT)
             }
         };
-        match (self, answer) {
+        match (self, response) {
             (Self::Ours, Ok((200, body))) => body.trim() == "true",
             (Self::Etcd, Ok((status, _))) => status == 200,
             _ => false,
         }
     }
 
-    /// All keys below a prefix that ends with a slash, with their values, as the cluster has them.
+    /// Reads all keys and values under `prefix` with a consistent read. The prefix must end with a
+    /// slash.
     pub(super) fn keys(
         self,
         server: Ipv4Addr,
         prefix: &str,
     ) -> Result<BTreeMap<String, String>, String> {
-        let door = self.door(server);
-        let (answer, names) = match self {
+        let api_address = self.api_address(server);
+        let (response, field_names) = match self {
             Self::Ours => {
                 let path = format!("/v1/kv/{prefix}?recurse&consistent");
-                (ask(door, ("GET", &path), "", READ_LIMIT), ("Key", "Value"))
+                (request(api_address, ("GET", &path), "", SCAN_TIMEOUT), ("Key", "Value"))
             }
             Self::Etcd => {
-                // The sign after the slash.
+                // The range ends at `0`, which is the character after the slash.
                 let end = format!("{}0", prefix.trim_end_matches('/'));
                 let body =
                     json!({"key": STANDARD.encode(prefix), "range_end": STANDARD.encode(end)});
-                let asked = ("POST", "/v3/kv/range");
-                (ask(door, asked, &body.to_string(), READ_LIMIT), ("key", "value"))
+                let route = ("POST", "/v3/kv/range");
+                (request(api_address, route, &body.to_string(), SCAN_TIMEOUT), ("key", "value"))
             }
         };
-        let (status, body) = answer.map_err(|error| error.to_string())?;
+        let (status, body) = response.map_err(|error| error.to_string())?;
         if status == 404 && self == Self::Ours {
             return Ok(BTreeMap::new());
         }
@@ -132,28 +136,30 @@ impl System {
         let body: Value = serde_json::from_str(&body).map_err(|error| error.to_string())?;
         let entries = match self {
             Self::Ours => body.as_array().cloned(),
-            // Where there are none, the field is not there.
+            // etcd omits the field if there are no keys.
             Self::Etcd => body.get("kvs").map_or(Some(Vec::new()), |kvs| kvs.as_array().cloned()),
         };
         let entries = entries.ok_or_else(|| format!("no list of keys: {body}"))?;
         let entry = |entry: &Value| {
-            let key = entry[names.0].as_str()?;
-            let value = decoded(entry[names.1].as_str()?)?;
-            let key = if self == Self::Ours { key.to_owned() } else { decoded(key)? };
+            let key = entry[field_names.0].as_str()?;
+            let value = decode(entry[field_names.1].as_str()?)?;
+            let key = if self == Self::Ours { key.to_owned() } else { decode(key)? };
             Some((key, value))
         };
-        let read = entries.iter().map(|found| entry(found).ok_or_else(|| format!("odd: {found}")));
+        let read = entries
+            .iter()
+            .map(|found| entry(found).ok_or_else(|| format!("invalid entry: {found}")));
         read.collect()
     }
 
-    /// What a server holds by itself; none while it does not answer.
+    /// Returns the digest of one server's local state, or `None` if the server doesn't respond.
     pub(super) fn digest(self, server: Ipv4Addr) -> Option<Digest> {
-        let door = self.door(server);
-        let (asked, body) = match self {
+        let api_address = self.api_address(server);
+        let (route, body) = match self {
             Self::Ours => (("GET", "/v1/internal/state"), String::new()),
             Self::Etcd => (("POST", "/v3/maintenance/hash"), "{}".to_owned()),
         };
-        let (status, body) = ask(door, asked, &body, REQUEST_LIMIT).ok()?;
+        let (status, body) = request(api_address, route, &body, REQUEST_TIMEOUT).ok()?;
         let body: Value = (status == 200).then(|| serde_json::from_str(&body).ok())??;
         let (at, hash) = match self {
             Self::Ours => (&body["Applied"], &body["Hash"]),
@@ -164,6 +170,6 @@ impl System {
     }
 }
 
-fn decoded(text: &str) -> Option<String> {
+fn decode(text: &str) -> Option<String> {
     String::from_utf8(STANDARD.decode(text).ok()?).ok()
 }

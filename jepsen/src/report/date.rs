@@ -1,19 +1,19 @@
-//! The day and time of the wall, for people who read a ledger.
+//! Formats the current date and time for the ledger.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-const SECONDS_A_DAY: u64 = 86_400;
+const SECONDS_PER_DAY: u64 = 86_400;
 
-/// Now, as `2026-11-29T07:05:00Z`.
-#[expect(clippy::disallowed_methods, reason = "a ledger says when a run was made")]
+/// Returns the current time in the form `2026-11-29T07:05:00Z`.
+#[expect(clippy::disallowed_methods, reason = "the ledger records the date of each run")]
 pub(super) fn now() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    text(since.as_secs())
+    format_utc(since.as_secs())
 }
 
 /// Source: Howard Hinnant, "chrono-compatible low-level date algorithms", `civil_from_days`.
-fn text(seconds: u64) -> String {
-    let (days, time) = (seconds / SECONDS_A_DAY + 719_468, seconds % SECONDS_A_DAY);
+fn format_utc(seconds: u64) -> String {
+    let (days, time) = (seconds / SECONDS_PER_DAY + 719_468, seconds % SECONDS_PER_DAY);
     let (era, day_of_era) = (days / 146_097, days % 146_097);
     let year_of_era =
         (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
@@ -31,9 +31,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_those_of_the_calendar() {
-        assert_eq!(text(0), "1970-01-01T00:00:00Z");
-        assert_eq!(text(951_782_400), "2000-02-29T00:00:00Z");
-        assert_eq!(text(1_795_935_599), "2026-11-29T06:59:59Z");
+    fn timestamps_match_the_calendar() {
+        assert_eq!(format_utc(0), "1970-01-01T00:00:00Z");
+        assert_eq!(format_utc(951_782_400), "2000-02-29T00:00:00Z");
+        assert_eq!(format_utc(1_795_935_599), "2026-11-29T06:59:59Z");
     }
 }

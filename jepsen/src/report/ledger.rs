@@ -1,4 +1,4 @@
-//! The ledger of many runs: a line of JSON each, which any later run continues.
+//! The ledger records many runs as one JSON line each. Later runs append to it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,76 +12,76 @@ use serde::{Deserialize, Serialize};
 use crate::run::Settings;
 
 use super::date;
-use super::summary::{Summary, Word};
+use super::summary::{Summary, Validity};
 
-/// One run of a ledger.
+/// The record of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its seed; the next run has the next one.
+    /// The run's seed. The next run uses the next seed.
     pub seed: u64,
-    /// Which system.
+    /// The system under test.
     pub target: String,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u8,
-    /// What the clients did.
+    /// The workload's name.
     pub workload: String,
-    /// What was broken.
+    /// The fault kinds.
     pub nemesis: String,
-    /// How long things were broken, in seconds.
+    /// How long faults were injected, in seconds.
     pub seconds: u64,
-    /// Operations, all of them judged.
+    /// The number of operations. All of them were checked.
     pub operations: u64,
-    /// How many of them were acknowledged.
+    /// The number of acknowledged operations.
     pub acknowledged: u64,
-    /// Faults that took effect.
+    /// The number of faults that took effect.
     pub faults: u64,
     /// The verdict.
-    pub verdict: Word,
-    /// When it ended, in universal time.
+    pub verdict: Validity,
+    /// When the run ended, in UTC.
     pub date: String,
 }
 
-/// A file of entries.
+/// A ledger file and its entries.
 #[derive(Debug)]
 pub struct Ledger {
     file: PathBuf,
     entries: Vec<Entry>,
 }
 
-/// The sums of a ledger.
+/// The totals of a ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sums {
-    /// By workload: runs, operations, faults, and runs that were not valid.
+pub struct Totals {
+    /// The totals for each workload.
     pub workloads: BTreeMap<String, Row>,
-    /// The seeds that were not valid, with their workloads.
-    pub failures: Vec<(u64, String, Word)>,
+    /// The seed, workload and verdict of each run that was not valid.
+    pub failures: Vec<(u64, String, Validity)>,
 }
 
-/// A row of the sums.
+/// The totals for one workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Row {
-    /// Runs.
+    /// The number of runs.
     pub runs: u64,
-    /// Operations, all of them judged.
+    /// The number of operations. All of them were checked.
     pub operations: u64,
-    /// Faults that took effect.
+    /// The number of faults that took effect.
     pub faults: u64,
-    /// Runs that were not valid.
+    /// The number of runs that were not valid.
     pub failed: u64,
 }
 
 impl Entry {
-    /// The line of a run that has just ended.
+    /// Creates the entry for a run that has just ended.
     pub fn new(settings: &Settings, summary: &Summary) -> Self {
         Self {
             seed: settings.seed,
             target: settings.target.name().to_owned(),
             nodes: settings.nodes,
             workload: settings.workload.name().to_owned(),
-            nemesis: settings.nemesis_text(),
+            nemesis: settings.nemesis_argument(),
             seconds: settings.time.as_secs(),
-            operations: summary.figures.operations,
-            acknowledged: summary.figures.acknowledged,
+            operations: summary.stats.operations,
+            acknowledged: summary.stats.acknowledged,
             faults: summary.faults_happened(),
             verdict: summary.verdict,
             date: date::now(),
@@ -90,33 +90,34 @@ impl Entry {
 }
 
 impl Ledger {
-    /// Opens a ledger, or begins one.
+    /// Opens a ledger. A missing file gives an empty ledger.
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or a line of it is none: a torn last line is named as any other.
+    /// Fails if the file can't be read or contains an invalid line, including a partly written last
+    /// line.
     pub fn open(file: &Path) -> anyhow::Result<Self> {
         let mut entries = Vec::new();
         if file.exists() {
             let input = File::open(file).with_context(|| file.display().to_string())?;
-            for (at, line) in BufReader::new(input).lines().enumerate() {
+            for (index, line) in BufReader::new(input).lines().enumerate() {
                 let entry = serde_json::from_str(&line?);
-                entries.push(entry.with_context(|| format!("{}:{}", file.display(), at + 1))?);
+                entries.push(entry.with_context(|| format!("{}:{}", file.display(), index + 1))?);
             }
         }
         Ok(Self { file: file.to_owned(), entries })
     }
 
-    /// The seed after the highest one there is; 1 in an empty ledger.
+    /// Returns the highest seed plus one, or 1 if the ledger is empty.
     pub fn next_seed(&self) -> u64 {
         self.entries.iter().map(|entry| entry.seed).max().unwrap_or_default() + 1
     }
 
-    /// Adds a line, on the disk as well.
+    /// Adds an entry and syncs it to disk.
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// Fails if the file can't be written.
     pub fn add(&mut self, entry: Entry) -> anyhow::Result<()> {
         let mut out = OpenOptions::new().create(true).append(true).open(&self.file)?;
         out.write_all((serde_json::to_string(&entry)? + "\n").as_bytes())?;
@@ -125,26 +126,26 @@ impl Ledger {
         Ok(())
     }
 
-    /// Its sums.
-    pub fn sums(&self) -> Sums {
-        let mut sums = Sums::default();
+    /// Computes the totals.
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
         for entry in &self.entries {
-            let row = sums.workloads.entry(entry.workload.clone()).or_default();
+            let row = totals.workloads.entry(entry.workload.clone()).or_default();
             row.runs += 1;
             row.operations += entry.operations;
             row.faults += entry.faults;
-            if entry.verdict != Word::Valid {
+            if entry.verdict != Validity::Valid {
                 row.failed += 1;
-                sums.failures.push((entry.seed, entry.workload.clone(), entry.verdict));
+                totals.failures.push((entry.seed, entry.workload.clone(), entry.verdict));
             }
         }
-        sums
+        totals
     }
 }
 
-impl fmt::Display for Sums {
+impl fmt::Display for Totals {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(out, "| workload | runs | operations judged | faults | not valid |")?;
+        writeln!(out, "| workload | runs | operations checked | faults | not valid |")?;
         writeln!(out, "|---|---|---|---|---|")?;
         let mut all = Row::default();
         for (name, row) in &self.workloads {
@@ -171,7 +172,7 @@ fn line(name: &str, row: &Row) -> String {
 mod tests {
     use super::*;
 
-    fn entry(seed: u64, verdict: Word) -> Entry {
+    fn entry(seed: u64, verdict: Validity) -> Entry {
         Entry {
             seed,
             target: "ours".into(),
@@ -188,18 +189,18 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_goes_on_where_it_ended() {
+    fn reopened_ledger_continues_with_the_next_seed() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("ledger.jsonl");
         let mut ledger = Ledger::open(&file).unwrap();
         assert_eq!(ledger.next_seed(), 1);
-        ledger.add(entry(1, Word::Valid)).unwrap();
-        ledger.add(entry(2, Word::Unknown)).unwrap();
-        let again = Ledger::open(&file).unwrap();
-        assert_eq!(again.next_seed(), 3);
-        let sums = again.sums();
-        assert_eq!(sums.workloads["kv"], Row { runs: 2, operations: 200, faults: 4, failed: 1 });
-        assert_eq!(sums.failures, [(2, "kv".to_owned(), Word::Unknown)]);
+        ledger.add(entry(1, Validity::Valid)).unwrap();
+        ledger.add(entry(2, Validity::Unknown)).unwrap();
+        let reopened = Ledger::open(&file).unwrap();
+        assert_eq!(reopened.next_seed(), 3);
+        let totals = reopened.totals();
+        assert_eq!(totals.workloads["kv"], Row { runs: 2, operations: 200, faults: 4, failed: 1 });
+        assert_eq!(totals.failures, [(2, "kv".to_owned(), Validity::Unknown)]);
         std::fs::write(&file, "{").unwrap();
         assert!(Ledger::open(&file).unwrap_err().to_string().ends_with("ledger.jsonl:1"));
     }

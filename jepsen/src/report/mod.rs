@@ -1,8 +1,8 @@
-//! What is said of runs: a summary of each, the ledger of many.
+//! Reports on runs: a summary of each run, and a ledger of many runs.
 
 mod date;
 mod ledger;
 mod summary;
 
-pub use ledger::{Entry, Ledger, Row, Sums};
-pub use summary::{Figures, Loaded, Summary, Word, word};
+pub use ledger::{Entry, Ledger, Row, Totals};
+pub use summary::{RunObservations, Stats, Summary, Validity, validity};

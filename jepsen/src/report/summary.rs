@@ -1,4 +1,4 @@
-//! What came of one run, in figures and in a word.
+//! The summary of one run: its statistics and its overall verdict.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,29 +8,29 @@ use serde::{Deserialize, Serialize};
 use crate::checkers::Verdict;
 use crate::history::{Action, Answer, Op, Outcome};
 use crate::nemesis;
-use crate::run::{Judgement, Settings};
+use crate::run::{CheckResult, Settings};
 
-/// Acknowledged operations a second below which a run is no test.
-const LEAST_A_SECOND: u64 = 5;
-const NANOS_A_SECOND: u64 = 1_000_000_000;
-/// Operations of a finding that are printed; the file has them all.
+/// A run with fewer acknowledged operations per second has tested too little, and fails.
+const ACKNOWLEDGED_PER_SECOND_MIN: u64 = 5;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
+/// The number of operations printed per finding. The verdict file contains all of them.
 const OPS_SHOWN: usize = 4;
-/// Findings of a checker that are printed.
+/// The number of findings printed per checker.
 const FINDINGS_SHOWN: usize = 3;
 
-/// A verdict in a word.
+/// The overall verdict of a run, without details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Word {
-    /// What was promised was kept.
+pub enum Validity {
+    /// The guarantees held.
     Valid,
-    /// It was not.
+    /// A guarantee was violated.
     Invalid,
-    /// It could not be told: the run has failed.
+    /// The result could not be determined. The run counts as failed.
     Unknown,
 }
 
-impl fmt::Display for Word {
+impl fmt::Display for Validity {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Self::Valid => "valid",
@@ -40,199 +40,210 @@ impl fmt::Display for Word {
     }
 }
 
-/// How a run went beside its history.
+/// What was observed during a run, apart from the history.
 #[derive(Debug)]
-pub struct Loaded {
-    /// When the load began and ended, in nanoseconds of the history's clock.
+pub struct RunObservations {
+    /// The start and end of the load, in nanoseconds on the history's clock.
     pub load: (u64, u64),
-    /// What became of the faults, if there were to be any.
+    /// The nemesis's report, if faults were requested.
     pub faults: Option<nemesis::Report>,
-    /// How long the cluster took to serve after the last fault was mended.
-    pub recovered: Duration,
-    /// What went wrong beside the history.
-    pub troubles: Vec<String>,
+    /// How long the cluster took to become ready after the last fault was healed.
+    pub recovery_time: Duration,
+    /// Problems that the history doesn't show.
+    pub problems: Vec<String>,
 }
 
-/// The figures of a history.
+/// The statistics of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Figures {
-    /// Operations, all of them judged.
+pub struct Stats {
+    /// The number of operations. All of them were checked.
     pub operations: u64,
-    /// Those that were done.
+    /// The number of acknowledged operations.
     pub acknowledged: u64,
-    /// Those that surely were not.
-    pub not_done: u64,
-    /// Those that may have been.
+    /// The number of operations that definitely failed.
+    #[serde(rename = "not_done")]
+    pub failed: u64,
+    /// The number of operations with an unknown outcome.
     pub unknown: u64,
-    /// Operations a second while the load went on.
-    pub a_second: u64,
-    /// Acknowledged operations a second while the load went on.
-    pub acknowledged_a_second: u64,
-    /// Longest time in which no write was acknowledged while the load went on, in milliseconds.
+    /// The operations per second during the load.
+    #[serde(rename = "a_second")]
+    pub ops_per_second: u64,
+    /// The acknowledged operations per second during the load.
+    #[serde(rename = "acknowledged_a_second")]
+    pub acknowledged_per_second: u64,
+    /// The longest time without an acknowledged write during the load, in milliseconds.
     pub longest_outage_ms: u64,
-    /// How long the cluster took to serve after the last fault was mended, in milliseconds.
+    /// How long the cluster took to become ready after the last fault was healed, in milliseconds.
     pub recovered_ms: u64,
 }
 
-/// What came of one run.
+/// The result of one run.
 #[derive(Debug, Serialize)]
 pub struct Summary {
     /// The verdict.
-    pub verdict: Word,
-    /// The command line that asks for this run again.
+    pub verdict: Validity,
+    /// The command line that repeats this run.
     pub replay: String,
-    /// Figures.
-    pub figures: Figures,
-    /// What became of the faults.
+    /// The statistics of the history.
+    #[serde(rename = "figures")]
+    pub stats: Stats,
+    /// The nemesis's report.
     pub faults: Option<nemesis::Report>,
-    /// What went wrong beside the history. Each makes the run fail.
-    pub troubles: Vec<String>,
-    /// What each checker said.
-    pub judgements: Vec<Judgement>,
+    /// Problems that the history doesn't show. Any of them fails the run.
+    #[serde(rename = "troubles")]
+    pub problems: Vec<String>,
+    /// The result of each checker.
+    #[serde(rename = "judgements")]
+    pub results: Vec<CheckResult>,
 }
 
 impl Summary {
-    /// Sums a run up.
+    /// Summarizes a run.
     pub fn new(
         settings: &Settings,
         ops: &[Op],
-        loaded: Loaded,
-        judgements: Vec<Judgement>,
+        observations: RunObservations,
+        results: Vec<CheckResult>,
     ) -> Self {
-        let figures = Figures::new(ops, &loaded);
-        let mut troubles = loaded.troubles;
-        let least = LEAST_A_SECOND * settings.time.as_secs();
-        if figures.acknowledged < least {
-            let count = figures.acknowledged;
-            troubles.push(format!("only {count} operations were done, at least {least} must be"));
+        let stats = Stats::new(ops, &observations);
+        let mut problems = observations.problems;
+        let minimum = ACKNOWLEDGED_PER_SECOND_MIN * settings.time.as_secs();
+        if stats.acknowledged < minimum {
+            let count = stats.acknowledged;
+            problems
+                .push(format!("only {count} operations succeeded, expected at least {minimum}"));
         }
-        let verdict = word(&judgements, &troubles);
-        let replay = settings.replay_line();
-        Self { verdict, replay, figures, faults: loaded.faults, troubles, judgements }
+        let verdict = validity(&results, &problems);
+        let replay = settings.replay_command();
+        Self { verdict, replay, stats, faults: observations.faults, problems, results }
     }
 
     /// Whether the run has passed.
     pub fn is_valid(&self) -> bool {
-        self.verdict == Word::Valid
+        self.verdict == Validity::Valid
     }
 
-    /// Faults that took effect.
+    /// Returns the number of faults that took effect.
     pub fn faults_happened(&self) -> u64 {
-        let tallies = self.faults.iter().flat_map(|report| report.tallies.values());
-        tallies.map(|tally| u64::try_from(tally.happened).unwrap_or_default()).sum()
+        let counts_by_kind = self.faults.iter().flat_map(|report| report.counts_by_kind.values());
+        counts_by_kind.map(|counts| u64::try_from(counts.injected).unwrap_or_default()).sum()
     }
 }
 
-/// What checkers and troubles come to: a finding outweighs what could not be told, and no checker
-/// at all is no verdict.
-pub fn word(judgements: &[Judgement], troubles: &[String]) -> Word {
-    let any = |of: fn(&Verdict) -> bool| judgements.iter().any(|one| of(&one.verdict));
+/// Combines the checkers' results and the problems into one verdict. Invalid takes precedence over
+/// unknown. Without any checker, the verdict is unknown.
+pub fn validity(results: &[CheckResult], problems: &[String]) -> Validity {
+    let any =
+        |predicate: fn(&Verdict) -> bool| results.iter().any(|result| predicate(&result.verdict));
     if any(|verdict| matches!(verdict, Verdict::Invalid { .. })) {
-        Word::Invalid
-    } else if judgements.is_empty()
-        || !troubles.is_empty()
+        Validity::Invalid
+    } else if results.is_empty()
+        || !problems.is_empty()
         || any(|verdict| matches!(verdict, Verdict::Unknown { .. }))
     {
-        Word::Unknown
+        Validity::Unknown
     } else {
-        Word::Valid
+        Validity::Valid
     }
 }
 
-impl Figures {
-    fn new(ops: &[Op], loaded: &Loaded) -> Self {
-        let (began, ended) = loaded.load;
-        let mut figures = Self::default();
-        let mut loaded_ops = (0, 0);
+impl Stats {
+    fn new(ops: &[Op], observations: &RunObservations) -> Self {
+        let (started, ended) = observations.load;
+        let mut stats = Self::default();
+        let mut ops_under_load = (0, 0);
         for op in ops {
-            let within = u64::from(op.returned <= ended);
-            figures.operations += 1;
-            loaded_ops.0 += within;
+            let within = u64::from(op.completed <= ended);
+            stats.operations += 1;
+            ops_under_load.0 += within;
             match &op.outcome {
-                Outcome::Done(_) => {
-                    figures.acknowledged += 1;
-                    loaded_ops.1 += within;
+                Outcome::Ok(_) => {
+                    stats.acknowledged += 1;
+                    ops_under_load.1 += within;
                 }
-                Outcome::NotDone { .. } => figures.not_done += 1,
-                Outcome::Unknown { .. } => figures.unknown += 1,
+                Outcome::Failed { .. } => stats.failed += 1,
+                Outcome::Unknown { .. } => stats.unknown += 1,
             }
         }
-        let millis = (ended.saturating_sub(began) / 1_000_000).max(1);
-        figures.a_second = loaded_ops.0 * 1000 / millis;
-        figures.acknowledged_a_second = loaded_ops.1 * 1000 / millis;
-        figures.longest_outage_ms = longest_outage(ops, loaded.load) / (NANOS_A_SECOND / 1000);
-        figures.recovered_ms = u64::try_from(loaded.recovered.as_millis()).unwrap_or(u64::MAX);
-        figures
+        let millis = (ended.saturating_sub(started) / 1_000_000).max(1);
+        stats.ops_per_second = ops_under_load.0 * 1000 / millis;
+        stats.acknowledged_per_second = ops_under_load.1 * 1000 / millis;
+        stats.longest_outage_ms =
+            longest_outage(ops, observations.load) / (NANOS_PER_SECOND / 1000);
+        stats.recovered_ms =
+            u64::try_from(observations.recovery_time.as_millis()).unwrap_or(u64::MAX);
+        stats
     }
 }
 
-/// The longest time between two acknowledged writes, or from one to either end of the load.
-fn longest_outage(ops: &[Op], (began, ended): (u64, u64)) -> u64 {
+/// Returns the longest gap between acknowledged writes, counting the start and end of the load.
+fn longest_outage(ops: &[Op], (started, ended): (u64, u64)) -> u64 {
     let written = ops.iter().filter(|op| {
         let lock = matches!(op.action, Action::Use { .. } | Action::UseUnfenced { .. });
         let changed = matches!(
             op.outcome,
-            Outcome::Done(
+            Outcome::Ok(
                 Answer::Written { .. }
-                    | Answer::Opened { .. }
-                    | Answer::Held { token: Some(_) }
+                    | Answer::SessionCreated { .. }
+                    | Answer::Acquired { token: Some(_) }
                     | Answer::Lists { revision: Some(_), .. }
             )
         );
-        changed && !lock && op.returned <= ended
+        changed && !lock && op.completed <= ended
     });
-    let mut times: Vec<u64> = written.map(|op| op.returned).collect();
-    times.extend([began, ended]);
+    let mut times: Vec<u64> = written.map(|op| op.completed).collect();
+    times.extend([started, ended]);
     times.sort_unstable();
     times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default()
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Figures { operations, acknowledged, not_done, unknown, .. } = self.figures;
-        let Figures { a_second, acknowledged_a_second, .. } = self.figures;
-        let Figures { longest_outage_ms, recovered_ms, .. } = self.figures;
+        let Stats { operations, acknowledged, failed, unknown, .. } = self.stats;
+        let Stats { ops_per_second, acknowledged_per_second, .. } = self.stats;
+        let Stats { longest_outage_ms, recovered_ms, .. } = self.stats;
         writeln!(
             out,
-            "{}: {operations} operations ({acknowledged} done, {not_done} not done, {unknown} \
-             unknown), {a_second} a second ({acknowledged_a_second} done), longest time without \
-             an acknowledged write {longest_outage_ms} ms, served again after {recovered_ms} ms",
+            "{}: {operations} operations ({acknowledged} ok, {failed} failed, {unknown} \
+             unknown), {ops_per_second} per second ({acknowledged_per_second} ok), \
+             longest time without an acknowledged write {longest_outage_ms} ms, \
+             recovered after {recovered_ms} ms",
             self.verdict
         )?;
         if let Some(report) = &self.faults {
-            for (kind, tally) in &report.tallies {
-                let nemesis::Tally { planned, happened, refused, impossible } = tally;
+            for (kind, counts) in &report.counts_by_kind {
+                let nemesis::FaultCounts { planned, injected, refused, unsupported } = counts;
                 writeln!(
                     out,
-                    "  {}: {happened} of {planned} happened, {refused} refused, {impossible} \
-                     impossible",
+                    "  {}: {injected} of {planned} injected, {refused} refused, {unsupported} \
+                     unsupported",
                     kind.name()
                 )?;
             }
         }
-        for judgement in &self.judgements {
-            say_judgement(judgement, out)?;
+        for result in &self.results {
+            write_result(result, out)?;
         }
-        for trouble in &self.troubles {
-            writeln!(out, "  trouble: {trouble}")?;
+        for problem in &self.problems {
+            writeln!(out, "  problem: {problem}")?;
         }
-        if self.verdict != Word::Valid {
+        if self.verdict != Validity::Valid {
             writeln!(out, "replay: {}", self.replay)?;
         }
         Ok(())
     }
 }
 
-fn say_judgement(judgement: &Judgement, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let Judgement { checker, verdict } = judgement;
+fn write_result(result: &CheckResult, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let CheckResult { checker, verdict } = result;
     let findings = match verdict {
         Verdict::Valid => return writeln!(out, "  {checker}: valid"),
-        Verdict::Unknown { why } => return writeln!(out, "  {checker}: unknown: {why}"),
+        Verdict::Unknown { reason } => return writeln!(out, "  {checker}: unknown: {reason}"),
         Verdict::Invalid { findings } => findings,
     };
     writeln!(out, "  {checker}: invalid, {} findings", findings.len())?;
     for finding in findings.iter().take(FINDINGS_SHOWN) {
-        writeln!(out, "    {}", finding.what)?;
+        writeln!(out, "    {}", finding.message)?;
         for op in finding.ops.iter().take(OPS_SHOWN) {
             writeln!(out, "      {op:?}")?;
         }

@@ -1,4 +1,4 @@
-//! The clients of a run, from their first step to the last reads.
+//! Runs the clients, from their first operation to the final reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,75 +10,75 @@ use tokio::time::timeout;
 
 use crate::history::Op;
 use crate::targets::Deployment;
-use crate::workloads::{Common, Driver, Plan, Workload};
+use crate::workloads::{Driver, Plan, RunState, Workload};
 
-/// How long one operation may take until its outcome is unknown.
-pub(super) const OPERATION_LIMIT: Duration = Duration::from_secs(3);
-/// How long the clients may take to finish what they do.
-const FINISH_LIMIT: Duration = Duration::from_secs(30);
-/// How long the last reads may take.
-const LAST_READS_LIMIT: Duration = Duration::from_mins(2);
-/// Numbers of the clients that read last begin here, so that their randomness is their own.
-const LAST_READERS: u64 = 1 << 32;
+/// After this timeout, an operation's outcome is unknown.
+pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the clients may take to finish their current step.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the final reads may take.
+const FINAL_READS_TIMEOUT: Duration = Duration::from_mins(2);
+/// The final readers' indexes start here, so that they get their own random streams.
+const FINAL_READER_BASE_INDEX: u64 = 1 << 32;
 
-/// Clients at work.
+/// The running clients.
 pub(super) struct Load {
     clients: JoinSet<Driver>,
-    common: Arc<Common>,
+    state: Arc<RunState>,
 }
 
 impl Load {
-    /// All clients begin.
+    /// Starts all clients.
     pub(super) fn start(
         deployment: &Deployment,
-        common: &Arc<Common>,
+        state: &Arc<RunState>,
         (workload, plan): (Workload, Plan),
         handle: &Handle,
     ) -> Self {
         let count = u32::try_from(plan.clients).unwrap_or(u32::MAX);
-        let pace = (plan.rate > 0).then(|| Duration::from_secs(1) * count / plan.rate);
+        let interval = (plan.rate > 0).then(|| Duration::from_secs(1) * count / plan.rate);
         let mut clients = JoinSet::new();
-        for (place, player) in workload.players(plan.clients).into_iter().enumerate() {
-            let mut driver = driver(deployment, common, place, pace);
-            let play = async move {
-                player.play(&mut driver).await;
+        for (client_index, worker) in workload.workers(plan.clients).into_iter().enumerate() {
+            let mut driver = driver(deployment, state, client_index, interval);
+            let work = async move {
+                worker.work(&mut driver).await;
                 driver
             };
-            clients.spawn_on(play, handle);
+            clients.spawn_on(work, handle);
         }
-        Self { clients, common: Arc::clone(common) }
+        Self { clients, state: Arc::clone(state) }
     }
 
-    /// Stops all clients, and gives what they saw.
+    /// Stops all clients and returns their operations.
     pub(super) async fn stop(mut self) -> anyhow::Result<Vec<Op>> {
-        self.common.stop();
+        self.state.stop();
         let finish = async {
             let mut ops = Vec::new();
-            while let Some(ended) = self.clients.join_next().await {
-                ops.extend(ended.context("a client of the run failed")?.into_ops());
+            while let Some(joined) = self.clients.join_next().await {
+                ops.extend(joined.context("a client of the run failed")?.into_ops());
             }
             Ok(ops)
         };
-        timeout(FINISH_LIMIT, finish).await.context("the clients do not stop")?
+        timeout(STOP_TIMEOUT, finish).await.context("the clients did not stop in time")?
     }
 }
 
-/// Reads at every node what there is to read, until it is answered.
-pub(super) async fn read_all(
+/// Performs the workload's final reads on every node, retrying each until it succeeds.
+pub(super) async fn run_final_reads(
     deployment: &Deployment,
-    common: &Arc<Common>,
+    state: &Arc<RunState>,
     workload: Workload,
     ops: &[Op],
 ) -> anyhow::Result<Vec<Op>> {
-    let actions = Arc::new(workload.last_reads(common, ops));
+    let actions = Arc::new(workload.final_reads(state, ops));
     let mut readers = JoinSet::new();
     for node in 0..deployment.addresses().len() {
-        let place = usize::try_from(LAST_READERS).unwrap_or(usize::MAX) + node;
-        let mut driver = driver_of(deployment, common, (node, place), None);
+        let client_index = usize::try_from(FINAL_READER_BASE_INDEX).unwrap_or(usize::MAX) + node;
+        let mut driver = driver_for_node(deployment, state, (node, client_index), None);
         let actions = Arc::clone(&actions);
         readers.spawn(async move {
             for action in actions.iter() {
-                let answer = driver.insist(action).await;
+                let answer = driver.retry_read(action).await;
                 anyhow::ensure!(answer.is_some(), "node {node} does not answer {action:?}");
             }
             Ok(driver)
@@ -86,31 +86,36 @@ pub(super) async fn read_all(
     }
     let read = async {
         let mut ops = Vec::new();
-        while let Some(ended) = readers.join_next().await {
-            ops.extend(ended.context("a last reader failed")??.into_ops());
+        while let Some(joined) = readers.join_next().await {
+            ops.extend(joined.context("a final reader failed")??.into_ops());
         }
         Ok(ops)
     };
-    timeout(LAST_READS_LIMIT, read).await.context("the last reads do not end")?
+    timeout(FINAL_READS_TIMEOUT, read).await.context("the final reads timed out")?
 }
 
 fn driver(
     deployment: &Deployment,
-    common: &Arc<Common>,
-    place: usize,
-    pace: Option<Duration>,
+    state: &Arc<RunState>,
+    client_index: usize,
+    interval: Option<Duration>,
 ) -> Driver {
-    driver_of(deployment, common, (place % deployment.addresses().len(), place), pace)
+    driver_for_node(
+        deployment,
+        state,
+        (client_index % deployment.addresses().len(), client_index),
+        interval,
+    )
 }
 
-fn driver_of(
+fn driver_for_node(
     deployment: &Deployment,
-    common: &Arc<Common>,
-    (node, place): (usize, usize),
-    pace: Option<Duration>,
+    state: &Arc<RunState>,
+    (node, client_index): (usize, usize),
+    interval: Option<Duration>,
 ) -> Driver {
-    let client = deployment.system().client(deployment.addresses()[node], OPERATION_LIMIT);
+    let client = deployment.system().client(deployment.addresses()[node], OPERATION_TIMEOUT);
     let node = u32::try_from(node).unwrap_or(u32::MAX);
-    let place = u64::try_from(place).unwrap_or(u64::MAX);
-    Driver::new(client, node, place, common, pace)
+    let client_index = u64::try_from(client_index).unwrap_or(u64::MAX);
+    Driver::new(client, node, client_index, state, interval)
 }

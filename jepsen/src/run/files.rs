@@ -1,4 +1,4 @@
-//! The files of a run.
+//! Reads and writes the files of a run.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write as _};
@@ -10,9 +10,9 @@ use crate::history::{Lines, Op, write_appends, write_line, write_registers};
 use crate::nemesis;
 use crate::workloads::Workload;
 
-use super::judge::Broken;
+use super::check::FaultWindow;
 
-/// Writes a history, also in the form that other checkers read where there is one.
+/// Writes a history as JSON lines, and also as EDN if a Jepsen tool can check the workload.
 pub(super) fn write_history(folder: &Path, workload: Workload, ops: &[Op]) -> anyhow::Result<()> {
     let mut out = create(&folder.join("history.jsonl"))?;
     for op in ops {
@@ -39,36 +39,36 @@ pub(super) fn write_history(folder: &Path, workload: Workload, ops: &[Op]) -> an
 ///
 /// # Errors
 ///
-/// If the file cannot be read, or a line of it is none.
+/// Fails if the file can't be read or contains an invalid line.
 pub fn read_history(file: &Path) -> anyhow::Result<Vec<Op>> {
     let input = File::open(file).with_context(|| file.display().to_string())?;
     let ops: Result<Vec<Op>, _> = Lines::new(BufReader::new(input)).collect();
     ops.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))
 }
 
-/// What was broken, by the journal of the faults in a run's folder; nothing, if there is none.
+/// Reads the faults from the journal in a run's folder. Without a journal, there are no faults.
 ///
 /// # Errors
 ///
-/// If the journal cannot be read.
-pub fn read_faults(folder: &Path) -> anyhow::Result<Vec<Broken>> {
+/// Fails if the journal can't be read.
+pub fn read_faults(folder: &Path) -> anyhow::Result<Vec<FaultWindow>> {
     let file = folder.join("nemesis.jsonl");
     if !file.exists() {
         return Ok(Vec::new());
     }
     let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-    let fault = |line| -> anyhow::Result<Broken> {
+    let fault = |line| -> anyhow::Result<FaultWindow> {
         let entry: nemesis::Entry = serde_json::from_str(line)?;
         let membership = entry.kind == nemesis::Kind::Membership;
         let removed = entry.nodes.first().copied().filter(|_| membership);
-        Ok(Broken { began: entry.began, mended: entry.mended, removed })
+        Ok(FaultWindow { started: entry.started, healed: entry.healed, removed })
     };
     let faults: anyhow::Result<Vec<_>> = text.lines().map(fault).collect();
     faults.with_context(|| file.display().to_string())
 }
 
-/// An empty folder; what was there goes.
-pub(super) fn fresh_folder(folder: &Path) -> anyhow::Result<()> {
+/// Creates an empty folder, deleting any previous content.
+pub(super) fn recreate_folder(folder: &Path) -> anyhow::Result<()> {
     if folder.exists() {
         fs::remove_dir_all(folder).with_context(|| folder.display().to_string())?;
     }

@@ -1,15 +1,16 @@
-//! One run: a cluster is started, driven, broken, mended, read to the end, and judged.
+//! One test run. It starts a cluster, applies load, injects and heals faults, performs the final
+//! reads, and checks the history.
 //!
-//! Never: a pass for a run that lacked its faults or its load.
+//! A run never passes if its faults or its load were missing.
 
+mod check;
 mod drive;
+mod execute;
 mod files;
-mod judge;
-mod once;
 mod samples;
 mod settings;
 
+pub use check::{CheckResult, FaultWindow, Guarantees, check_history};
+pub use execute::run;
 pub use files::{read_faults, read_history};
-pub use judge::{Broken, Judgement, Promise, judge};
-pub use once::run;
 pub use settings::Settings;

@@ -1,115 +1,121 @@
-//! What a run is asked to be, and the command line that asks for the same again.
+//! The settings of a run, and the command line that repeats it.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::history::Level;
 use crate::nemesis;
-use crate::targets::{self, Equipment, System, find_binary, find_peer};
+use crate::targets::{self, FaultSupport, System, find_binary, find_peer};
 use crate::workloads::Workload;
 
-/// One run, whole: the same settings and the same machine make much the same run.
+/// The complete settings of a run. On the same machine, the same settings give a similar run.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Which system.
+    /// The system under test.
     pub target: targets::Kind,
-    /// The program of ours, if it is not found by itself.
+    /// The Portolan binary, if it should not be found automatically.
     pub binary: Option<PathBuf>,
-    /// Another program of ours, that nodes run for a while where `upgrade` is among the faults.
+    /// A second Portolan binary, which nodes run temporarily during `upgrade` faults.
     pub other: Option<PathBuf>,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u8,
-    /// What the clients do.
+    /// The workload that the clients run.
     pub workload: Workload,
-    /// What is broken; nothing if empty.
+    /// The fault kinds to inject. The list may be empty.
     pub nemesis: Vec<nemesis::Kind>,
-    /// What all randomness follows from.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// How long the faults go on.
+    /// How long faults are injected.
     pub time: Duration,
-    /// How fresh reads are to be; none: what the system calls linearizable.
+    /// The consistency level of reads. `None` selects the level that the system documents as
+    /// linearizable.
     pub level: Option<Level>,
-    /// Operations a second of all clients, if not the workload's own; 0: as fast as they can.
+    /// The total operations per second, or 0 for no limit. `None` selects the workload's rate.
     pub rate: Option<u32>,
-    /// How many clients, if not the workload's own number.
+    /// The number of clients. `None` selects the workload's number.
     pub clients: Option<usize>,
-    /// The folder below which runs are kept.
+    /// The folder in which runs are stored.
     pub dir: PathBuf,
 }
 
 impl Settings {
-    /// The system with its program.
+    /// Returns the system with its binary.
     ///
     /// # Errors
     ///
-    /// If the program is not there, with what to do.
+    /// Fails with instructions if the binary is missing.
     pub fn system(&self) -> anyhow::Result<System> {
         let kind = self.target;
         let program = match kind {
             targets::Kind::Ours => find_binary(self.binary.as_deref())?,
             targets::Kind::Consul | targets::Kind::Etcd => find_peer(kind.name())?,
         };
-        // What changes the members of a cluster beside the run itself could not be judged.
-        let cleans_up = self.workload != Workload::Membership;
-        Ok(System { kind, program, cleans_up })
+        // The membership checker can't account for changes that the run didn't request.
+        let cleanup_dead_servers = self.workload != Workload::Membership;
+        Ok(System { kind, program, cleanup_dead_servers })
     }
 
-    /// What the nodes get, so that the wanted faults can be had.
+    /// Returns the facilities that the nodes need for the requested faults.
     ///
     /// # Errors
     ///
-    /// If the other program is wanted and not there.
-    pub fn equipment(&self) -> anyhow::Result<Equipment> {
+    /// Fails if a second binary is given but doesn't exist.
+    pub fn fault_support(&self) -> anyhow::Result<FaultSupport> {
         let other = match &self.other {
             Some(other) => Some(find_binary(Some(other))?),
             None => None,
         };
-        let mut equipment = Equipment::of(&self.nemesis, self.seed, other);
-        // Go asks the kernel, past the library that lies.
-        equipment.clock &= self.target == targets::Kind::Ours;
-        Ok(equipment)
+        let mut fault_support = FaultSupport::for_kinds(&self.nemesis, self.seed, other);
+        // Go programs get the time directly from the kernel, which bypasses libfaketime.
+        fault_support.clock &= self.target == targets::Kind::Ours;
+        Ok(fault_support)
     }
 
-    /// How fresh reads are. Consul's default is not linearizable, by its own documentation.
-    pub fn reads(&self) -> Level {
-        let own = match self.target {
+    /// Returns the consistency level of reads. Consul documents that its default is not
+    /// linearizable.
+    pub fn read_level(&self) -> Level {
+        let default = match self.target {
             targets::Kind::Consul => Level::Strong,
             targets::Kind::Ours | targets::Kind::Etcd => Level::Default,
         };
-        self.level.unwrap_or(own)
+        self.level.unwrap_or(default)
     }
 
-    /// The folder of this run: whatever was there goes when it begins.
+    /// Returns the folder of this run. Its content is deleted when the run starts.
     pub fn folder(&self) -> PathBuf {
         let (target, workload) = (self.target.name(), self.workload.name());
-        self.dir.join(format!("{target}-{workload}-{}-{}", level_name(self.reads()), self.seed))
+        self.dir.join(format!(
+            "{target}-{workload}-{}-{}",
+            level_name(self.read_level()),
+            self.seed
+        ))
     }
 
-    /// The kinds of its faults as the command line has them.
-    pub fn nemesis_text(&self) -> String {
+    /// Returns the fault kinds as the value of `--nemesis`.
+    pub fn nemesis_argument(&self) -> String {
         if self.nemesis.is_empty() {
             return "none".to_owned();
         }
         self.nemesis.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(",")
     }
 
-    /// The command line that asks for this run again.
-    pub fn replay_line(&self) -> String {
-        let mut words = vec![
+    /// Returns the command line that repeats this run.
+    pub fn replay_command(&self) -> String {
+        let mut arguments = vec![
             "portolan-jepsen run".to_owned(),
             format!("--target {}", self.target.name()),
             format!("--nodes {}", self.nodes),
             format!("--workload {}", self.workload.name()),
-            format!("--nemesis {}", self.nemesis_text()),
+            format!("--nemesis {}", self.nemesis_argument()),
             format!("--seed {}", self.seed),
             format!("--time {}", self.time.as_secs()),
-            format!("--level {}", level_name(self.reads())),
+            format!("--level {}", level_name(self.read_level())),
         ];
-        words.extend(self.rate.map(|rate| format!("--rate {rate}")));
-        words.extend(self.clients.map(|clients| format!("--clients {clients}")));
-        words.extend(self.binary.iter().map(|binary| format!("--binary {}", binary.display())));
-        words.extend(self.other.iter().map(|other| format!("--other {}", other.display())));
-        words.join(" ")
+        arguments.extend(self.rate.map(|rate| format!("--rate {rate}")));
+        arguments.extend(self.clients.map(|clients| format!("--clients {clients}")));
+        arguments.extend(self.binary.iter().map(|binary| format!("--binary {}", binary.display())));
+        arguments.extend(self.other.iter().map(|other| format!("--other {}", other.display())));
+        arguments.join(" ")
     }
 }
 

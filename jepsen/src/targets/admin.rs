@@ -1,4 +1,4 @@
-//! What an operator does to a cluster, in the words of each system.
+//! Maps administrative actions to each system's API.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -7,33 +7,41 @@ use hyper::Method;
 
 use super::system::{Kind, System};
 use crate::clients::Connection;
-use crate::nemesis::Admin;
+use crate::nemesis::AdminAction;
 
-/// How long it may take: a snapshot is the whole state.
-const LIMIT: Duration = Duration::from_secs(10);
-/// What a snapshot of Consul and of ours begins with.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+/// The timeout of an action. It is long because a snapshot contains the whole state.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The first bytes of a Consul or Portolan snapshot.
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 impl System {
-    /// Does it, by this node. None where the system has no such thing, or where no history could
-    /// be judged over it: a snapshot that is put back takes acknowledged writes away, as it
-    /// should.
-    pub(super) async fn administer(&self, by: Ipv4Addr, what: Admin) -> Option<Result<(), String>> {
-        let (port, method, path) = match (self.kind, what) {
-            (Kind::Ours | Kind::Consul, Admin::Snapshot) => (8500, Method::GET, "/v1/snapshot"),
-            (Kind::Ours, Admin::TransferLeader) => {
+    /// Performs an action through the node `via`. Returns `None` if the system doesn't support it,
+    /// or if the history could not be checked afterwards: restoring a snapshot discards
+    /// acknowledged writes by design.
+    pub(super) async fn administer(
+        &self,
+        via: Ipv4Addr,
+        action: AdminAction,
+    ) -> Option<Result<(), String>> {
+        let (port, method, path) = match (self.kind, action) {
+            (Kind::Ours | Kind::Consul, AdminAction::Snapshot) => {
+                (8500, Method::GET, "/v1/snapshot")
+            }
+            (Kind::Ours, AdminAction::TransferLeader) => {
                 (8500, Method::PUT, "/v1/operator/raft/transfer-leader")
             }
-            (Kind::Etcd, Admin::Snapshot) => (2379, Method::POST, "/v3/maintenance/snapshot"),
+            (Kind::Etcd, AdminAction::Snapshot) => (2379, Method::POST, "/v3/maintenance/snapshot"),
             _ => return None,
         };
         let body = if self.kind == Kind::Etcd { b"{}".to_vec() } else { Vec::new() };
-        let mut http = Connection::new(SocketAddr::from((IpAddr::V4(by), port)), LIMIT);
-        Some(match http.ask(method, path, body).await {
-            Ok(answer) if !answer.status.is_success() => Err(answer.words()),
-            Ok(answer) if port == 8500 && what == Admin::Snapshot => {
-                let whole = answer.body.starts_with(&GZIP);
-                whole.then_some(()).ok_or_else(|| "what came is no archive".to_owned())
+        let mut http = Connection::new(SocketAddr::from((IpAddr::V4(via), port)), TIMEOUT);
+        Some(match http.request(method, path, body).await {
+            Ok(response) if !response.status.is_success() => Err(response.summary()),
+            Ok(response) if port == 8500 && action == AdminAction::Snapshot => {
+                let is_archive = response.body.starts_with(&GZIP_MAGIC);
+                is_archive
+                    .then_some(())
+                    .ok_or_else(|| "the response is not a gzip archive".to_owned())
             }
             Ok(_) => Ok(()),
             Err(failure) => Err(format!("{failure:?}")),

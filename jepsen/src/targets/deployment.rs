@@ -1,4 +1,4 @@
-//! One cluster in the lab: its hosts, its processes, its folder.
+//! A cluster in the lab, with its hosts, its processes and its folder.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,42 +18,42 @@ use crate::lab::disk::DiskFault;
 use crate::lab::network::Network;
 use crate::lab::pressure::Pressure;
 use crate::lab::process::Program;
-use crate::lab::switch::Weather;
-use crate::nemesis::{Admin, Binary, Cluster, Effect, NotDone};
+use crate::lab::switch::LinkQuality;
+use crate::nemesis::{AdminAction, Binary, Cluster, FaultError, FaultResult};
 
-use super::node::{Equipment, Node};
+use super::node::{FaultSupport, Node};
 use super::system::{System, node_name};
 
-/// How long a cluster may take from its start, or from the end of all faults, until it serves.
-const SERVES_WITHIN: Duration = Duration::from_mins(1);
-/// Pause between two looks at what is not ready.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// How long a write of that look may take.
-const WRITE_LIMIT: Duration = Duration::from_secs(2);
+/// How long a cluster may take to become ready after its start or after the last fault.
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
+/// The time between two readiness checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of the write in a readiness check.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a pause waits for a node that is down.
-const RUNS_AGAIN_WITHIN: Duration = Duration::from_secs(4);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A cluster of one system in network namespaces. Dropped, its processes are killed.
+/// A cluster of one system in network namespaces. Dropping it kills its processes.
 pub struct Deployment {
     system: System,
     network: Network,
     addresses: Vec<Ipv4Addr>,
     members: Vec<Mutex<Node>>,
-    /// Runs what the nemesis asks, inside the clients' host.
+    /// The runtime on the clients' host, which performs the nemesis's requests.
     handle: Handle,
 }
 
 impl Deployment {
-    /// Starts `nodes` nodes with data and logs below `folder`. To be called on a thread inside
-    /// the network's client host, with the runtime of the clients.
+    /// Starts a node on every host, with its data and log in `folder`. The caller must be a thread
+    /// on the clients' host, and `handle` must be the clients' runtime.
     ///
     /// # Errors
     ///
-    /// If a process cannot be started, or something of the equipment cannot be had here.
+    /// Fails if a process can't be started or this machine lacks some of the fault support.
     pub fn start(
         system: System,
         network: Network,
-        (folder, equipment): (&Path, &Equipment),
+        (folder, fault_support): (&Path, &FaultSupport),
         handle: Handle,
     ) -> anyhow::Result<Self> {
         let addresses: Vec<Ipv4Addr> = network.hosts().iter().map(|host| host.address).collect();
@@ -63,57 +63,59 @@ impl Deployment {
             let data = folder.join(&name);
             let program = Program::new(&name, &system.program, folder.join(format!("{name}.log")))
                 .args(system.arguments(node, &addresses, &data));
-            let node = Node::start(host, program, &data, equipment).context(name)?;
+            let node = Node::start(host, program, &data, fault_support).context(name)?;
             members.push(Mutex::new(node));
         }
         Ok(Self { system, network, addresses, members, handle })
     }
 
-    /// The system that runs.
+    /// Returns the system under test.
     pub fn system(&self) -> &System {
         &self.system
     }
 
-    /// The addresses of its nodes, in order.
+    /// Returns the addresses of the nodes, in order.
     pub fn addresses(&self) -> &[Ipv4Addr] {
         &self.addresses
     }
 
-    /// The logs of its nodes, in order.
+    /// Returns the log files of the nodes, in order.
     pub fn logs(&self) -> Vec<PathBuf> {
         self.members.iter().map(|node| node.lock().log().to_owned()).collect()
     }
 
-    /// Waits until all nodes take part: each takes a write, and all vote. How long that took.
+    /// Waits until every node is a voter and accepts a write. Returns how long that took.
     ///
     /// # Errors
     ///
-    /// If it does not within a minute, with what is missing.
-    pub async fn serves(&self) -> anyhow::Result<Duration> {
-        let began = Instant::now();
+    /// Fails with the reason if the cluster is not ready within a minute.
+    pub async fn wait_until_ready(&self) -> anyhow::Result<Duration> {
+        let started = Instant::now();
         loop {
-            let missing = self.missing().await;
-            let Some(missing) = missing else { return Ok(began.elapsed()) };
-            if began.elapsed() > SERVES_WITHIN {
-                anyhow::bail!("not served by all nodes within {SERVES_WITHIN:?}: {missing}");
+            let not_ready_reason = self.not_ready_reason().await;
+            let Some(not_ready_reason) = not_ready_reason else { return Ok(started.elapsed()) };
+            if started.elapsed() > READY_TIMEOUT {
+                anyhow::bail!(
+                    "the cluster was not ready within {READY_TIMEOUT:?}: {not_ready_reason}"
+                );
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What keeps this from being a whole cluster, if anything does.
-    async fn missing(&self) -> Option<String> {
+    /// Returns the reason why the cluster is not ready, or `None` if it is.
+    async fn not_ready_reason(&self) -> Option<String> {
         for (node, address) in self.addresses.iter().enumerate() {
             let name = node_name(node);
             let voters = self.system.voters(*address).await;
             if voters != Some(self.addresses.len()) {
-                return Some(format!("{name} knows {voters:?} voters"));
+                return Some(format!("{name} reports {voters:?} voters"));
             }
             let key = "ready".to_owned();
             let write = Write { key, value: Some(0), condition: Condition::Always };
-            let mut client = self.system.client(*address, WRITE_LIMIT);
+            let mut client = self.system.client(*address, WRITE_TIMEOUT);
             match client.act(&Action::Write(write)).await {
-                Outcome::Done(_) => {}
+                Outcome::Ok(_) => {}
                 other => return Some(format!("{name} answers a write with {other:?}")),
             }
         }
@@ -121,28 +123,30 @@ impl Deployment {
     }
 
     async fn find_leader(&self) -> Option<usize> {
-        let mut asked = JoinSet::new();
+        let mut pending = JoinSet::new();
         for address in self.addresses.clone() {
             let (system, all) = (self.system.clone(), self.addresses.clone());
-            asked.spawn(async move { system.leader_known_to(address, &all).await });
+            pending.spawn(async move { system.leader_seen_by(address, &all).await });
         }
         let mut votes: BTreeMap<usize, usize> = BTreeMap::new();
-        for leader in asked.join_all().await.into_iter().flatten() {
+        for leader in pending.join_all().await.into_iter().flatten() {
             *votes.entry(leader).or_default() += 1;
         }
         votes.into_iter().max_by_key(|(_, votes)| *votes).map(|(leader, _)| leader)
     }
 
-    fn member(&self, node: usize) -> Result<MutexGuard<'_, Node>, NotDone> {
-        let there = self.members.get(node).map(Mutex::lock);
-        there.ok_or_else(|| NotDone::Refused(format!("there is no node {node}")))
+    fn member(&self, node: usize) -> Result<MutexGuard<'_, Node>, FaultError> {
+        let member = self.members.get(node).map(Mutex::lock);
+        member.ok_or_else(|| FaultError::Refused(format!("there is no node {node}")))
     }
 
-    /// A node that runs.
-    fn running(&self, node: usize) -> Result<MutexGuard<'_, Node>, NotDone> {
+    /// Locks a node. Fails if the node is not running.
+    fn running(&self, node: usize) -> Result<MutexGuard<'_, Node>, FaultError> {
         let mut member = self.member(node)?;
-        let runs = member.is_running();
-        runs.then_some(member).ok_or_else(|| NotDone::Refused(format!("node {node} is down")))
+        let is_running = member.is_running();
+        is_running
+            .then_some(member)
+            .ok_or_else(|| FaultError::Refused(format!("node {node} is down")))
     }
 }
 
@@ -159,35 +163,36 @@ impl Cluster for Deployment {
         self.running(node).ok()?.pid()
     }
 
-    fn start(&self, node: usize) -> Effect {
-        self.member(node)?.go_on()
+    fn start(&self, node: usize) -> FaultResult {
+        self.member(node)?.ensure_running()
     }
 
-    fn kill(&self, node: usize) -> Effect {
+    fn kill(&self, node: usize) -> FaultResult {
         self.member(node)?.kill();
         Ok(())
     }
 
-    fn terminate(&self, node: usize) -> Effect {
+    fn terminate(&self, node: usize) -> FaultResult {
         self.member(node)?.terminate()
     }
 
-    /// A node that another fault keeps down is waited for, so that the pause is not lost.
-    fn pause(&self, node: usize) -> Effect {
-        let until = Instant::now() + RUNS_AGAIN_WITHIN;
-        while self.pid(node).is_none() && Instant::now() < until {
-            self.handle.block_on(async { sleep(LOOK_AGAIN).await });
+    /// Pauses a node. If another fault keeps it down, this waits for it, so that the pause still
+    /// happens.
+    fn pause(&self, node: usize) -> FaultResult {
+        let deadline = Instant::now() + RESTART_TIMEOUT;
+        while self.pid(node).is_none() && Instant::now() < deadline {
+            self.handle.block_on(async { sleep(POLL_INTERVAL).await });
         }
         self.running(node)?.pause();
         Ok(())
     }
 
-    fn resume(&self, node: usize) -> Effect {
+    fn resume(&self, node: usize) -> FaultResult {
         self.running(node)?.resume();
         Ok(())
     }
 
-    fn cut(&self, cut: &Cut) -> Effect {
+    fn cut(&self, cut: &Cut) -> FaultResult {
         Ok(self.network.set_cut(cut)?)
     }
 
@@ -195,49 +200,49 @@ impl Cluster for Deployment {
         self.network.dropped().ok()
     }
 
-    fn weather(&self, weather: &Weather) -> Effect {
-        Ok(self.network.set_weather(weather)?)
+    fn link_quality(&self, link_quality: &LinkQuality) -> FaultResult {
+        Ok(self.network.set_link_quality(link_quality)?)
     }
 
-    fn clock(&self, node: usize, skew: Skew) -> Effect {
+    fn clock(&self, node: usize, skew: Skew) -> FaultResult {
         self.member(node)?.set_clock(skew)
     }
 
-    fn disk(&self, node: usize, fault: &DiskFault) -> Effect {
-        self.member(node)?.break_disk(fault)
+    fn disk(&self, node: usize, fault: &DiskFault) -> FaultResult {
+        self.member(node)?.inject_disk_fault(fault)
     }
 
-    fn mend_disk(&self, node: usize) -> Effect {
-        self.member(node)?.mend_disk()
+    fn heal_disk(&self, node: usize) -> FaultResult {
+        self.member(node)?.heal_disk()
     }
 
-    fn pressure(&self, node: usize, pressure: Option<Pressure>) -> Effect {
-        self.member(node)?.press(pressure)
+    fn pressure(&self, node: usize, pressure: Option<Pressure>) -> FaultResult {
+        self.member(node)?.apply_pressure(pressure)
     }
 
-    fn restart_with(&self, node: usize, binary: Binary) -> Effect {
+    fn restart_with(&self, node: usize, binary: Binary) -> FaultResult {
         self.member(node)?.restart_with(binary)
     }
 
-    fn administer(&self, what: Admin) -> Effect {
-        let by = self.addresses[self.leader().unwrap_or_default()];
-        done(self.handle.block_on(self.system.administer(by, what)))
+    fn administer(&self, action: AdminAction) -> FaultResult {
+        let via = self.addresses[self.leader().unwrap_or_default()];
+        to_fault_result(self.handle.block_on(self.system.administer(via, action)))
     }
 
-    fn remove(&self, node: usize) -> Effect {
+    fn remove(&self, node: usize) -> FaultResult {
         let (system, all) = (&self.system, &self.addresses);
-        let by = self.leader().unwrap_or_default();
-        let asked = async { system.remove(all[by], all[node]).await };
-        done(self.handle.block_on(asked))
+        let via = self.leader().unwrap_or_default();
+        let pending = async { system.remove(all[via], all[node]).await };
+        to_fault_result(self.handle.block_on(pending))
     }
 
-    /// A server that runs is asked in again by the leader itself.
-    fn add(&self, node: usize) -> Effect {
+    /// Only starts the node, because the leader adds a running server again by itself.
+    fn add(&self, node: usize) -> FaultResult {
         self.start(node)
     }
 }
 
-/// What became of something that a system may not have at all.
-fn done(said: Option<Result<(), String>>) -> Effect {
-    said.ok_or(NotDone::Impossible)?.map_err(NotDone::Refused)
+/// Converts the result of an optional feature. `None` means that the system doesn't support it.
+fn to_fault_result(result: Option<Result<(), String>>) -> FaultResult {
+    result.ok_or(FaultError::Unsupported)?.map_err(FaultError::Refused)
 }

@@ -1,6 +1,7 @@
-//! Real clusters in the lab: ours, of Consul, of etcd, each from an empty disk to its end.
+//! Deploys real Portolan, Consul and etcd clusters in the lab, starting from empty disks.
 //!
-//! Never: an opinion on how they behave. A cluster that cannot be started is an error of the run.
+//! This module doesn't check their behaviour. A cluster that can't be started is an error of the
+//! run.
 
 mod admin;
 mod deployment;
@@ -8,5 +9,5 @@ mod node;
 mod system;
 
 pub use deployment::Deployment;
-pub use node::Equipment;
+pub use node::FaultSupport;
 pub use system::{Kind, System, find_binary, find_peer, node_name};

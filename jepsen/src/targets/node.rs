@@ -1,36 +1,37 @@
-//! One node of a cluster in the lab: its process, and all of it that can be broken.
+//! One node of a cluster: its process, and the clock, disk and limits that faults act on.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::lab::clock::{Clock, Skew, Which};
+use crate::lab::clock::{Clock, ClockKind, Skew};
 use crate::lab::disk::{Disk, DiskFault};
 use crate::lab::network::Host;
 use crate::lab::pressure::{Group, Pressure};
 use crate::lab::process::{Daemon, Program};
-use crate::nemesis::{Binary, Effect, Kind, NotDone};
+use crate::nemesis::{Binary, FaultError, FaultResult, Kind};
 
-/// A node's own disk, in mebibytes: some thousand writes and a snapshot or two. It is in memory.
+/// The size of a node's disk, which is kept in memory. It holds a few thousand writes and one or
+/// two snapshots.
 const DISK_MEBIBYTES: usize = 512;
-/// How long a node that was asked to stop may take.
-const STOPS_WITHIN: Duration = Duration::from_secs(10);
+/// How long a node may take to shut down gracefully.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What nodes get besides a process, so that it can be broken.
+/// The facilities that nodes need for the requested faults.
 #[derive(Clone, Debug, Default)]
-pub struct Equipment {
-    /// A wall clock that can go wrong.
+pub struct FaultSupport {
+    /// Whether the node gets a wall clock that can be skewed.
     pub clock: bool,
-    /// A disk that can fail; what the seed of its power cuts is.
+    /// If set, the node gets a disk that can fail. The value is the seed for its power cuts.
     pub disk: Option<u64>,
-    /// Limits that can be narrowed.
+    /// Whether the node gets a control group for resource limits.
     pub limits: bool,
-    /// Another program of the same system: an earlier release, say.
+    /// A second binary of the same system, such as an earlier release.
     pub other: Option<PathBuf>,
 }
 
-impl Equipment {
-    /// What these kinds of faults ask for.
-    pub fn of(kinds: &[Kind], seed: u64, other: Option<PathBuf>) -> Self {
+impl FaultSupport {
+    /// Returns the facilities that the given fault kinds need.
+    pub fn for_kinds(kinds: &[Kind], seed: u64, other: Option<PathBuf>) -> Self {
         Self {
             clock: kinds.contains(&Kind::Clock),
             disk: kinds.contains(&Kind::Disk).then_some(seed),
@@ -40,36 +41,36 @@ impl Equipment {
     }
 }
 
-/// A node. Dropped, its process is killed before its disk goes.
+/// A node. When it is dropped, its process is killed before its disk is removed.
 pub(super) struct Node {
     daemon: Daemon,
     clock: Option<Clock>,
     disk: Option<Disk>,
-    /// Whether the disk has seen what only a check of its file system mends.
-    hurt: bool,
+    /// Whether the disk had a fault that requires a file system check.
+    needs_repair: bool,
     limits: Option<Group>,
     own: PathBuf,
     other: Option<PathBuf>,
 }
 
 impl Node {
-    /// Starts a program on a host. Its data goes to the folder, where the node's own disk is
-    /// mounted if it has one.
+    /// Starts a program on a host. If the node has its own disk, it is mounted at the folder
+    /// `data`.
     pub(super) fn start(
         host: &Host,
         mut program: Program,
         data: &Path,
-        equipment: &Equipment,
+        fault_support: &FaultSupport,
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(data)?;
-        let clock = if equipment.clock {
-            let clock = Clock::new(data.with_extension("clock"), Which::Wall)?;
+        let clock = if fault_support.clock {
+            let clock = Clock::new(data.with_extension("clock"), ClockKind::Wall)?;
             program.environment.extend(clock.environment());
             Some(clock)
         } else {
             None
         };
-        let disk = match equipment.disk {
+        let disk = match fault_support.disk {
             Some(seed) => {
                 let disk =
                     Disk::new(data, DISK_MEBIBYTES, seed ^ u64::from(host.address.to_bits()))?;
@@ -78,10 +79,10 @@ impl Node {
             }
             None => None,
         };
-        let limits = if equipment.limits { Some(Group::new(&program.name)?) } else { None };
-        let (own, other) = (program.program.clone(), equipment.other.clone());
+        let limits = if fault_support.limits { Some(Group::new(&program.name)?) } else { None };
+        let (own, other) = (program.program.clone(), fault_support.other.clone());
         let daemon = Daemon::start(host, program)?;
-        Ok(Self { daemon, clock, disk, hurt: false, limits, own, other })
+        Ok(Self { daemon, clock, disk, needs_repair: false, limits, own, other })
     }
 
     pub(super) fn log(&self) -> &Path {
@@ -92,12 +93,12 @@ impl Node {
         self.daemon.is_running()
     }
 
-    /// The process, if it runs.
+    /// Returns the process id if the node is running.
     pub(super) fn pid(&mut self) -> Option<u32> {
         if self.daemon.is_running() { self.daemon.pid() } else { None }
     }
 
-    pub(super) fn go_on(&mut self) -> Effect {
+    pub(super) fn ensure_running(&mut self) -> FaultResult {
         if self.is_running() { Ok(()) } else { Ok(self.daemon.restart()?) }
     }
 
@@ -105,13 +106,13 @@ impl Node {
         self.daemon.kill();
     }
 
-    pub(super) fn terminate(&mut self) -> Effect {
+    pub(super) fn terminate(&mut self) -> FaultResult {
         self.daemon.terminate();
-        if !self.is_running() || self.daemon.ended_within(STOPS_WITHIN).is_some() {
+        if !self.is_running() || self.daemon.wait_for_exit(STOP_TIMEOUT).is_some() {
             return Ok(());
         }
         self.daemon.kill();
-        Err(NotDone::Refused(format!("it did not stop within {STOPS_WITHIN:?}")))
+        Err(FaultError::Refused(format!("it did not stop within {STOP_TIMEOUT:?}")))
     }
 
     pub(super) fn pause(&self) {
@@ -122,23 +123,23 @@ impl Node {
         self.daemon.resume();
     }
 
-    /// Sets the clock; refused where the program runs without the library that tells it.
-    pub(super) fn set_clock(&mut self, skew: Skew) -> Effect {
+    /// Sets the clock's skew. Fails if the program is running without libfaketime.
+    pub(super) fn set_clock(&mut self, skew: Skew) -> FaultResult {
         let pid = self.pid();
-        let clock = self.clock.as_ref().ok_or(NotDone::Impossible)?;
+        let clock = self.clock.as_ref().ok_or(FaultError::Unsupported)?;
         clock.set(skew)?;
         match pid {
             Some(pid) if !clock.is_loaded_by(pid) => {
-                Err(NotDone::Refused("the program has the machine's own clock".to_owned()))
+                Err(FaultError::Refused("the program has not loaded libfaketime".to_owned()))
             }
             _ => Ok(()),
         }
     }
 
-    /// Makes the disk fail; who loses its power is killed with it.
-    pub(super) fn break_disk(&mut self, fault: &DiskFault) -> Effect {
-        let disk = self.disk.as_ref().ok_or(NotDone::Impossible)?;
-        self.hurt |= !matches!(fault, DiskFault::Slow { .. } | DiskFault::SlowFlush { .. });
+    /// Injects a disk fault. A power cut also kills the process.
+    pub(super) fn inject_disk_fault(&mut self, fault: &DiskFault) -> FaultResult {
+        let disk = self.disk.as_ref().ok_or(FaultError::Unsupported)?;
+        self.needs_repair |= !matches!(fault, DiskFault::Slow { .. } | DiskFault::SlowFlush { .. });
         disk.fail(*fault)?;
         if matches!(fault, DiskFault::Power(_)) {
             self.daemon.kill();
@@ -146,35 +147,35 @@ impl Node {
         Ok(())
     }
 
-    /// Makes the disk whole and starts the node if it is down. After more than slowness it is
-    /// killed first: a file system that has seen an error takes no more writes until it is
+    /// Heals the disk and starts the node if it is down. Unless the disk was only slow, the node is
+    /// killed first, because a file system that has seen an error rejects writes until it is
     /// checked.
-    pub(super) fn mend_disk(&mut self) -> Effect {
-        let disk = self.disk.as_ref().ok_or(NotDone::Impossible)?;
-        if self.hurt {
+    pub(super) fn heal_disk(&mut self) -> FaultResult {
+        let disk = self.disk.as_ref().ok_or(FaultError::Unsupported)?;
+        if self.needs_repair {
             self.daemon.kill();
             disk.repair()?;
-            self.hurt = false;
+            self.needs_repair = false;
         } else {
-            disk.mend()?;
+            disk.heal()?;
         }
-        self.go_on()
+        self.ensure_running()
     }
 
-    /// Makes the node short of something, or of nothing.
-    pub(super) fn press(&mut self, pressure: Option<Pressure>) -> Effect {
+    /// Applies a resource limit; `None` removes all limits.
+    pub(super) fn apply_pressure(&mut self, pressure: Option<Pressure>) -> FaultResult {
         let pid = self.pid();
-        let limits = self.limits.as_ref().ok_or(NotDone::Impossible)?;
+        let limits = self.limits.as_ref().ok_or(FaultError::Unsupported)?;
         match (pressure, pid) {
-            (None, pid) => Ok(limits.relieve(pid)?),
-            (Some(pressure), Some(pid)) => Ok(limits.press(pid, pressure)?),
-            (Some(_), None) => Err(NotDone::Refused("it is down".to_owned())),
+            (None, pid) => Ok(limits.clear_limits(pid)?),
+            (Some(pressure), Some(pid)) => Ok(limits.apply_pressure(pid, pressure)?),
+            (Some(_), None) => Err(FaultError::Refused("it is down".to_owned())),
         }
     }
 
-    /// Stops in order, and starts with this program.
-    pub(super) fn restart_with(&mut self, binary: Binary) -> Effect {
-        let other = self.other.clone().ok_or(NotDone::Impossible)?;
+    /// Stops the node gracefully and starts it with the given binary.
+    pub(super) fn restart_with(&mut self, binary: Binary) -> FaultResult {
+        let other = self.other.clone().ok_or(FaultError::Unsupported)?;
         let program = match binary {
             Binary::Own => self.own.clone(),
             Binary::Other => other,

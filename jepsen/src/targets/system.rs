@@ -1,5 +1,5 @@
-//! The systems that a run can drive: program, command line, clients, and how to see that one
-//! serves and who leads.
+//! The systems under test: their binaries, command lines and clients, and how to query their
+//! readiness and leader.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -11,37 +11,38 @@ use serde_json::Value;
 
 use crate::clients::{Client, Connection, ConsulClient, EtcdClient};
 
-/// How long a look at one node may take.
-const LOOK_LIMIT: Duration = Duration::from_millis(400);
-/// Variable that names the program under test where it does not lie beside this one.
+/// The timeout of a status request to one node.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
+/// The environment variable with the path of the Portolan binary, if it is not next to this one.
 const BINARY_VARIABLE: &str = "PORTOLAN_TEST_BINARY";
-/// Variable that names the folder of the real peers, and the folder below home otherwise.
+/// The environment variable with the folder of Consul and etcd. The default is [`PEERS_FOLDER`] in
+/// the home directory.
 const PEERS_VARIABLE: &str = "PEERS";
 const PEERS_FOLDER: &str = ".cache/portolan-peers";
 
-/// What both Consul and we are told: small limits, so that snapshots happen within a run, short
-/// sessions, and an answer while there is no leader.
+/// The settings for both Consul and Portolan. They make snapshots happen within a run, allow short
+/// sessions, and make requests fail quickly while there is no leader.
 const CONSUL_SETTINGS: &str = "session_ttl_min = \"1s\" raft_snapshot_threshold = 2000 \
      raft_snapshot_interval = \"1s\" raft_trailing_logs = 500 disable_update_check = true \
      dns_config { max_stale = \"1s\" } \
      performance { raft_multiplier = 1 rpc_hold_timeout = \"1s\" } \
      limits { http_max_conns_per_client = 10000 }";
-/// Who was cleaned up while it was away gets its vote again soon.
-const OUR_SETTINGS: &str = "autopilot { server_stabilization_time = \"1s\" }";
+/// With this setting, a server that was removed while it was down soon becomes a voter again.
+const PORTOLAN_SETTINGS: &str = "autopilot { server_stabilization_time = \"1s\" }";
 
-/// Which system it is.
+/// The system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
     /// Portolan.
     Ours,
-    /// The real Consul.
+    /// HashiCorp Consul.
     Consul,
-    /// The real etcd.
+    /// etcd.
     Etcd,
 }
 
 impl Kind {
-    /// Its name on the command line.
+    /// Returns the system's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
@@ -51,25 +52,25 @@ impl Kind {
     }
 }
 
-/// The name of a node, from 0.
+/// Returns the name of the node with this zero-based index.
 pub fn node_name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
-/// A system and its program.
+/// A system and its binary.
 #[derive(Clone, Debug)]
 pub struct System {
-    /// Which it is.
+    /// The system.
     pub kind: Kind,
-    /// Its program.
+    /// The path of the binary.
     pub program: PathBuf,
-    /// Whether servers that are away for long lose their place by themselves, where that can be
-    /// said.
-    pub cleans_up: bool,
+    /// Whether servers that are down for long are removed automatically, if the system has such a
+    /// setting.
+    pub cleanup_dead_servers: bool,
 }
 
 impl System {
-    /// A client of the node at this address.
+    /// Creates a client of the node at this address.
     pub fn client(&self, node: Ipv4Addr, limit: Duration) -> Box<dyn Client> {
         match self.kind {
             Kind::Ours | Kind::Consul => Box::new(ConsulClient::new(IpAddr::V4(node), limit)),
@@ -77,14 +78,15 @@ impl System {
         }
     }
 
-    /// The arguments that start node `node` of a cluster at these addresses, with its data below
-    /// this folder.
+    /// Returns the arguments for the node with index `node`, given all addresses and its data
+    /// folder.
     pub(super) fn arguments(&self, node: usize, all: &[Ipv4Addr], data: &Path) -> Vec<String> {
         match self.kind {
             Kind::Ours => {
                 let mut arguments = consul_arguments(node, all, data);
-                let cleaning = format!("autopilot {{ cleanup_dead_servers = {} }}", self.cleans_up);
-                for settings in [OUR_SETTINGS, &cleaning] {
+                let cleanup =
+                    format!("autopilot {{ cleanup_dead_servers = {} }}", self.cleanup_dead_servers);
+                for settings in [PORTOLAN_SETTINGS, &cleanup] {
                     arguments.extend(["-hcl".to_owned(), settings.to_owned()]);
                 }
                 arguments
@@ -94,48 +96,50 @@ impl System {
         }
     }
 
-    /// The address of the leader that a node knows of; none if it knows none or does not answer.
-    pub(super) async fn leader_known_to(&self, node: Ipv4Addr, all: &[Ipv4Addr]) -> Option<usize> {
+    /// Returns the index of the leader that a node reports, or `None` if it knows none or doesn't
+    /// respond.
+    pub(super) async fn leader_seen_by(&self, node: Ipv4Addr, all: &[Ipv4Addr]) -> Option<usize> {
         match self.kind {
             Kind::Ours | Kind::Consul => {
-                let text = ask(node, 8500, Method::GET, "/v1/status/leader").await?;
+                let text = request(node, 8500, Method::GET, "/v1/status/leader").await?;
                 let leader: SocketAddr = text.as_str()?.parse().ok()?;
                 all.iter().position(|address| IpAddr::V4(*address) == leader.ip())
             }
             Kind::Etcd => {
-                let status = ask(node, 2379, Method::POST, "/v3/maintenance/status").await?;
-                let leads = status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
-                leads.then(|| all.iter().position(|address| *address == node)).flatten()
+                let status = request(node, 2379, Method::POST, "/v3/maintenance/status").await?;
+                let is_leader =
+                    status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
+                is_leader.then(|| all.iter().position(|address| *address == node)).flatten()
             }
         }
     }
 
-    /// The names of those that vote, as the leader has them; none where that is not known.
+    /// Returns the number of voters according to the leader, or `None` if it is unknown.
     pub(super) async fn voters(&self, node: Ipv4Addr) -> Option<usize> {
         match self.kind {
             Kind::Ours | Kind::Consul => {
                 let path = "/v1/operator/raft/configuration";
-                let configuration = ask(node, 8500, Method::GET, path).await?;
+                let configuration = request(node, 8500, Method::GET, path).await?;
                 let servers = configuration["Servers"].as_array()?;
                 Some(servers.iter().filter(|server| server["Voter"] == true).count())
             }
             Kind::Etcd => {
-                let members = ask(node, 2379, Method::POST, "/v3/cluster/member/list").await?;
+                let members = request(node, 2379, Method::POST, "/v3/cluster/member/list").await?;
                 Some(members["members"].as_array()?.len())
             }
         }
     }
 
-    /// Takes a server out of Raft's membership, by any node.
-    pub(super) async fn remove(&self, by: Ipv4Addr, node: Ipv4Addr) -> Option<Result<(), String>> {
+    /// Removes a server from the Raft membership through the node `via`.
+    pub(super) async fn remove(&self, via: Ipv4Addr, node: Ipv4Addr) -> Option<Result<(), String>> {
         if self.kind != Kind::Ours {
             return None;
         }
-        let mut http = Connection::new(SocketAddr::from((by, 8500)), Duration::from_secs(5));
+        let mut http = Connection::new(SocketAddr::from((via, 8500)), Duration::from_secs(5));
         let path = format!("/v1/operator/raft/peer?address={node}:8300");
-        Some(match http.ask(Method::DELETE, &path, Vec::new()).await {
-            Ok(answer) if answer.status.is_success() => Ok(()),
-            Ok(answer) => Err(answer.words()),
+        Some(match http.request(Method::DELETE, &path, Vec::new()).await {
+            Ok(response) if response.status.is_success() => Ok(()),
+            Ok(response) => Err(response.summary()),
             Err(failure) => Err(format!("{failure:?}")),
         })
     }
@@ -163,7 +167,7 @@ fn etcd_arguments(node: usize, all: &[Ipv4Addr], data: &Path) -> Vec<String> {
     let peers: Vec<String> = all
         .iter()
         .enumerate()
-        .map(|(at, peer)| format!("{}=http://{peer}:2380", node_name(at)))
+        .map(|(index, peer)| format!("{}=http://{peer}:2380", node_name(index)))
         .collect();
     vec![
         format!("--name={}", node_name(node)),
@@ -178,21 +182,21 @@ fn etcd_arguments(node: usize, all: &[Ipv4Addr], data: &Path) -> Vec<String> {
     ]
 }
 
-/// JSON that a node answers soon, if it does.
-async fn ask(node: Ipv4Addr, port: u16, method: Method, path: &str) -> Option<Value> {
-    let mut http = Connection::new(SocketAddr::from((node, port)), LOOK_LIMIT);
+/// Sends a status request. Returns `None` unless the node responds with JSON in time.
+async fn request(node: Ipv4Addr, port: u16, method: Method, path: &str) -> Option<Value> {
+    let mut http = Connection::new(SocketAddr::from((node, port)), STATUS_TIMEOUT);
     let body = if method == Method::POST { b"{}".to_vec() } else { Vec::new() };
-    let answer = http.ask(method, path, body).await.ok()?;
-    if answer.status.is_success() { answer.json().ok() } else { None }
+    let response = http.request(method, path, body).await.ok()?;
+    if response.status.is_success() { response.json().ok() } else { None }
 }
 
-/// Our program: the one that is named, or that the environment names, or that lies beside this
-/// one, where a build of the whole workspace puts it.
+/// Finds the Portolan binary. It tries `named`, then the environment variable, then the folder of
+/// this program, where a workspace build puts it.
 ///
 /// # Errors
 ///
-/// If there is none, with what to do.
-#[expect(clippy::disallowed_methods, reason = "this program has no configuration but this")]
+/// Fails with instructions if there is no binary.
+#[expect(clippy::disallowed_methods, reason = "the harness has no other configuration")]
 pub fn find_binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     let from_environment = std::env::var(BINARY_VARIABLE).ok().filter(|path| !path.is_empty());
     let program = match (named, from_environment) {
@@ -200,10 +204,10 @@ pub fn find_binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
         (None, Some(named)) => PathBuf::from(named),
         (None, None) => {
             let own = std::env::current_exe()?;
-            // A test program lies one folder below.
+            // A test binary is in a subfolder, so look in the parent folder too.
             let folders = own.ancestors().skip(1).take(2);
-            let beside = folders.map(|folder| folder.join("portolan")).find(|path| path.is_file());
-            beside.with_context(|| {
+            let sibling = folders.map(|folder| folder.join("portolan")).find(|path| path.is_file());
+            sibling.with_context(|| {
                 format!(
                     "no program `portolan` beside {}: build it (cargo build), or name one with \
                      --binary or {BINARY_VARIABLE}",
@@ -216,12 +220,12 @@ pub fn find_binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     Ok(std::path::absolute(program)?)
 }
 
-/// The program of a real peer, as `.ci/peers` fetches it.
+/// Finds the Consul or etcd binary that `.ci/peers` downloads.
 ///
 /// # Errors
 ///
-/// If it was not fetched.
-#[expect(clippy::disallowed_methods, reason = "this program has no configuration but this")]
+/// Fails if it has not been downloaded.
+#[expect(clippy::disallowed_methods, reason = "the harness has no other configuration")]
 pub fn find_peer(name: &str) -> anyhow::Result<PathBuf> {
     let folder = match std::env::var(PEERS_VARIABLE) {
         Ok(folder) => PathBuf::from(folder),

@@ -1,5 +1,5 @@
-//! Lists that only grow: each append reads a list, and writes it under the condition that nobody
-//! did in between.
+//! The list-append workload. Each append reads a list and writes it back on the condition that it
+//! hasn't changed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,14 +7,15 @@ use crate::history::{Action, ListStep};
 
 use super::driver::Driver;
 
-/// Lists that grow at the same time.
+/// The number of lists in use at the same time.
 const LISTS: u64 = 12;
-/// Operations on a list until another one begins: a long list makes each operation long.
-const OPERATIONS_A_LIST: u64 = 200;
-/// Most steps of one transaction.
+/// The number of operations on a list before a new one replaces it. Long lists make operations
+/// slow.
+const OPERATIONS_PER_LIST: u64 = 200;
+/// The maximum number of steps in a transaction.
 const STEPS_MAX: u64 = 4;
 
-/// How far all clients together got.
+/// The operation counter that all clients share.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
     operations: AtomicU64,
@@ -23,19 +24,19 @@ pub(super) struct Lists {
 impl Lists {
     pub(super) async fn step(&self, driver: &mut Driver) {
         let nth = self.operations.fetch_add(1, Ordering::Relaxed);
-        let generation = nth / (LISTS * OPERATIONS_A_LIST);
+        let generation = nth / (LISTS * OPERATIONS_PER_LIST);
         let action = match driver.below(100) {
             0..30 => {
-                Action::Append { key: key(generation, driver), element: driver.common.value() }
+                Action::Append { key: key(generation, driver), element: driver.state.next_value() }
             }
             30..55 => Action::List { key: key(generation, driver), level: driver.level() },
             _ => Action::Lists { steps: transaction(generation, driver) },
         };
-        driver.answer(action).await;
+        driver.try_act(action).await;
     }
 }
 
-/// Reads and appends on several lists at once.
+/// Generates a transaction of reads and appends on several lists.
 fn transaction(generation: u64, driver: &mut Driver) -> Vec<ListStep> {
     let steps = 1 + driver.below(STEPS_MAX);
     let step = |_| {
@@ -43,7 +44,7 @@ fn transaction(generation: u64, driver: &mut Driver) -> Vec<ListStep> {
         if driver.chance(50) {
             ListStep::Read { key }
         } else {
-            ListStep::Append { key, element: driver.common.value() }
+            ListStep::Append { key, element: driver.state.next_value() }
         }
     };
     (0..steps).map(step).collect()

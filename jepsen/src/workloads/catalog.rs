@@ -1,34 +1,35 @@
-//! The catalog: instances come and go and change their health, and are looked up at every level.
+//! The catalog workload. Clients register and deregister instances, change their health, and look
+//! them up at every consistency level.
 
 use crate::history::{Action, Instance, Level};
 
 use super::driver::Driver;
 
-/// Services of a run.
+/// The number of services.
 const SERVICES: u64 = 6;
-/// Nodes that instances are registered on.
+/// The number of nodes on which instances are registered.
 const NODES: u64 = 4;
-/// Instances of one service: as many as an answer over DNS has room for.
+/// The number of instances per service. All of them must fit into one DNS response.
 const INSTANCES: u64 = 3;
 
-/// By which door instances are looked for.
+/// The API used for lookups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum Api {
     Http,
     Dns,
 }
 
-pub(super) async fn step(door: Door, driver: &mut Driver) {
-    let (dice, service, instance) =
+pub(super) async fn step(api: Api, driver: &mut Driver) {
+    let (roll, service, instance) =
         (driver.below(100), service(driver.below(SERVICES)), driver.below(INSTANCES));
-    let action = match dice {
+    let action = match roll {
         0..30 => register(driver, service, instance),
         30..40 => Some(Action::Deregister {
             node: node(&service, instance),
             id: id(&service, instance),
             service,
         }),
-        40..90 if door == Door::Dns => Some(Action::Resolve { service }),
+        40..90 if api == Api::Dns => Some(Action::Resolve { service }),
         _ => {
             let level = [driver.level(), Level::Strong, Level::Stale];
             let level =
@@ -37,27 +38,27 @@ pub(super) async fn step(door: Door, driver: &mut Driver) {
         }
     };
     match action {
-        Some(action) => drop(driver.answer(action).await),
-        // All ports are used.
+        Some(action) => drop(driver.try_act(action).await),
+        // All ports have been used.
         None => tokio::task::yield_now().await,
     }
 }
 
 fn register(driver: &mut Driver, service: String, instance: u64) -> Option<Action> {
-    let port = driver.common.port()?;
-    // Over DNS nobody sees what does not pass, so that a look can only miss what never passes.
+    let port = driver.state.next_port()?;
+    // DNS returns only passing instances, so a lookup may omit the ones that fail their check.
     let passing = driver.chance(80);
     let (node, id) = (node(&service, instance), id(&service, instance));
     Some(Action::Register { service, instance: Instance { node, id, port, passing } })
 }
 
-/// Everything there is, to be read at the end.
-pub(super) fn everything(door: Door) -> Vec<Action> {
+/// Returns the final reads, which cover every service.
+pub(super) fn final_reads(api: Api) -> Vec<Action> {
     let lookups = (0..SERVICES).flat_map(|number| {
         let over_dns = Action::Resolve { service: service(number) };
         let over_http = [Level::Strong, Level::Stale]
             .map(|level| Action::Lookup { service: service(number), level });
-        over_http.into_iter().chain((door == Door::Dns).then_some(over_dns))
+        over_http.into_iter().chain((api == Api::Dns).then_some(over_dns))
     });
     lookups.collect()
 }
@@ -66,7 +67,7 @@ fn service(number: u64) -> String {
     format!("svc{number}")
 }
 
-/// An instance is always on the same node: its id is unique only there.
+/// Returns an instance's node. It never changes, because an id is only unique on its node.
 fn node(service: &str, instance: u64) -> String {
     let sum = service.bytes().map(u64::from).sum::<u64>() + instance;
     format!("ext{}", sum % NODES)

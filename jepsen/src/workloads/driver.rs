@@ -1,4 +1,4 @@
-//! One client at work: it does an action, and what it learned goes into the history.
+//! The driver of one client. It performs actions and records them in the history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -13,190 +13,192 @@ use crate::history::{Action, Answer, Level, Op, Outcome};
 
 use super::resource::Resource;
 
-/// A pause after something was not done, or perhaps, so that a node that is away is not hammered.
-const REST: Duration = Duration::from_millis(50);
-/// How long reading everything at the end may take before it counts as an outage.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The delay after a failed or unknown operation. It avoids flooding a node that is down.
+const BACKOFF: Duration = Duration::from_millis(50);
+/// How long a final read is retried before the node counts as unavailable.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What all clients of a run share.
+/// The state that all clients of a run share.
 #[derive(Debug)]
-pub struct Common {
-    began: Instant,
+pub struct RunState {
+    started: Instant,
     seed: u64,
-    /// How fresh the reads of a workload are that has a choice.
+    /// The consistency level for reads, where the workload leaves a choice.
     pub(crate) level: Level,
     pub(crate) resource: Resource,
     stopped: AtomicBool,
-    numbers: AtomicU32,
+    client_ids: AtomicU32,
     values: AtomicU64,
     ports: AtomicU16,
 }
 
-impl Common {
-    /// A run that begins now.
+impl RunState {
+    /// Creates the state of a run that starts now.
     pub fn new(seed: u64, level: Level) -> Self {
         Self {
-            began: Instant::now(),
+            started: Instant::now(),
             seed,
             level,
             resource: Resource::default(),
             stopped: AtomicBool::new(false),
-            numbers: AtomicU32::new(0),
+            client_ids: AtomicU32::new(0),
             values: AtomicU64::new(0),
             ports: AtomicU16::new(0),
         }
     }
 
-    /// Nanoseconds since the run began.
+    /// Returns the nanoseconds since the start of the run.
     pub fn now(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// The clients finish what they do, and stop.
+    /// Signals the clients to stop after their current step.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn goes_on(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         !self.stopped.load(Ordering::Relaxed)
     }
 
-    /// A value that was not written before, from 1.
-    pub(crate) fn value(&self) -> u64 {
+    /// Returns a value that has not been written before, starting at 1.
+    pub(crate) fn next_value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// A port that no registration had before, from 1; none once all are used.
-    pub(crate) fn port(&self) -> Option<u16> {
+    /// Returns an unused port, starting at 1, or `None` once all ports have been used.
+    pub(crate) fn next_port(&self) -> Option<u16> {
         let step = |last: u16| last.checked_add(1);
-        let taken = self.ports.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
-        taken.ok().map(|last| last + 1)
+        let previous = self.ports.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
+        previous.ok().map(|last| last + 1)
     }
 
-    fn number(&self) -> u32 {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
+    fn next_client_id(&self) -> u32 {
+        self.client_ids.fetch_add(1, Ordering::Relaxed)
     }
 }
 
-/// A client with its number, its randomness and its part of the history.
+/// A client with its id, its random number generator and its recorded operations.
 pub struct Driver {
     client: Box<dyn Client>,
     node: u32,
-    number: u32,
-    pub(crate) common: Arc<Common>,
+    id: u32,
+    pub(crate) state: Arc<RunState>,
     pub(crate) rng: StdRng,
     ops: Vec<Op>,
-    /// The time between two of its operations; none: as fast as it can.
-    pace: Option<Duration>,
+    /// The average time between two operations, or `None` for no rate limit.
+    interval: Option<Duration>,
     next: Instant,
 }
 
 impl Driver {
-    /// A client of node `node`, the `place`-th of the run; `pace` is the time between two of its
+    /// Creates the driver for a client of `node`. `interval` is the average time between its
     /// operations.
     pub fn new(
         client: Box<dyn Client>,
         node: u32,
-        place: u64,
-        common: &Arc<Common>,
-        pace: Option<Duration>,
+        client_index: u64,
+        state: &Arc<RunState>,
+        interval: Option<Duration>,
     ) -> Self {
-        // Which number it is makes another stream of the run's one seed.
-        let rng = StdRng::seed_from_u64(common.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ place);
+        // Each client derives its own random stream from the run's seed.
+        let rng =
+            StdRng::seed_from_u64(state.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ client_index);
         Self {
             client,
             node,
-            number: common.number(),
-            common: Arc::clone(common),
+            id: state.next_client_id(),
+            state: Arc::clone(state),
             rng,
             ops: Vec::new(),
-            pace,
+            interval,
             next: Instant::now(),
         }
     }
 
-    /// Does this, and notes what was learned.
+    /// Performs an action and records its outcome.
     pub(crate) async fn act(&mut self, action: Action) -> Outcome {
-        self.keep_pace().await;
-        let called = self.common.now();
+        self.wait_for_next_slot().await;
+        let invoked = self.state.now();
         let outcome = self.client.act(&action).await;
-        self.note((called, self.common.now()), action, outcome.clone());
+        self.record((invoked, self.state.now()), action, outcome.clone());
         match &outcome {
-            Outcome::Done(_) => {}
-            Outcome::NotDone { .. } => sleep(REST).await,
-            // What was asked for may yet happen, so this client is never heard of again.
+            Outcome::Ok(_) => {}
+            Outcome::Failed { .. } => sleep(BACKOFF).await,
+            // The operation may still take effect, so the client continues under a new id.
             Outcome::Unknown { .. } => {
-                self.number = self.common.number();
-                sleep(REST).await;
+                self.id = self.state.next_client_id();
+                sleep(BACKOFF).await;
             }
         }
         outcome
     }
 
-    /// Does this, and gives the answer if it was done.
-    pub(crate) async fn answer(&mut self, action: Action) -> Option<Answer> {
+    /// Performs an action and returns the answer if it succeeded.
+    pub(crate) async fn try_act(&mut self, action: Action) -> Option<Answer> {
         match self.act(action).await {
-            Outcome::Done(answer) => Some(answer),
-            Outcome::NotDone { .. } | Outcome::Unknown { .. } => None,
+            Outcome::Ok(answer) => Some(answer),
+            Outcome::Failed { .. } | Outcome::Unknown { .. } => None,
         }
     }
 
-    /// Does this until it is done, for what reads only; none if the node does not serve for half
-    /// a minute.
-    pub(crate) async fn insist(&mut self, action: &Action) -> Option<Answer> {
-        let until = Instant::now() + PATIENCE;
-        while Instant::now() < until {
-            if let Some(answer) = self.answer(action.clone()).await {
+    /// Retries a read-only action until it succeeds. Returns `None` if the node is unavailable for
+    /// 30 seconds.
+    pub(crate) async fn retry_read(&mut self, action: &Action) -> Option<Answer> {
+        let deadline = Instant::now() + FINAL_READ_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(answer) = self.try_act(action.clone()).await {
                 return Some(answer);
             }
         }
         None
     }
 
-    /// Uses what is behind a lock, with a token: the test's own resource, which is no part of the
-    /// system, takes it or not.
-    pub(crate) fn use_once(&mut self, action: Action) {
-        let common = Arc::clone(&self.common);
-        let (called, accepted, returned) = common.resource.used(&action, || common.now());
-        self.note((called, returned), action, Outcome::Done(Answer::Taken { accepted }));
+    /// Uses the lock's resource with a fencing token. The resource belongs to the test, not to the
+    /// system, and may reject the token.
+    pub(crate) fn use_fenced(&mut self, action: Action) {
+        let state = Arc::clone(&self.state);
+        let (invoked, accepted, completed) = state.resource.access(&action, || state.now());
+        self.record((invoked, completed), action, Outcome::Ok(Answer::Used { accepted }));
     }
 
-    /// Notes a use that began then and ends now, and that nobody looked at.
-    pub(crate) fn use_since(&mut self, began: u64, action: Action) {
-        let times = (began, self.common.now());
-        self.note(times, action, Outcome::Done(Answer::Taken { accepted: true }));
+    /// Records an unfenced use that lasted from `started` until now. The resource doesn't check it.
+    pub(crate) fn record_unfenced_use(&mut self, started: u64, action: Action) {
+        let times = (started, self.state.now());
+        self.record(times, action, Outcome::Ok(Answer::Used { accepted: true }));
     }
 
-    /// How fresh reads are to be.
+    /// Returns the run's consistency level for reads.
     pub(crate) fn level(&self) -> Level {
-        self.common.level
+        self.state.level
     }
 
-    /// Whether something happens that does in so many of a hundred cases.
+    /// Returns true with a probability of `percent` in a hundred.
     pub(crate) fn chance(&mut self, percent: u32) -> bool {
         self.rng.random_range(0..100) < percent
     }
 
-    /// A number below this.
+    /// Returns a random number in `0..bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.rng.random_range(0..bound)
     }
 
-    /// Its part of the history.
+    /// Returns the operations that this client recorded.
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }
 
-    fn note(&mut self, (called, returned): (u64, u64), action: Action, outcome: Outcome) {
-        let (client, node) = (self.number, self.node);
-        self.ops.push(Op { client, node, called, returned, action, outcome });
+    fn record(&mut self, (invoked, completed): (u64, u64), action: Action, outcome: Outcome) {
+        let (client, node) = (self.id, self.node);
+        self.ops.push(Op { client, node, invoked, completed, action, outcome });
     }
 
-    /// Waits until the next operation is due. What was late is not made up for in a burst.
-    async fn keep_pace(&mut self) {
-        let Some(pace) = self.pace else { return };
+    /// Waits until the next operation is due. A client that has fallen behind doesn't catch up in a
+    /// burst.
+    async fn wait_for_next_slot(&mut self) {
+        let Some(interval) = self.interval else { return };
         sleep_until(self.next).await;
-        let share = self.rng.random_range(50..150);
-        self.next = self.next.max(Instant::now()) + pace * share / 100;
+        let percent = self.rng.random_range(50..150);
+        self.next = self.next.max(Instant::now()) + interval * percent / 100;
     }
 }

@@ -1,6 +1,6 @@
-//! What the clients of a run do, and in what order: seeded, and the same for every system.
+//! The workloads generate the clients' operations from a seed, in the same way for every system.
 //!
-//! Never: an opinion on an answer, or a door's words.
+//! They don't check answers, and they don't depend on any particular API.
 
 mod append;
 mod catalog;
@@ -15,5 +15,5 @@ mod set;
 mod watch;
 mod workload;
 
-pub use driver::{Common, Driver};
-pub use workload::{Plan, Player, Workload};
+pub use driver::{Driver, RunState};
+pub use workload::{Plan, Worker, Workload};

@@ -1,5 +1,6 @@
-//! Registers: reads, writes and compare-and-set on few keys at a time, for a judge that trusts no
-//! revision. A key is given up after some two hundred operations, because that judge searches.
+//! The register workload: reads, writes and compare-and-set on a few keys at a time, for the
+//! checker that ignores revisions. Its search is expensive, so each key is retired after about two
+//! hundred operations.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,12 +9,12 @@ use crate::history::{Action, Answer, Condition, Write};
 
 use super::driver::Driver;
 
-/// Clients that share a key.
-pub(super) const CLIENTS_A_KEY: usize = 5;
-/// Operations on one key, before the last reads.
-const OPERATIONS_A_KEY: u64 = 170;
+/// The number of clients that share a key.
+pub(super) const CLIENTS_PER_KEY: usize = 5;
+/// The number of operations on one key, not counting the final reads.
+const OPERATIONS_PER_KEY: u64 = 170;
 
-/// The clients that share a key, and how far they got.
+/// A group of clients that share a key, and their operation counter.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     number: usize,
@@ -25,19 +26,19 @@ impl Group {
         Self { number, operations: AtomicU64::new(0) }
     }
 
-    /// The key of the next operation.
+    /// Returns the key for the next operation.
     fn key(&self) -> String {
-        let nth = self.operations.fetch_add(1, Ordering::Relaxed) / OPERATIONS_A_KEY;
+        let nth = self.operations.fetch_add(1, Ordering::Relaxed) / OPERATIONS_PER_KEY;
         format!("r/{}-{nth}", self.number)
     }
 }
 
-/// What one client remembers: the newest revision that it saw of its key.
+/// The last revision of its key that one client has seen.
 #[derive(Debug, Default)]
-pub(super) struct Memory(BTreeMap<String, u64>);
+pub(super) struct SeenRevisions(BTreeMap<String, u64>);
 
-impl Memory {
-    /// Half reads, and otherwise as many plain writes as conditional ones.
+impl SeenRevisions {
+    /// Performs one operation: 50 % are reads, 25 % plain writes and 25 % conditional writes.
     pub(super) async fn step(&mut self, group: &Group, driver: &mut Driver) {
         let key = group.key();
         let seen = self.0.get(&key).copied();
@@ -49,15 +50,15 @@ impl Memory {
                 (true, None | Some(0)) => Condition::Absent,
                 (true, Some(revision)) => Condition::Unchanged(revision),
             };
-            let value = Some(driver.common.value());
+            let value = Some(driver.state.next_value());
             Action::Write(Write { key: key.clone(), value, condition })
         };
         let Some(Answer::Written { revision: Some(revision) } | Answer::Value { revision, .. }) =
-            driver.answer(action).await
+            driver.try_act(action).await
         else {
             return;
         };
-        // Keys that were given up are of no more use.
+        // The revisions of retired keys are no longer needed.
         self.0.clear();
         self.0.insert(key, revision);
     }

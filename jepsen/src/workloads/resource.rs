@@ -1,4 +1,4 @@
-//! What the locks of a run protect: a part of the test, which sees every use at once.
+//! The resource that the locks protect. It is part of the test and sees every use immediately.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,18 @@ use parking_lot::Mutex;
 
 use crate::history::Action;
 
-/// By lock: the highest token that was seen.
+/// The highest token seen for each lock.
 #[derive(Debug, Default)]
 pub(crate) struct Resource {
     highest: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Resource {
-    /// A use happens: when it began, whether it was taken, when it ended, by `now`. It is
-    /// taken unless a higher token was seen. Two uses never overlap.
-    pub(crate) fn used(&self, action: &Action, now: impl Fn() -> u64) -> (u64, bool, u64) {
+    /// Uses the resource and returns the start time, whether the use was accepted, and the end
+    /// time. A use is accepted unless a higher token has been seen. Two uses never overlap.
+    pub(crate) fn access(&self, action: &Action, now: impl Fn() -> u64) -> (u64, bool, u64) {
         let mut highest = self.highest.lock();
-        let began = now();
+        let started = now();
         let accepted = match action {
             Action::Use { key, token } => {
                 let seen = highest.entry(key.clone()).or_default();
@@ -27,7 +27,7 @@ impl Resource {
             }
             _ => false,
         };
-        (began, accepted, now())
+        (started, accepted, now())
     }
 }
 
@@ -36,9 +36,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_token_is_not_taken() {
+    fn older_token_is_rejected() {
         let resource = Resource::default();
-        let with = |token| resource.used(&Action::Use { key: "k".into(), token }, || 7).1;
+        let with = |token| resource.access(&Action::Use { key: "k".into(), token }, || 7).1;
         assert_eq!([with(1), with(3), with(3), with(2), with(4)], [true, true, true, false, true]);
     }
 }

@@ -1,4 +1,5 @@
-//! Sessions: opened, renewed, ended by their owner or left to expire, and looked at all the while.
+//! The session workload. Clients create and renew sessions, then destroy them or let them expire,
+//! and keep checking whether they are alive.
 
 use std::time::Duration;
 
@@ -10,44 +11,45 @@ use super::driver::Driver;
 
 /// A session's time to live, in milliseconds.
 const TTL: u64 = 2_000;
-/// How long one that is left alone is looked at: twice the TTL, an election and a margin.
-const LOOKED_AT: Duration = Duration::from_secs(12);
-/// Between two looks.
-const LOOK_AGAIN: Duration = Duration::from_millis(150);
-/// How often a session is renewed before it ends.
+/// How long an abandoned session is polled. It covers twice the TTL, an election and a margin.
+const EXPIRY_WAIT: Duration = Duration::from_secs(12);
+/// The time between two polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// A session is renewed fewer times than this before it ends.
 const RENEWALS: u64 = 6;
 
-/// One life of a session.
+/// Takes one session from its creation to its end.
 pub(super) async fn step(driver: &mut Driver) {
-    let opened = driver.answer(Action::Open { ttl: TTL }).await;
-    let Some(Answer::Opened { session }) = opened else { return };
+    let created = driver.try_act(Action::CreateSession { ttl: TTL }).await;
+    let Some(Answer::SessionCreated { session }) = created else { return };
     for _ in 0..driver.below(RENEWALS) {
         sleep(Duration::from_millis(TTL / 4 + driver.below(TTL / 2))).await;
-        let look = Action::Look { session: session.clone() };
-        driver.answer(look).await;
+        let info = Action::SessionInfo { session: session.clone() };
+        driver.try_act(info).await;
         let renew = Action::Renew { session: session.clone() };
-        if driver.answer(renew).await == Some(Answer::Alive { alive: false }) {
+        if driver.try_act(renew).await == Some(Answer::Alive { alive: false }) {
             return;
         }
-        if !driver.common.goes_on() {
+        if !driver.state.is_running() {
             return;
         }
     }
     if driver.chance(40) {
-        driver.answer(Action::End { session: session.clone() }).await;
-        for action in
-            [Action::Look { session: session.clone() }, Action::Renew { session: session.clone() }]
-        {
-            driver.answer(action).await;
+        driver.try_act(Action::DestroySession { session: session.clone() }).await;
+        for action in [
+            Action::SessionInfo { session: session.clone() },
+            Action::Renew { session: session.clone() },
+        ] {
+            driver.try_act(action).await;
         }
         return;
     }
-    let until = tokio::time::Instant::now() + LOOKED_AT;
-    while tokio::time::Instant::now() < until && driver.common.goes_on() {
-        let look = Action::Look { session: session.clone() };
-        if driver.answer(look).await == Some(Answer::Alive { alive: false }) {
+    let deadline = tokio::time::Instant::now() + EXPIRY_WAIT;
+    while tokio::time::Instant::now() < deadline && driver.state.is_running() {
+        let info = Action::SessionInfo { session: session.clone() };
+        if driver.try_act(info).await == Some(Answer::Alive { alive: false }) {
             return;
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

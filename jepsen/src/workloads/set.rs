@@ -1,4 +1,5 @@
-//! Sets that only grow, and of which only the content counts: mostly additions, by many at once.
+//! The set workload. Many clients add elements to grow-only sets concurrently and sometimes read
+//! them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,16 +7,16 @@ use crate::history::{Action, Level};
 
 use super::driver::Driver;
 
-/// Sets that grow at the same time.
+/// The number of sets in use at the same time.
 const SETS: u64 = 32;
-/// Operations on a set until another one begins.
-const OPERATIONS_A_SET: u64 = 150;
-/// In how many of a hundred cases an element is added.
+/// The number of operations on a set before a new one replaces it.
+const OPERATIONS_PER_SET: u64 = 150;
+/// The percentage of operations that add an element.
 const ADD_PERCENT: u32 = 75;
-/// In how many of a hundred reads an old answer is welcome.
+/// The percentage of reads that may be stale.
 const STALE_PERCENT: u32 = 15;
 
-/// How far all clients together got.
+/// The operation counter that all clients share.
 #[derive(Debug, Default)]
 pub(super) struct Sets {
     operations: AtomicU64,
@@ -24,13 +25,13 @@ pub(super) struct Sets {
 impl Sets {
     pub(super) async fn step(&self, driver: &mut Driver) {
         let nth = self.operations.fetch_add(1, Ordering::Relaxed);
-        let key = format!("s/{}-{}", nth / (SETS * OPERATIONS_A_SET), driver.below(SETS));
+        let key = format!("s/{}-{}", nth / (SETS * OPERATIONS_PER_SET), driver.below(SETS));
         let action = if driver.chance(ADD_PERCENT) {
-            Action::Append { key, element: driver.common.value() }
+            Action::Append { key, element: driver.state.next_value() }
         } else {
             let stale = driver.chance(STALE_PERCENT);
             Action::List { key, level: if stale { Level::Stale } else { driver.level() } }
         };
-        driver.answer(action).await;
+        driver.try_act(action).await;
     }
 }

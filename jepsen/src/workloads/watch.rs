@@ -1,15 +1,15 @@
-//! Watches: some clients write, the others wait for what changes.
+//! The watch workload. Some clients write keys, and the others wait for changes.
 
 use crate::history::{Action, Answer, Condition, Level, Write};
 
 use super::driver::Driver;
 
-/// Keys that are watched.
+/// The number of watched keys.
 pub(super) const KEYS: u64 = 8;
-/// One in so many clients writes.
-const WRITERS: usize = 3;
+/// One in this many clients is a writer.
+const CLIENTS_PER_WRITER: usize = 3;
 
-/// One client: which key it watches, if it does, and the revision that it saw last.
+/// The role of one client. A watcher stores its key and the last revision that it has seen.
 #[derive(Debug)]
 pub(super) enum Watcher {
     Writer,
@@ -17,12 +17,12 @@ pub(super) enum Watcher {
 }
 
 impl Watcher {
-    /// The `place`-th client.
-    pub(super) fn new(place: usize) -> Self {
-        if place.is_multiple_of(WRITERS) {
+    /// Chooses the role of the client with this index.
+    pub(super) fn new(client_index: usize) -> Self {
+        if client_index.is_multiple_of(CLIENTS_PER_WRITER) {
             return Self::Writer;
         }
-        let number = u64::try_from(place).unwrap_or_default() % KEYS;
+        let number = u64::try_from(client_index).unwrap_or_default() % KEYS;
         Self::Watcher { key: key(number), after: 0 }
     }
 
@@ -30,13 +30,13 @@ impl Watcher {
         match self {
             Self::Writer => {
                 let key = key(driver.below(KEYS));
-                let value = Some(driver.common.value()).filter(|_| !driver.chance(10));
+                let value = Some(driver.state.next_value()).filter(|_| !driver.chance(10));
                 let write = Write { key, value, condition: Condition::Always };
-                driver.answer(Action::Write(write)).await;
+                driver.try_act(Action::Write(write)).await;
             }
             Self::Watcher { key, after } => {
                 let watch = Action::Watch { key: key.clone(), after: *after };
-                if let Some(Answer::Value { store, revision, .. }) = driver.answer(watch).await {
+                if let Some(Answer::Value { store, revision, .. }) = driver.try_act(watch).await {
                     *after = store.unwrap_or(revision);
                 }
             }
@@ -44,8 +44,8 @@ impl Watcher {
     }
 }
 
-/// Everything there is, to be read at the end.
-pub(super) fn everything(level: Level) -> Vec<Action> {
+/// Returns the final reads, which cover every key.
+pub(super) fn final_reads(level: Level) -> Vec<Action> {
     (0..KEYS).map(|number| Action::Read { key: key(number), level }).collect()
 }
 

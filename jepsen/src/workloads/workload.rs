@@ -1,56 +1,56 @@
-//! The workloads by name: their clients, their pace, and what is read at their end.
+//! The list of workloads, with their clients, their rates and their final reads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::history::{Action, Answer, Level, Op, Outcome};
 
-use super::driver::{Common, Driver};
-use super::lock::Fence;
+use super::driver::{Driver, RunState};
+use super::lock::Fencing;
 use super::{append, catalog, kv, lock, membership, register, session, set, watch};
 
-/// Sessions that are looked at once more when all is over.
-const SESSIONS_LOOKED_AT: usize = 100;
+/// The number of sessions that are read again at the end of a run.
+const FINAL_SESSION_READS: usize = 100;
 
-/// What the clients of a run do.
+/// The kind of operations that the clients perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 #[clap(rename_all = "kebab-case")]
 pub enum Workload {
-    /// Reads, writes and compare-and-set on few keys at a time.
+    /// Clients read, write and compare-and-set a few keys at a time.
     Register,
-    /// Many keys: writes, deletions, transactions, scans.
+    /// Clients write, delete and scan many keys, and run transactions.
     Kv,
-    /// Elements are added and never go.
+    /// Clients add elements to grow-only sets.
     Set,
-    /// Lists grow by conditional writes.
+    /// Clients append to lists with conditional writes.
     Append,
-    /// Locks whose tokens the resource asks for.
+    /// Clients use locks with fencing tokens.
     Lock,
-    /// Locks without tokens: a run under pauses must be found invalid.
+    /// Clients use locks without fencing tokens. With pauses, the run must be found invalid.
     LockUnfenced,
-    /// Sessions live and end.
+    /// Clients create, renew and end sessions.
     Session,
-    /// Keys are watched.
+    /// Clients watch keys.
     Watch,
-    /// Instances of services come and go.
+    /// Clients register, deregister and look up service instances.
     Catalog,
-    /// The same, and they are asked for over DNS.
+    /// Like the catalog workload, but clients also resolve services over DNS.
     Dns,
-    /// Raft's membership is read while servers come and go.
+    /// Clients read the Raft membership while servers leave and join.
     Membership,
 }
 
-/// How many clients a run has, and how fast they are together.
+/// The number of clients and their total rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Clients, spread over all nodes.
+    /// The number of clients. They are spread over all nodes.
     pub clients: usize,
-    /// Operations a second of all of them; 0: as fast as they can.
+    /// The total operations per second, or 0 for no limit.
     pub rate: u32,
 }
 
 impl Workload {
-    /// All that must be found valid.
+    /// All workloads whose runs must be valid.
     pub const ALL: &[Self] = &[
         Self::Register,
         Self::Kv,
@@ -64,7 +64,7 @@ impl Workload {
         Self::Membership,
     ];
 
-    /// Its name on the command line.
+    /// Returns the workload's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Register => "register",
@@ -81,50 +81,51 @@ impl Workload {
         }
     }
 
-    /// What it does by default.
+    /// Returns the default number of clients and the default rate.
     pub fn plan(self) -> Plan {
         let (clients, rate) = match self {
-            Self::Register => (8 * register::CLIENTS_A_KEY, 0),
+            Self::Register => (8 * register::CLIENTS_PER_KEY, 0),
             Self::Kv | Self::Set => (48, 0),
             Self::Append => (24, 0),
             Self::Lock | Self::LockUnfenced => (12, 0),
             Self::Session => (60, 0),
             Self::Watch => (36, 600),
-            // A registration needs a port of its own, of which there are 65,535.
+            // The rate is limited because each registration needs one of the 65,535 ports.
             Self::Catalog | Self::Dns => (30, 1_500),
             Self::Membership => (20, 500),
         };
         Plan { clients, rate }
     }
 
-    /// Its clients, before their first step.
-    pub fn players(self, clients: usize) -> Vec<Player> {
-        let groups = clients.div_ceil(register::CLIENTS_A_KEY);
+    /// Creates one worker for each client.
+    pub fn workers(self, clients: usize) -> Vec<Worker> {
+        let groups = clients.div_ceil(register::CLIENTS_PER_KEY);
         let groups: Vec<_> =
             (0..groups).map(|number| Arc::new(register::Group::new(number))).collect();
         let (lists, sets) = (Arc::new(append::Lists::default()), Arc::new(set::Sets::default()));
-        let player = |place: usize| match self {
+        let worker = |client_index: usize| match self {
             Self::Register => {
-                let group = Arc::clone(&groups[place / register::CLIENTS_A_KEY]);
-                Player(Part::Register(group, register::Memory::default()))
+                let group = Arc::clone(&groups[client_index / register::CLIENTS_PER_KEY]);
+                Worker(WorkerState::Register(group, register::SeenRevisions::default()))
             }
-            Self::Kv => Player(Part::Kv(kv::Memory::default())),
-            Self::Set => Player(Part::Set(Arc::clone(&sets))),
-            Self::Append => Player(Part::Append(Arc::clone(&lists))),
-            Self::Lock => Player(Part::Lock(lock::Holder::new(Fence::Tokens))),
-            Self::LockUnfenced => Player(Part::Lock(lock::Holder::new(Fence::None))),
-            Self::Session => Player(Part::Session),
-            Self::Watch => Player(Part::Watch(watch::Watcher::new(place))),
-            Self::Catalog => Player(Part::Catalog(catalog::Door::Http)),
-            Self::Dns => Player(Part::Catalog(catalog::Door::Dns)),
-            Self::Membership => Player(Part::Membership),
+            Self::Kv => Worker(WorkerState::Kv(kv::SeenRevisions::default())),
+            Self::Set => Worker(WorkerState::Set(Arc::clone(&sets))),
+            Self::Append => Worker(WorkerState::Append(Arc::clone(&lists))),
+            Self::Lock => Worker(WorkerState::Lock(lock::Holder::new(Fencing::Tokens))),
+            Self::LockUnfenced => Worker(WorkerState::Lock(lock::Holder::new(Fencing::None))),
+            Self::Session => Worker(WorkerState::Session),
+            Self::Watch => Worker(WorkerState::Watch(watch::Watcher::new(client_index))),
+            Self::Catalog => Worker(WorkerState::Catalog(catalog::Api::Http)),
+            Self::Dns => Worker(WorkerState::Catalog(catalog::Api::Dns)),
+            Self::Membership => Worker(WorkerState::Membership),
         };
-        (0..clients).map(player).collect()
+        (0..clients).map(worker).collect()
     }
 
-    /// What is read at every node once all faults are healed and the clients have stopped.
-    pub fn last_reads(self, common: &Common, ops: &[Op]) -> Vec<Action> {
-        let level = if common.level == Level::Stale { Level::Default } else { common.level };
+    /// Returns the reads to perform on every node after all faults are healed and the clients have
+    /// stopped.
+    pub fn final_reads(self, state: &RunState, ops: &[Op]) -> Vec<Action> {
+        let level = if state.level == Level::Stale { Level::Default } else { state.level };
         match self {
             Self::Register => {
                 let read = |key| Action::Read { key, level };
@@ -134,53 +135,53 @@ impl Workload {
                 let list = |key| Action::List { key, level };
                 keys(ops).into_iter().map(list).collect()
             }
-            Self::Kv => kv::everything(level),
-            Self::Watch => watch::everything(level),
-            Self::Catalog => catalog::everything(catalog::Door::Http),
-            Self::Dns => catalog::everything(catalog::Door::Dns),
-            Self::Membership => membership::everything(level),
+            Self::Kv => kv::final_reads(level),
+            Self::Watch => watch::final_reads(level),
+            Self::Catalog => catalog::final_reads(catalog::Api::Http),
+            Self::Dns => catalog::final_reads(catalog::Api::Dns),
+            Self::Membership => membership::final_reads(level),
             Self::Lock | Self::LockUnfenced | Self::Session => sessions(ops),
         }
     }
 }
 
-/// One client's part in a workload: what it remembers from step to step.
+/// One client's share of a workload, with the state that it keeps between steps.
 #[derive(Debug)]
-pub struct Player(Part);
+pub struct Worker(WorkerState);
 
 #[derive(Debug)]
-enum Part {
-    Register(Arc<register::Group>, register::Memory),
-    Kv(kv::Memory),
+enum WorkerState {
+    Register(Arc<register::Group>, register::SeenRevisions),
+    Kv(kv::SeenRevisions),
     Set(Arc<set::Sets>),
     Append(Arc<append::Lists>),
     Lock(lock::Holder),
     Session,
     Watch(watch::Watcher),
-    Catalog(catalog::Door),
+    Catalog(catalog::Api),
     Membership,
 }
 
-impl Player {
-    /// Does steps until the run stops.
-    pub async fn play(mut self, driver: &mut Driver) {
-        while driver.common.goes_on() {
+impl Worker {
+    /// Performs steps until the run stops.
+    pub async fn work(mut self, driver: &mut Driver) {
+        while driver.state.is_running() {
             match &mut self.0 {
-                Part::Register(group, memory) => memory.step(group, driver).await,
-                Part::Kv(memory) => memory.step(driver).await,
-                Part::Set(sets) => sets.step(driver).await,
-                Part::Append(lists) => lists.step(driver).await,
-                Part::Lock(holder) => holder.step(driver).await,
-                Part::Session => session::step(driver).await,
-                Part::Watch(watcher) => watcher.step(driver).await,
-                Part::Catalog(door) => catalog::step(*door, driver).await,
-                Part::Membership => membership::step(driver).await,
+                WorkerState::Register(group, seen) => seen.step(group, driver).await,
+                WorkerState::Kv(seen) => seen.step(driver).await,
+                WorkerState::Set(sets) => sets.step(driver).await,
+                WorkerState::Append(lists) => lists.step(driver).await,
+                WorkerState::Lock(holder) => holder.step(driver).await,
+                WorkerState::Session => session::step(driver).await,
+                WorkerState::Watch(watcher) => watcher.step(driver).await,
+                WorkerState::Catalog(api) => catalog::step(*api, driver).await,
+                WorkerState::Membership => membership::step(driver).await,
             }
         }
     }
 }
 
-/// Every key that was written or read.
+/// Returns every key that was written or read.
 fn keys(ops: &[Op]) -> BTreeSet<String> {
     let key = |op: &Op| match &op.action {
         Action::Write(write) => Some(write.key.clone()),
@@ -189,15 +190,15 @@ fn keys(ops: &[Op]) -> BTreeSet<String> {
         }
         _ => None,
     };
-    // Transactions use the keys that others use as well.
+    // Transactions can be skipped, because other operations use the same keys.
     ops.iter().filter_map(key).collect()
 }
 
-/// A last look at the sessions that were opened last: some hundred are enough.
+/// Returns the final reads of the most recently created sessions.
 fn sessions(ops: &[Op]) -> Vec<Action> {
-    let opened = ops.iter().rev().filter_map(|op| match &op.outcome {
-        Outcome::Done(Answer::Opened { session }) => Some(session.clone()),
+    let created = ops.iter().rev().filter_map(|op| match &op.outcome {
+        Outcome::Ok(Answer::SessionCreated { session }) => Some(session.clone()),
         _ => None,
     });
-    opened.take(SESSIONS_LOOKED_AT).map(|session| Action::Look { session }).collect()
+    created.take(FINAL_SESSION_READS).map(|session| Action::SessionInfo { session }).collect()
 }

@@ -1,5 +1,5 @@
-//! A plan is carried out against a cluster of plain processes: each fault happens, is written
-//! down, and is mended; and one that never happens fails the run.
+//! Runs a plan against a cluster of plain processes. Each fault must be injected, recorded and
+//! healed, and a fault kind that never takes effect must fail the run.
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use portolan_jepsen::lab::cuts::Cut;
 use portolan_jepsen::lab::network::{Host, Network};
 use portolan_jepsen::lab::process::{Daemon, Program};
-use portolan_jepsen::nemesis::{Cluster, Effect, Entry, Kind, NotDone, Pace, Plan, run};
+use portolan_jepsen::nemesis::{Cluster, Entry, FaultError, FaultResult, Kind, Plan, Timing, run};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::harness::network;
 
-/// Three hosts that ping each other without end.
+/// Three hosts that ping each other continuously.
 struct Pingers {
     network: Network,
     daemons: Mutex<Vec<Daemon>>,
@@ -35,10 +35,10 @@ impl Pingers {
         Self { network, daemons: Mutex::new(daemons) }
     }
 
-    fn signal(&self, node: usize, send: impl FnOnce(&mut Daemon)) -> Effect {
+    fn signal(&self, node: usize, send: impl FnOnce(&mut Daemon)) -> FaultResult {
         let daemon = &mut self.daemons.lock()[node];
         if !daemon.is_running() {
-            return Err(NotDone::Refused("it does not run".to_owned()));
+            return Err(FaultError::Refused("it does not run".to_owned()));
         }
         send(daemon);
         Ok(())
@@ -59,7 +59,7 @@ impl Cluster for Pingers {
         if daemon.is_running() { daemon.pid() } else { None }
     }
 
-    fn start(&self, node: usize) -> Effect {
+    fn start(&self, node: usize) -> FaultResult {
         let daemon = &mut self.daemons.lock()[node];
         if daemon.is_running() {
             return Ok(());
@@ -67,30 +67,30 @@ impl Cluster for Pingers {
         Ok(daemon.restart()?)
     }
 
-    fn kill(&self, node: usize) -> Effect {
+    fn kill(&self, node: usize) -> FaultResult {
         self.daemons.lock()[node].kill();
         Ok(())
     }
 
-    fn terminate(&self, node: usize) -> Effect {
+    fn terminate(&self, node: usize) -> FaultResult {
         let daemon = &mut self.daemons.lock()[node];
         daemon.terminate();
-        // One that stands does not hear it.
-        if daemon.ended_within(Duration::from_millis(300)).is_none() {
+        // A paused process doesn't react to SIGTERM.
+        if daemon.wait_for_exit(Duration::from_millis(300)).is_none() {
             daemon.kill();
         }
         Ok(())
     }
 
-    fn pause(&self, node: usize) -> Effect {
+    fn pause(&self, node: usize) -> FaultResult {
         self.signal(node, |daemon| daemon.pause())
     }
 
-    fn resume(&self, node: usize) -> Effect {
+    fn resume(&self, node: usize) -> FaultResult {
         self.signal(node, |daemon| daemon.resume())
     }
 
-    fn cut(&self, cut: &Cut) -> Effect {
+    fn cut(&self, cut: &Cut) -> FaultResult {
         Ok(self.network.set_cut(cut)?)
     }
 
@@ -104,53 +104,55 @@ fn now() -> u64 {
     u64::try_from(now.tv_sec * 1_000_000_000 + now.tv_nsec).expect("a time")
 }
 
-const WANTED: [Kind; 5] =
-    [Kind::Partition, Kind::Kill, Kind::KillAll, Kind::Terminate, Kind::Pause];
+const KINDS: [Kind; 5] = [Kind::Partition, Kind::Kill, Kind::KillAll, Kind::Terminate, Kind::Pause];
 
 #[test]
-fn a_plan_happens_and_is_written_down() {
-    let Some(network) = network("a_plan_happens_and_is_written_down", 3) else { return };
+fn planned_faults_are_injected_and_recorded() {
+    let Some(network) = network("planned_faults_are_injected_and_recorded", 3) else { return };
     let folder = tempfile::tempdir().unwrap();
     let pingers = Pingers::new(network, folder.path());
     let ms = Duration::from_millis;
-    let pace = Pace { gap: (ms(300), ms(900)), length: (ms(100), ms(200)) };
-    let plan = Plan::new(3, 3, Duration::from_secs(5), &WANTED, pace);
+    let timing = Timing { gap: (ms(300), ms(900)), length: (ms(100), ms(200)) };
+    let plan = Plan::new(3, 3, Duration::from_secs(5), &KINDS, timing);
     let journal = folder.path().join("nemesis.jsonl");
     let report = run(&pingers, &plan, &now, &AtomicBool::new(false), &journal).unwrap();
 
     assert_eq!(report.failure(), None, "{report:?}");
-    let happened = |kind| report.tallies[&kind].happened;
-    assert!(happened(Kind::Partition) >= 3 && happened(Kind::Pause) >= 2, "{report:?}");
+    let injected = |kind| report.counts_by_kind[&kind].injected;
+    assert!(injected(Kind::Partition) >= 3 && injected(Kind::Pause) >= 2, "{report:?}");
     let text = std::fs::read_to_string(journal).unwrap();
     let entries: Vec<Entry> =
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(entries.len(), plan.faults.len());
     for entry in &entries {
-        assert!(entry.began <= entry.broken && entry.mending <= entry.mended, "{entry:?}");
+        assert!(
+            entry.started <= entry.injected_at && entry.heal_started <= entry.healed,
+            "{entry:?}"
+        );
     }
-    for kind in WANTED {
+    for kind in KINDS {
         let of_kind = entries.iter().filter(|entry| entry.kind == kind);
         let faults: Vec<_> = of_kind.map(|entry| &entry.fault).collect();
-        assert_eq!(faults, plan.lane(kind).map(|it| &it.fault).collect::<Vec<_>>());
+        assert_eq!(faults, plan.faults_of_kind(kind).map(|it| &it.fault).collect::<Vec<_>>());
     }
-    // All is mended.
+    // All faults must be healed.
     let daemons = &mut pingers.daemons.lock();
     assert!(daemons.iter_mut().all(Daemon::is_running));
     let dropped = pingers.network.dropped().unwrap();
-    crate::harness::rest(300);
+    crate::harness::sleep_ms(300);
     assert_eq!(pingers.network.dropped().unwrap(), dropped, "something is still cut");
 }
 
 #[test]
-fn a_kind_that_never_happens_fails_the_run() {
-    let Some(network) = network("a_kind_that_never_happens_fails_the_run", 3) else { return };
+fn fault_kind_without_effect_fails_the_run() {
+    let Some(network) = network("fault_kind_without_effect_fails_the_run", 3) else { return };
     let folder = tempfile::tempdir().unwrap();
     let pingers = Pingers::new(network, folder.path());
     let kinds = [Kind::Clock, Kind::Kill];
-    let plan = Plan::new(1, 3, Duration::from_secs(1), &kinds, Pace::default());
+    let plan = Plan::new(1, 3, Duration::from_secs(1), &kinds, Timing::default());
     let journal = folder.path().join("nemesis.jsonl");
     let report = run(&pingers, &plan, &now, &AtomicBool::new(false), &journal).unwrap();
     assert_eq!(report.missing(), [Kind::Clock]);
-    assert_eq!(report.tallies[&Kind::Clock].impossible, 1);
+    assert_eq!(report.counts_by_kind[&Kind::Clock].unsupported, 1);
     assert!(report.failure().unwrap().contains("never happened: clock"), "{report:?}");
 }

@@ -1,6 +1,7 @@
-//! Power cuts of real servers: honest disks keep every promise, and disks that lie are found out.
+//! Cuts the power of real servers. No data may be lost on correct disks, and disks that ignore
+//! flushes must be detected.
 //!
-//! Needs a peer's program or ours; what is missing is skipped aloud.
+//! The tests need the Portolan or etcd binary. Without it, they are reported as skipped.
 
 use std::path::{Path, PathBuf};
 
@@ -8,14 +9,14 @@ use portolan_jepsen::power::{Control, Mode, Options, Report, System, run};
 
 use crate::harness::{network, skip};
 
-/// Our program, where the workspace has built it beside this test.
-fn ours() -> Option<PathBuf> {
+/// Returns the Portolan binary, if the workspace build has put it next to this test.
+fn portolan_binary() -> Option<PathBuf> {
     let test = std::env::current_exe().ok()?;
     let built = test.parent()?.parent()?.join("portolan");
     built.exists().then_some(built)
 }
 
-/// The etcd that the scripts fetch.
+/// Returns the etcd binary that `.ci/peers` downloads.
 fn etcd() -> Option<PathBuf> {
     let home = PathBuf::from(option_env!("HOME")?);
     let fetched = home.join(".cache/portolan-peers/usr/bin/etcd");
@@ -40,12 +41,12 @@ fn cuts(options: &Options) -> Report {
 }
 
 #[test]
-fn what_was_acknowledged_outlives_power_cuts() {
-    let test = "what_was_acknowledged_outlives_power_cuts";
+fn acknowledged_writes_survive_power_cuts() {
+    let test = "acknowledged_writes_survive_power_cuts";
     if network(test, 1).is_none() {
         return;
     }
-    let Some(program) = ours() else { return skip(test, "portolan is not built") };
+    let Some(program) = portolan_binary() else { return skip(test, "portolan is not built") };
     for nodes in [1, 3] {
         let folder = tempfile::tempdir().unwrap();
         let report = cuts(&options(System::Ours, program.clone(), nodes, folder.path()));
@@ -55,12 +56,12 @@ fn what_was_acknowledged_outlives_power_cuts() {
     let lies = Control::DiskLies;
     let report =
         cuts(&Options { control: lies, ..options(System::Ours, program, 1, folder.path()) });
-    assert!(!report.is_valid(), "a disk that lies is not found out: {report:#?}");
+    assert!(!report.is_valid(), "ignored flushes were not detected: {report:#?}");
 }
 
 #[test]
-fn an_etcd_that_does_not_sync_is_found_out() {
-    let test = "an_etcd_that_does_not_sync_is_found_out";
+fn etcd_without_fsync_is_detected() {
+    let test = "etcd_without_fsync_is_detected";
     if network(test, 1).is_none() {
         return;
     }

@@ -1,4 +1,4 @@
-//! Daemons run in their host, stand still when paused, and are gone with all their children.
+//! Tests that daemons run on their host, stop running when paused, and die with all their children.
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use portolan_jepsen::lab::process::{Daemon, Program};
 
-use crate::harness::{network, rest, until};
+use crate::harness::{network, sleep_ms, wait_until};
 
-/// Counts aloud for ever, beside a child that sleeps.
+/// A script that starts a sleeping child and then prints lines forever.
 const COUNT: &str = "sleep 1000 & echo child $!; while :; do echo tick; sleep 0.02; done";
 
 fn lines(daemon: &Daemon) -> usize {
@@ -21,16 +21,16 @@ fn a_daemon_is_paused_killed_and_started_again() {
     let folder = tempfile::tempdir().unwrap();
     let program = Program::new("count", "sh", folder.path().join("log")).args(["-c", COUNT]);
     let mut daemon = Daemon::start(&network.hosts()[0], program).unwrap();
-    until("it counts", || lines(&daemon) > 3);
+    wait_until("it counts", || lines(&daemon) > 3);
     assert!(daemon.is_running());
 
     daemon.pause();
-    rest(50);
+    sleep_ms(50);
     let paused = lines(&daemon);
-    rest(200);
+    sleep_ms(200);
     assert_eq!(lines(&daemon), paused, "it counts while it is paused");
     daemon.resume();
-    until("it counts again", || lines(&daemon) > paused);
+    wait_until("it counts again", || lines(&daemon) > paused);
 
     let log = fs::read_to_string(daemon.log()).unwrap();
     let child = log.lines().find_map(|line| line.strip_prefix("child ")).unwrap().to_owned();
@@ -38,13 +38,15 @@ fn a_daemon_is_paused_killed_and_started_again() {
     assert!(fs::read_to_string(&child).is_ok_and(|line| line.starts_with("sleep")));
     daemon.kill();
     assert!(!daemon.is_running());
-    until("its child is gone too", || fs::read_to_string(&child).unwrap_or_default().is_empty());
+    wait_until("its child is gone too", || {
+        fs::read_to_string(&child).unwrap_or_default().is_empty()
+    });
 
     let before = lines(&daemon);
     daemon.restart().unwrap();
-    until("it counts after a restart", || lines(&daemon) > before + 3);
+    wait_until("it counts after a restart", || lines(&daemon) > before + 3);
     daemon.terminate();
-    let status = daemon.ended_within(Duration::from_secs(5)).unwrap();
+    let status = daemon.wait_for_exit(Duration::from_secs(5)).unwrap();
     assert_eq!(status.signal(), Some(15));
     assert_eq!(daemon.pid(), None);
 }
@@ -59,7 +61,7 @@ fn a_daemon_runs_in_its_host_and_dies_when_dropped() {
         .env("WORD", "ready");
     let daemon = Daemon::start(&network.hosts()[0], program).unwrap();
     let log = || fs::read_to_string(folder.path().join("log")).unwrap_or_default();
-    until("it says its address", || log().contains("ready"));
+    wait_until("it prints its address", || log().contains("ready"));
     assert!(log().contains("10.77.0.1/24"), "{}", log());
     let running = format!("/proc/{}", daemon.pid().unwrap());
     assert!(fs::exists(&running).unwrap());

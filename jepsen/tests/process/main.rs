@@ -1,34 +1,34 @@
-//! Each workload against real processes of ours, in short: a node is killed, one stands still,
-//! and one is cut off, at times that follow from a seed. Then keys under failing disks, wrong
-//! clocks and shortage, where the machine can have them.
+//! Runs every workload briefly against real Portolan processes, with kills, pauses and partitions
+//! at seeded times. Then it runs the key-value workload with disk faults, clock skew and resource
+//! limits, if the machine supports them.
 //!
-//! The program under test lies beside this one where the whole workspace was built; otherwise
-//! `PORTOLAN_TEST_BINARY` names it. `PORTOLAN_JEPSEN_SECONDS` lengthens the faults of each run.
+//! A workspace build puts the Portolan binary next to this test; otherwise `PORTOLAN_TEST_BINARY`
+//! must name it. `PORTOLAN_JEPSEN_SECONDS` sets how long faults are injected in each run.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
 use portolan_jepsen::lab::LabError;
-use portolan_jepsen::lab::clock::{Clock, Which};
+use portolan_jepsen::lab::clock::{Clock, ClockKind};
 use portolan_jepsen::lab::disk::Disk;
 use portolan_jepsen::lab::network::Network;
 use portolan_jepsen::lab::pressure::Group;
-use portolan_jepsen::nemesis::Kind as Broken;
+use portolan_jepsen::nemesis::Kind as FaultKind;
 use portolan_jepsen::run::{Settings, run};
 use portolan_jepsen::targets::{Kind, find_binary};
 use portolan_jepsen::workloads::Workload;
 
-/// How long the faults of a run go on, in seconds.
+/// How long faults are injected in each run, in seconds.
 const SECONDS: u64 = 12;
-/// The seed of the first workload; each has the next one.
+/// The seed of the first run. Each later run uses the next seed.
 const SEED: u64 = 1;
 
-/// One test, since two runs at a time would disturb each other.
+/// All runs are in one test, because concurrent runs would disturb each other.
 #[test]
 fn every_workload_is_valid_under_kill_pause_and_partition() {
-    if let Err(why) = Network::new(1) {
-        return say(&format!("SKIPPED: the workloads under faults: no network here: {why}"));
+    if let Err(reason) = Network::new(1) {
+        return report(&format!("SKIPPED: the workloads under faults: no network here: {reason}"));
     }
     let binary = find_binary(None).expect("the program under test");
     let dir = tempfile::Builder::new().prefix("portolan-jepsen-").tempdir();
@@ -51,9 +51,9 @@ fn every_workload_is_valid_under_kill_pause_and_partition() {
         };
         let name = workload.name();
         match run(&settings) {
-            Ok(summary) if summary.is_valid() => say(&format!("{name}: {summary}")),
+            Ok(summary) if summary.is_valid() => report(&format!("{name}: {summary}")),
             Ok(summary) => failed.push(format!("{name}: {summary}")),
-            Err(error) => failed.push(format!("{name}: {error:#}\n{}", settings.replay_line())),
+            Err(error) => failed.push(format!("{name}: {error:#}\n{}", settings.replay_command())),
         }
     }
     if !failed.is_empty() {
@@ -62,32 +62,34 @@ fn every_workload_is_valid_under_kill_pause_and_partition() {
     }
 }
 
-/// What is driven, and what is broken meanwhile.
-fn runs(folder: &Path) -> Vec<(Workload, Vec<Broken>)> {
-    let usual = || vec![Broken::Kill, Broken::Pause, Broken::Partition];
-    let mut runs: Vec<_> = Workload::ALL.iter().map(|workload| (*workload, usual())).collect();
-    let tried: [(Broken, Result<(), LabError>); 3] = [
-        (Broken::Disk, Disk::new(&folder.join("disk"), 64, SEED).map(drop)),
-        (Broken::Clock, Clock::new(folder.join("clock"), Which::Wall).map(drop)),
-        (Broken::Pressure, Group::new("tried").map(drop)),
+/// Returns the workload and the fault kinds of each run.
+fn runs(folder: &Path) -> Vec<(Workload, Vec<FaultKind>)> {
+    let default_faults = || vec![FaultKind::Kill, FaultKind::Pause, FaultKind::Partition];
+    let mut runs: Vec<_> =
+        Workload::ALL.iter().map(|workload| (*workload, default_faults())).collect();
+    let probe: [(FaultKind, Result<(), LabError>); 3] = [
+        (FaultKind::Disk, Disk::new(&folder.join("disk"), 64, SEED).map(drop)),
+        (FaultKind::Clock, Clock::new(folder.join("clock"), ClockKind::Wall).map(drop)),
+        (FaultKind::Pressure, Group::new("tried").map(drop)),
     ];
-    for (kind, tried) in tried {
-        match tried {
+    for (kind, probe) in probe {
+        match probe {
             Ok(()) => runs.push((Workload::Kv, vec![kind])),
-            Err(why) => say(&format!("SKIPPED: keys under {}: {why}", kind.name())),
+            Err(reason) => report(&format!("SKIPPED: keys under {}: {reason}", kind.name())),
         }
     }
     runs
 }
 
-#[expect(clippy::disallowed_methods, reason = "tests have no configuration but this")]
+#[expect(clippy::disallowed_methods, reason = "tests have no other configuration")]
 fn seconds() -> u64 {
-    let told = std::env::var("PORTOLAN_JEPSEN_SECONDS").ok();
-    told.map_or(SECONDS, |text| text.parse().expect("PORTOLAN_JEPSEN_SECONDS is a number"))
+    let value = std::env::var("PORTOLAN_JEPSEN_SECONDS").ok();
+    value.map_or(SECONDS, |text| text.parse().expect("PORTOLAN_JEPSEN_SECONDS is a number"))
 }
 
-/// Says something on stderr that shows even where the test passes, past the runner's capture.
-fn say(text: &str) {
+/// Prints to stderr, bypassing the runner's capture, so that the text appears even if the test
+/// passes.
+fn report(text: &str) {
     let line = format!("{}\n", text.trim_end());
-    std::io::stderr().write_all(line.as_bytes()).expect("stderr takes a line");
+    std::io::stderr().write_all(line.as_bytes()).expect("stderr is writable");
 }

@@ -1,34 +1,36 @@
-//! Lists, transactions over lists and sets: a store that keeps its promises, and what breaks them.
+//! Tests the list-append and set checkers with valid and deliberately broken histories.
 
 use std::collections::BTreeMap;
 
 use portolan_jepsen::checkers::{append, set};
 use portolan_jepsen::history::{Action, Answer, Level, ListStep, Op, Outcome};
 
-use crate::dice::Dice;
-use crate::plan::{Fate, plan};
-use crate::{accepted, rejected};
+use crate::plan::{PlannedOutcome, plan};
+use crate::rng::Rng;
+use crate::{assert_invalid, assert_valid};
 
-/// `wide`: transactions of up to four steps, else single appends and lists.
-fn history(seed: u64, wide: bool) -> Vec<Op> {
-    let mut dice = Dice::new(seed);
+/// Generates a valid history. With `multi_key` it has transactions of up to four steps, and
+/// otherwise single appends and reads.
+fn history(seed: u64, multi_key: bool) -> Vec<Op> {
+    let mut rng = Rng::new(seed);
     let mut lists: BTreeMap<String, (u64, Vec<u64>)> = BTreeMap::new();
     let (mut revision, mut element) = (10, 0);
     let mut ops = Vec::new();
-    for slot in plan(&mut dice, 150, 5, (4, 4)) {
-        let count = if wide { 1 + dice.below(4) } else { 1 };
+    for planned in plan(&mut rng, 150, 5, (4, 4)) {
+        let count = if multi_key { 1 + rng.below(4) } else { 1 };
         let steps: Vec<ListStep> = (0..count)
             .map(|_| {
-                let key = format!("l/{}", dice.below(3));
+                let key = format!("l/{}", rng.below(3));
                 element += 1;
-                if dice.percent(50) {
+                if rng.chance(50) {
                     ListStep::Append { key, element }
                 } else {
                     ListStep::Read { key }
                 }
             })
             .collect();
-        let happens = matches!(slot.fate, Fate::Done | Fate::Late);
+        let happens =
+            matches!(planned.outcome, PlannedOutcome::Ok | PlannedOutcome::UnknownApplied);
         let before = lists.clone();
         let mut reads = Vec::new();
         revision += 1;
@@ -45,7 +47,7 @@ fn history(seed: u64, wide: bool) -> Vec<Op> {
         if !happens {
             lists = before;
         }
-        let (action, answer) = match (&steps[0], wide) {
+        let (action, answer) = match (&steps[0], multi_key) {
             (ListStep::Append { key, element }, false) => (
                 Action::Append { key: key.clone(), element: *element },
                 Answer::Written { revision: Some(revision) },
@@ -60,29 +62,31 @@ fn history(seed: u64, wide: bool) -> Vec<Op> {
                 (Action::Lists { steps }, Answer::Lists { reads, revision: Some(revision) })
             }
         };
-        let outcome = match slot.fate {
-            Fate::Done => Outcome::Done(answer),
-            Fate::NotDone => Outcome::NotDone { why: "no leader".to_owned() },
-            Fate::Late | Fate::Never => Outcome::Unknown { why: "timeout".to_owned() },
+        let outcome = match planned.outcome {
+            PlannedOutcome::Ok => Outcome::Ok(answer),
+            PlannedOutcome::Failed => Outcome::Failed { reason: "no leader".to_owned() },
+            PlannedOutcome::UnknownApplied | PlannedOutcome::UnknownLost => {
+                Outcome::Unknown { reason: "timeout".to_owned() }
+            }
         };
-        let (client, called, returned) = (slot.client, slot.called, slot.returned);
-        ops.push(Op { client, node: 0, called, returned, action, outcome });
+        let (client, invoked, completed) = (planned.client, planned.invoked, planned.completed);
+        ops.push(Op { client, node: 0, invoked, completed, action, outcome });
     }
     ops
 }
 
-/// The places of lists of at least two elements.
-fn long(ops: &[Op]) -> Vec<usize> {
+/// Returns the indexes of the reads that returned at least two elements.
+fn long_reads(ops: &[Op]) -> Vec<usize> {
     let is_long = |op: &Op| match &op.outcome {
-        Outcome::Done(Answer::Elements { elements, .. }) => elements.len() >= 2,
+        Outcome::Ok(Answer::Elements { elements, .. }) => elements.len() >= 2,
         _ => false,
     };
-    (0..ops.len()).filter(|&at| is_long(&ops[at])).collect()
+    (0..ops.len()).filter(|&index| is_long(&ops[index])).collect()
 }
 
 fn elements(op: &mut Op) -> &mut Vec<u64> {
     match &mut op.outcome {
-        Outcome::Done(Answer::Elements { elements, .. }) => elements,
+        Outcome::Ok(Answer::Elements { elements, .. }) => elements,
         other => unreachable!("not a list: {other:?}"),
     }
 }
@@ -90,25 +94,28 @@ fn elements(op: &mut Op) -> &mut Vec<u64> {
 #[test]
 fn valid_lists_pass() {
     for seed in 0..300 {
-        for wide in [false, true] {
-            let ops = history(seed, wide);
-            accepted(&append::check(&ops, &append::Options::default()), &format!("{wide} {seed}"));
+        for multi_key in [false, true] {
+            let ops = history(seed, multi_key);
+            assert_valid(
+                &append::check(&ops, &append::Options::default()),
+                &format!("{multi_key} {seed}"),
+            );
         }
         let ops = history(seed, false);
-        accepted(&set::check(&ops, &set::Options::default()), &format!("set {seed}"));
+        assert_valid(&set::check(&ops, &set::Options::default()), &format!("set {seed}"));
     }
 }
 
-/// An element of a list is doubled, foreign or in another place, or all are lost.
+/// A read gets a duplicate element, a phantom element or a wrong order, or loses all elements.
 #[test]
 fn broken_lists_fail() {
     let mut count = 0;
     for seed in 0..200 {
         for kind in 1..5 {
             let mut ops = history(seed, false);
-            let mut dice = Dice::new(seed);
-            let Some(&at) = dice.pick(&long(&ops)) else { continue };
-            let list = elements(&mut ops[at]);
+            let mut rng = Rng::new(seed);
+            let Some(&index) = rng.pick(&long_reads(&ops)) else { continue };
+            let list = elements(&mut ops[index]);
             let last = list.len() - 1;
             match kind {
                 1 => list.push(list[0]),
@@ -116,21 +123,24 @@ fn broken_lists_fail() {
                 3 => list.swap(0, last),
                 _ => list.clear(),
             }
-            let told = format!("kind {kind}, seed {seed}");
-            let called = ops[at].called;
-            let Action::List { key, .. } = ops[at].action.clone() else { continue };
+            let context = format!("kind {kind}, seed {seed}");
+            let invoked = ops[index].invoked;
+            let Action::List { key, .. } = ops[index].action.clone() else { continue };
             let acked = |op: &Op| {
                 let same = matches!(&op.action, Action::Append { key: other, .. } if *other == key);
-                same && matches!(op.outcome, Outcome::Done(_)) && op.returned < called
+                same && matches!(op.outcome, Outcome::Ok(_)) && op.completed < invoked
             };
-            // A list that is too short only breaks a promise where something was acknowledged.
+            // An empty read is only an anomaly if an append was acknowledged before it.
             if kind == 4 && !ops.iter().any(acked) {
                 continue;
             }
             if kind != 3 {
-                rejected(&set::check(&ops, &set::Options::default()), &format!("set {told}"));
+                assert_invalid(
+                    &set::check(&ops, &set::Options::default()),
+                    &format!("set {context}"),
+                );
             }
-            rejected(&append::check(&ops, &append::Options::default()), &told);
+            assert_invalid(&append::check(&ops, &append::Options::default()), &context);
             count += 1;
         }
     }

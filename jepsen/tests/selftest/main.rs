@@ -1,27 +1,27 @@
-//! The judges judged: what keeps its promises is accepted, what breaks one is rejected.
+//! Tests the checkers: they must accept valid histories and reject histories with anomalies.
 
-mod dice;
-mod forms;
+mod formats;
 mod kv;
-mod kv_breaks;
+mod kv_anomalies;
 mod kv_tests;
 mod lists;
 mod plan;
+mod rng;
 mod services;
 
 use portolan_jepsen::checkers::Verdict;
 
-/// Panics with the first finding where a history that keeps its promises is not accepted.
-fn accepted(verdict: &Verdict, of: &str) {
-    assert!(*verdict == Verdict::Valid, "{of}: {}", told(verdict));
+/// Panics with the first finding unless the verdict is valid.
+fn assert_valid(verdict: &Verdict, context: &str) {
+    assert!(*verdict == Verdict::Valid, "{context}: {}", describe(verdict));
 }
 
-/// Panics where a history that breaks a promise is not rejected.
-fn rejected(verdict: &Verdict, of: &str) {
-    assert!(matches!(verdict, Verdict::Invalid { .. }), "{of}: {}", told(verdict));
+/// Panics unless the verdict is invalid.
+fn assert_invalid(verdict: &Verdict, context: &str) {
+    assert!(matches!(verdict, Verdict::Invalid { .. }), "{context}: {}", describe(verdict));
 }
 
-fn told(verdict: &Verdict) -> String {
+fn describe(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Invalid { findings } => format!("{:#?}", findings.first()),
         other => format!("{other:?}"),

@@ -1,63 +1,68 @@
-//! Who does something when: operations of some clients that overlap, each with the point in time
-//! at which it takes effect.
+//! Schedules concurrent operations of several clients, each with its linearization point.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::dice::Dice;
+use crate::rng::Rng;
 
-/// How an operation will end.
+/// How a planned operation will complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
-    Done,
-    /// Not done, and the client knows.
-    NotDone,
-    /// Done at its point, which may be long after the client gave up.
-    Late,
-    /// The client does not know, and it was not done.
-    Never,
+pub(crate) enum PlannedOutcome {
+    Ok,
+    /// The operation fails, and the client knows that.
+    Failed,
+    /// The operation takes effect at its linearization point, possibly long after the client gave
+    /// up.
+    UnknownApplied,
+    /// The operation has no effect, but the client doesn't know that.
+    UnknownLost,
 }
 
-/// One operation to be.
+/// One planned operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Slot {
+pub(crate) struct PlannedOp {
     pub(crate) point: u64,
-    pub(crate) called: u64,
-    pub(crate) returned: u64,
+    pub(crate) invoked: u64,
+    pub(crate) completed: u64,
     pub(crate) client: u32,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: PlannedOutcome,
 }
 
-/// `count` operations of `clients` clients in the order of their points, `unknown` and `failed`
-/// of a hundred of them with such an end.
+/// Plans `count` operations, sorted by linearization point. `unknown` and `failed` are the
+/// percentages of operations with those outcomes.
 pub(crate) fn plan(
-    dice: &mut Dice,
+    rng: &mut Rng,
     count: usize,
     clients: u32,
     (unknown, failed): (u64, u64),
-) -> Vec<Slot> {
+) -> Vec<PlannedOp> {
     let mut free: BinaryHeap<Reverse<(u64, u32)>> =
         (0..clients).map(|client| Reverse((0, client))).collect();
-    let mut fresh = clients;
-    let mut slots = Vec::with_capacity(count);
+    let mut next_client_id = clients;
+    let mut planned_ops = Vec::with_capacity(count);
     for _ in 0..count {
         let Reverse((time, client)) = free.pop().expect("each client comes back");
-        let called = time + 1 + dice.below(60);
-        let returned = called + 2 + dice.below(400);
-        let point = called + 1 + dice.below(returned - called - 1);
-        let mut slot = Slot { point, called, returned, client, fate: Fate::Done };
+        let invoked = time + 1 + rng.below(60);
+        let completed = invoked + 2 + rng.below(400);
+        let point = invoked + 1 + rng.below(completed - invoked - 1);
+        let mut planned =
+            PlannedOp { point, invoked, completed, client, outcome: PlannedOutcome::Ok };
         let mut next = client;
-        if dice.percent(unknown) {
-            next = fresh;
-            fresh += 1;
-            slot.fate = if dice.percent(50) { Fate::Never } else { Fate::Late };
-            slot.point += if dice.percent(50) { dice.below(2_000) } else { 0 };
-        } else if dice.percent(failed) {
-            slot.fate = Fate::NotDone;
+        if rng.chance(unknown) {
+            next = next_client_id;
+            next_client_id += 1;
+            planned.outcome = if rng.chance(50) {
+                PlannedOutcome::UnknownLost
+            } else {
+                PlannedOutcome::UnknownApplied
+            };
+            planned.point += if rng.chance(50) { rng.below(2_000) } else { 0 };
+        } else if rng.chance(failed) {
+            planned.outcome = PlannedOutcome::Failed;
         }
-        free.push(Reverse((returned, next)));
-        slots.push(slot);
+        free.push(Reverse((completed, next)));
+        planned_ops.push(planned);
     }
-    slots.sort_by_key(|slot| slot.point);
-    slots
+    planned_ops.sort_by_key(|planned| planned.point);
+    planned_ops
 }

@@ -1,94 +1,99 @@
-//! A graph, and a cycle in it where there is one.
+//! The dependency graph and cycle detection.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// Why one comes before another.
+/// The reason why one transaction must precede another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// It wrote the version before.
+pub(super) enum EdgeKind {
+    /// Write-write: the first wrote the version that the second overwrote.
     Ww,
-    /// It wrote what the other read.
+    /// Write-read: the first wrote the version that the second read.
     Wr,
-    /// It read what the other wrote over.
+    /// Read-write: the first read the version that the second overwrote.
     Rw,
-    /// It had returned when the other was called.
-    Time,
+    /// The first completed before the second was invoked.
+    RealTime,
 }
 
-/// Nodes from 0, each with its edges.
+/// A directed graph, stored as adjacency lists. Nodes are numbered from 0.
 pub(super) struct Graph {
-    edges: Vec<Vec<(usize, Kind)>>,
+    edges: Vec<Vec<(usize, EdgeKind)>>,
 }
 
 impl Graph {
-    /// `nodes` nodes without an edge.
+    /// Creates a graph with `nodes` nodes and no edges.
     pub(super) fn new(nodes: usize) -> Self {
         Self { edges: vec![Vec::new(); nodes] }
     }
 
-    /// One more node.
-    pub(super) fn node(&mut self) -> usize {
+    /// Adds a node and returns its number.
+    pub(super) fn add_node(&mut self) -> usize {
         self.edges.push(Vec::new());
         self.edges.len() - 1
     }
 
-    /// One more edge; none from a node to itself.
-    pub(super) fn edge(&mut self, from: usize, to: usize, kind: Kind) {
+    /// Adds an edge. Self-loops are ignored.
+    pub(super) fn add_edge(&mut self, from: usize, to: usize, kind: EdgeKind) {
         if from != to {
             self.edges[from].push((to, kind));
         }
     }
 
-    fn next<'s>(&'s self, from: usize, kinds: &'s [Kind]) -> impl Iterator<Item = usize> + 's {
+    fn successors<'s>(
+        &'s self,
+        from: usize,
+        kinds: &'s [EdgeKind],
+    ) -> impl Iterator<Item = usize> + 's {
         let edges = self.edges[from].iter();
         edges.filter(|(_, kind)| kinds.contains(kind)).map(|(to, _)| *to)
     }
 }
 
-/// The nodes of a shortest cycle through some node that lies on one, of edges of these kinds.
+/// Looks for a cycle that uses only edges of the given kinds. If there is one, picks a node on it
+/// and returns the shortest cycle through that node.
 ///
-/// What no edge leads to is taken away until nothing changes (Kahn, 1962); if something stays,
-/// there is a cycle, and walking back from it leads into one.
-pub(super) fn cycle(graph: &Graph, kinds: &[Kind]) -> Option<Vec<usize>> {
+/// The function repeatedly removes nodes without incoming edges (Kahn, 1962). If any nodes remain,
+/// the graph has a cycle, and walking backwards from a remaining node leads into one.
+pub(super) fn find_cycle(graph: &Graph, kinds: &[EdgeKind]) -> Option<Vec<usize>> {
     let count = graph.edges.len();
-    let mut into = vec![0_usize; count];
+    let mut in_degree = vec![0_usize; count];
     for from in 0..count {
-        for to in graph.next(from, kinds) {
-            into[to] += 1;
+        for to in graph.successors(from, kinds) {
+            in_degree[to] += 1;
         }
     }
-    let mut free: Vec<usize> = (0..count).filter(|&node| into[node] == 0).collect();
-    let mut left = count;
-    while let Some(node) = free.pop() {
-        left -= 1;
-        for to in graph.next(node, kinds) {
-            into[to] -= 1;
-            if into[to] == 0 {
-                free.push(to);
+    let mut sources: Vec<usize> = (0..count).filter(|&node| in_degree[node] == 0).collect();
+    let mut remaining = count;
+    while let Some(node) = sources.pop() {
+        remaining -= 1;
+        for to in graph.successors(node, kinds) {
+            in_degree[to] -= 1;
+            if in_degree[to] == 0 {
+                sources.push(to);
             }
         }
     }
-    if left == 0 {
+    if remaining == 0 {
         return None;
     }
-    let mut back = vec![usize::MAX; count];
-    for from in (0..count).filter(|&from| into[from] > 0) {
-        for to in graph.next(from, kinds) {
-            back[to] = from;
+    let mut predecessor = vec![usize::MAX; count];
+    for from in (0..count).filter(|&from| in_degree[from] > 0) {
+        for to in graph.successors(from, kinds) {
+            predecessor[to] = from;
         }
     }
-    let mut node = into.iter().position(|&edges| edges > 0)?;
+    let mut node = in_degree.iter().position(|&edges| edges > 0)?;
     for _ in 0..count {
-        node = back[node];
+        node = predecessor[node];
     }
-    shortest(graph, kinds, node)
+    shortest_cycle(graph, kinds, node)
 }
 
-fn shortest(graph: &Graph, kinds: &[Kind], start: usize) -> Option<Vec<usize>> {
+fn shortest_cycle(graph: &Graph, kinds: &[EdgeKind], start: usize) -> Option<Vec<usize>> {
     let mut from: BTreeMap<usize, usize> = BTreeMap::new();
     let mut queue = VecDeque::from([start]);
     while let Some(node) = queue.pop_front() {
-        for to in graph.next(node, kinds) {
+        for to in graph.successors(node, kinds) {
             if from.contains_key(&to) {
                 continue;
             }

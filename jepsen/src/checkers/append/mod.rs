@@ -1,18 +1,21 @@
-//! Transactions over lists: what they saw of each other makes a graph, and a cycle in it is an
-//! anomaly.
+//! Checks list-append transactions. Their dependencies form a graph, and a cycle is an anomaly.
 //!
-//! Rule: all lists of a key are prefixes of the longest one, which gives the order of its
-//! versions; where appends tell their revisions, these have the same order. From that come the
-//! dependencies: `ww` from the writer of a version to that of the next, `wr` from the writer of
-//! a version to who read it, `rw` from who read a version to the writer of the next, and real
-//! time from what returned to what was called after that. Then there is
+//! Every read of a key must be a prefix of the longest read, which gives the key's version order.
+//! If appends report revisions, the revisions must have the same order. The graph has these edges:
 //!
-//! - no G1a: a list shows no element whose append surely did not happen,
-//! - no G1b: a list shows all elements that a transaction put at the key in a row, or none,
-//! - no G0: no cycle of `ww` only, no G1c: of `ww` and `wr`, no G2: of all of them.
+//! - `ww` leads from the writer of a version to the writer of the next one.
+//! - `wr` leads from the writer of a version to its readers.
+//! - `rw` leads from the readers of a version to the writer of the next one.
+//! - A real-time edge leads from a completed transaction to those invoked later.
 //!
-//! A cycle that needs real time is named so (`G2-realtime` is a stale read or a lost update). As
-//! the orders of the versions are known, nothing is searched; time and memory are linear.
+//! The checker reports these anomalies:
+//!
+//! - G1a: a read contains an element whose append definitely failed.
+//! - G1b: a read contains only some of the elements that one transaction appended to the key.
+//! - G0 is a cycle of `ww` edges, G1c a cycle of `ww` and `wr` edges, and G2 a cycle of all three.
+//!
+//! A cycle that needs real-time edges gets a suffix: `G2-realtime` is a stale read or a lost
+//! update. The version orders are known, so no search is needed, and time and memory are linear.
 //!
 //! Sources: Adya's thesis (1999); Kingsbury & Alvaro, Elle (2020).
 

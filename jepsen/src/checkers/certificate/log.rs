@@ -1,20 +1,20 @@
-//! All writes of a history, settled to their revisions as far as anything shows these.
+//! The log: all writes of a history, placed at their revisions where any response reveals them.
 
 use std::collections::HashMap;
 
 use super::super::report::Findings;
-use super::loose::Loose;
+use super::unplaced::UnplacedWrites;
 use crate::history::{Action, Answer, Condition, Op, Outcome, Write};
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// It was acknowledged.
-    Done,
-    /// It may have happened.
+pub(super) enum WriteStatus {
+    /// The write was acknowledged.
+    Acknowledged,
+    /// The write may have taken effect.
     Unknown,
-    /// It was refused, or surely not done.
-    Never,
+    /// The write was refused or definitely failed.
+    Aborted,
 }
 
 /// One write to one key.
@@ -23,43 +23,43 @@ pub(super) struct Entry {
     pub(super) key: usize,
     pub(super) value: Option<u64>,
     pub(super) condition: Condition,
-    pub(super) fate: Fate,
-    /// Told by its acknowledgement, or by a read that shows its value.
+    pub(super) status: WriteStatus,
+    /// The revision from the acknowledgement, or from a read that returned the value.
     pub(super) revision: Option<u64>,
 }
 
 /// The writes of one key.
 #[derive(Default)]
 pub(super) struct KeyLog {
-    /// Revision and entry, by revision.
-    pub(super) settled: Vec<(u64, usize)>,
-    /// Those that nothing gives a revision.
-    pub(super) loose: Loose,
-    unsettled: Vec<usize>,
+    /// The revision and entry index of each write with a known revision, sorted by revision.
+    pub(super) placed: Vec<(u64, usize)>,
+    /// The writes without a known revision.
+    pub(super) unplaced: UnplacedWrites,
+    unplaced_entries: Vec<usize>,
 }
 
 impl KeyLog {
-    /// The place in `settled` of the last write at or below a revision.
-    pub(super) fn at(&self, revision: u64) -> Option<usize> {
-        self.settled.partition_point(|&(at, _)| at <= revision).checked_sub(1)
+    /// Returns the position in `placed` of the last write at or before `revision`.
+    pub(super) fn last_at_or_before(&self, revision: u64) -> Option<usize> {
+        self.placed.partition_point(|&(written_at, _)| written_at <= revision).checked_sub(1)
     }
 
-    /// The revision of the first write above a revision; `u64::MAX`: there is none.
-    pub(super) fn next(&self, revision: u64) -> u64 {
-        let place = self.settled.partition_point(|&(at, _)| at <= revision);
-        self.settled.get(place).map_or(u64::MAX, |&(at, _)| at)
+    /// Returns the revision of the first write after `revision`, or `u64::MAX` if there is none.
+    pub(super) fn next_revision(&self, revision: u64) -> u64 {
+        let position = self.placed.partition_point(|&(written_at, _)| written_at <= revision);
+        self.placed.get(position).map_or(u64::MAX, |&(written_at, _)| written_at)
     }
 
-    /// Entries without a revision.
-    pub(super) fn unsettled(&self) -> &[usize] {
-        &self.unsettled
+    /// Returns the indexes of the entries without a known revision.
+    pub(super) fn unplaced_entries(&self) -> &[usize] {
+        &self.unplaced_entries
     }
 }
 
 /// All writes of a history.
 pub(super) struct Log<'a> {
     ids: HashMap<&'a str, usize>,
-    /// Names in their order, with their numbers.
+    /// The key names in sorted order, with their ids.
     names: Vec<(&'a str, usize)>,
     pub(super) entries: Vec<Entry>,
     by_value: HashMap<u64, usize>,
@@ -67,7 +67,7 @@ pub(super) struct Log<'a> {
 }
 
 impl<'a> Log<'a> {
-    /// Reads all writes, settles them by what the reads show, and says what contradicts itself.
+    /// Collects all writes, derives missing revisions from the reads, and reports contradictions.
     pub(super) fn new(ops: &'a [Op], findings: &mut Findings<'_>) -> Self {
         let mut log = Self {
             ids: HashMap::new(),
@@ -76,24 +76,26 @@ impl<'a> Log<'a> {
             by_value: HashMap::with_capacity(ops.len() / 2),
             keys: Vec::new(),
         };
-        for (at, op) in ops.iter().enumerate() {
-            log.enter(at, op, findings);
+        for (op_index, op) in ops.iter().enumerate() {
+            log.add_writes(op_index, op, findings);
         }
-        for (at, op) in ops.iter().enumerate() {
-            shown(op, |seen| log.settle(at, seen, findings));
+        for (op_index, op) in ops.iter().enumerate() {
+            for_each_observation(op, |observation| {
+                log.place_by_observation(op_index, observation, findings);
+            });
         }
-        log.order(findings);
+        log.sort_by_revision(findings);
         log.names = log.ids.iter().map(|(name, id)| (*name, *id)).collect();
         log.names.sort_unstable();
         log
     }
 
-    /// The number of a key that any write names.
+    /// Returns the id of a key, if any write refers to it.
     pub(super) fn key(&self, name: &str) -> Option<usize> {
         self.ids.get(name).copied()
     }
 
-    /// All written keys below a prefix.
+    /// Returns all written keys with a prefix.
     pub(super) fn below<'s>(
         &'s self,
         prefix: &'s str,
@@ -102,91 +104,98 @@ impl<'a> Log<'a> {
         self.names[from..].iter().copied().take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    fn enter(&mut self, at: usize, op: &'a Op, findings: &mut Findings<'_>) {
-        let (fate, revision) = match &op.outcome {
-            Outcome::Done(Answer::Written { revision }) => (Fate::Done, *revision),
-            Outcome::Unknown { .. } => (Fate::Unknown, None),
-            Outcome::Done(_) | Outcome::NotDone { .. } => (Fate::Never, None),
+    fn add_writes(&mut self, op_index: usize, op: &'a Op, findings: &mut Findings<'_>) {
+        let (status, revision) = match &op.outcome {
+            Outcome::Ok(Answer::Written { revision }) => (WriteStatus::Acknowledged, *revision),
+            Outcome::Unknown { .. } => (WriteStatus::Unknown, None),
+            Outcome::Ok(_) | Outcome::Failed { .. } => (WriteStatus::Aborted, None),
         };
         for write in writes(&op.action) {
-            let fresh = self.keys.len();
-            let key = *self.ids.entry(&write.key).or_insert(fresh);
-            if key == fresh {
+            let next_id = self.keys.len();
+            let key = *self.ids.entry(&write.key).or_insert(next_id);
+            if key == next_id {
                 self.keys.push(KeyLog::default());
             }
-            let place = self.entries.len();
+            let position = self.entries.len();
             if let Some(value) = write.value
-                && let Some(other) = self.by_value.insert(value, place)
+                && let Some(previous) = self.by_value.insert(value, position)
             {
-                let what = format!("the history is not usable: value {value} is written twice");
-                findings.say(what, &[self.entries[other].op, at]);
+                let message = format!("the history is not usable: value {value} is written twice");
+                findings.add(message, &[self.entries[previous].op, op_index]);
             }
             let Write { value, condition, .. } = *write;
-            self.entries.push(Entry { op: at, key, value, condition, fate, revision });
+            self.entries.push(Entry { op: op_index, key, value, condition, status, revision });
         }
     }
 
-    fn settle(&mut self, at: usize, seen: Seen<'_>, found: &mut Findings<'_>) {
-        let Seen { key, value, revision } = seen;
-        let Some(&place) = self.by_value.get(&value) else {
-            return found.say(format!("key {key} shows {value}, which nobody wrote"), &[at]);
+    fn place_by_observation(
+        &mut self,
+        op_index: usize,
+        observation: Observation<'_>,
+        findings: &mut Findings<'_>,
+    ) {
+        let Observation { key, value, revision } = observation;
+        let Some(&position) = self.by_value.get(&value) else {
+            return findings
+                .add(format!("key {key} has value {value}, which was never written"), &[op_index]);
         };
-        let entry = &self.entries[place];
-        let (op, fate, known) = (entry.op, entry.fate, entry.revision);
+        let entry = &self.entries[position];
+        let (op, status, known) = (entry.op, entry.status, entry.revision);
         if self.ids.get(key) != Some(&entry.key) {
-            let what = format!("key {key} shows {value}, which was written to another key");
-            return found.say(what, &[op, at]);
+            let message = format!("key {key} has value {value}, which was written to another key");
+            return findings.add(message, &[op, op_index]);
         }
-        if fate == Fate::Never {
-            let what = format!("key {key} shows {value}, whose write surely did not happen");
-            return found.say(what, &[op, at]);
+        if status == WriteStatus::Aborted {
+            let message = format!("key {key} has value {value}, whose write failed");
+            return findings.add(message, &[op, op_index]);
         }
         match known {
-            None => self.settle_all_of(place, revision),
+            None => self.place_operation(position, revision),
             Some(known) if known != revision => {
-                let what = format!("value {value} of {key} has revisions {known} and {revision}");
-                found.say(what, &[op, at]);
+                let message =
+                    format!("value {value} of {key} has revisions {known} and {revision}");
+                findings.add(message, &[op, op_index]);
             }
             Some(_) => {}
         }
     }
 
-    /// The writes of one operation share its revision.
-    fn settle_all_of(&mut self, place: usize, revision: u64) {
-        let op = self.entries[place].op;
+    /// Assigns a revision to all writes of an operation, because they share it.
+    fn place_operation(&mut self, position: usize, revision: u64) {
+        let op = self.entries[position].op;
         let from = self.entries.partition_point(|entry| entry.op < op);
         for entry in self.entries[from..].iter_mut().take_while(|entry| entry.op == op) {
             entry.revision = Some(revision);
         }
     }
 
-    fn order(&mut self, findings: &mut Findings<'_>) {
+    fn sort_by_revision(&mut self, findings: &mut Findings<'_>) {
         let mut all: Vec<(u64, usize)> = Vec::with_capacity(self.entries.len());
-        for (place, entry) in self.entries.iter().enumerate() {
-            match (entry.fate, entry.revision) {
-                (Fate::Never, _) => {}
+        for (position, entry) in self.entries.iter().enumerate() {
+            match (entry.status, entry.revision) {
+                (WriteStatus::Aborted, _) => {}
                 (_, Some(revision)) => {
-                    all.push((revision, place));
-                    self.keys[entry.key].settled.push((revision, place));
+                    all.push((revision, position));
+                    self.keys[entry.key].placed.push((revision, position));
                 }
-                (_, None) => self.keys[entry.key].unsettled.push(place),
+                (_, None) => self.keys[entry.key].unplaced_entries.push(position),
             }
         }
         for key in &mut self.keys {
-            key.settled.sort_unstable();
+            key.placed.sort_unstable();
         }
         all.sort_unstable();
         for pair in all.windows(2) {
-            let (one, other) = (&self.entries[pair[0].1], &self.entries[pair[1].1]);
-            if pair[0].0 == pair[1].0 && one.op != other.op {
-                let what = format!("two writes have the revision {}", pair[0].0);
-                findings.say(what, &[one.op, other.op]);
+            let (first, second) = (&self.entries[pair[0].1], &self.entries[pair[1].1]);
+            if pair[0].0 == pair[1].0 && first.op != second.op {
+                let message = format!("two writes have the revision {}", pair[0].0);
+                findings.add(message, &[first.op, second.op]);
             }
         }
     }
 }
 
-/// The writes that an action asks for.
+/// Returns the writes of an action.
 pub(super) fn writes(action: &Action) -> &[Write] {
     match action {
         Action::Write(write) => std::slice::from_ref(write),
@@ -195,25 +204,25 @@ pub(super) fn writes(action: &Action) -> &[Write] {
     }
 }
 
-/// What an answer shows of one key.
+/// The state of one key in a response.
 #[derive(Clone, Copy)]
-pub(super) struct Seen<'a> {
+pub(super) struct Observation<'a> {
     pub(super) key: &'a str,
     pub(super) value: u64,
     pub(super) revision: u64,
 }
 
-/// Calls `see` with each key, value and revision that an answer shows.
-pub(super) fn shown<'a>(op: &'a Op, mut see: impl FnMut(Seen<'a>)) {
-    let Outcome::Done(answer) = &op.outcome else { return };
+/// Calls `visit` with each key, value and revision in an operation's response.
+pub(super) fn for_each_observation<'a>(op: &'a Op, mut visit: impl FnMut(Observation<'a>)) {
+    let Outcome::Ok(answer) = &op.outcome else { return };
     match (&op.action, answer) {
         (
             Action::Read { key, .. } | Action::Watch { key, .. },
             Answer::Value { value: Some(value), revision, .. },
-        ) => see(Seen { key, value: *value, revision: *revision }),
+        ) => visit(Observation { key, value: *value, revision: *revision }),
         (Action::Scan { .. }, Answer::Values { values, .. }) => {
             for (key, (value, revision)) in values {
-                see(Seen { key, value: *value, revision: *revision });
+                visit(Observation { key, value: *value, revision: *revision });
             }
         }
         _ => {}

@@ -1,30 +1,35 @@
-//! The main judge of key-value histories: the revisions of the answers are a certificate of the
-//! order in which things happened, and the certificate is verified.
+//! The main checker for key-value histories. The revisions in the responses are a certificate of
+//! the order of operations, and this checker verifies that certificate.
 //!
-//! Rule: the writes, put in the order of their revisions, are the log. Each answer must be what a
-//! replay of the log shows at some point, and that point must lie where real time allows it: at
-//! or after the highest revision that any operation knew which had returned before this one was
-//! called, and before every write that was called only after this one had returned. That is
-//! linearizability (Herlihy & Wing, 1990), strict serializability where transactions and scans
-//! take part. An order is exhibited, so nothing is searched and a million operations take about a
-//! second.
+//! The writes, sorted by revision, form the log. Each response must match a replay of the log up to
+//! some point, and real time bounds that point:
 //!
-//! Unknown writes are settled by any read that shows their value; values are unique. One that
-//! was never seen may have happened or not, at any time after its call.
+//! - It is at or after the highest revision seen by any operation that completed before this one
+//!   was invoked.
+//! - It is before every write that was invoked after this one completed.
 //!
-//! Stale reads must show a state that existed before they returned; how old it is is free.
+//! This is linearizability (Herlihy & Wing, 1990), or strict serializability if there are
+//! transactions and scans. The order is given, so no search is needed, and a million operations
+//! take about a second.
 //!
-//! Where a done write has no revision and no read shows it, only what real time says surely of
-//! its place is used: a finding is then still a proof, but its absence is none. `wgl` fills that
-//! gap.
+//! Values are unique, so a read reveals the revision of a write with an unknown outcome. If no read
+//! returns its value, such a write may have taken effect at any time after its invocation, or
+//! never.
 //!
-//! Sources: the response revisions of etcd's robustness tests; Jepsen's etcd 3.4.3 analysis;
-//! Adya's and Elle's use of known version orders (2020).
+//! A stale read must return a state that existed before the read completed. That state may be
+//! arbitrarily old.
+//!
+//! If a successful write reports no revision and no read returns it, the checker uses only the
+//! write's real-time bounds. A finding still proves a violation, but a violation may be missed. The
+//! `wgl` checker fills that gap.
+//!
+//! Sources: the response revisions of etcd's robustness tests; Jepsen's etcd 3.4.3 analysis; Adya's
+//! and Elle's use of known version orders (2020).
 
-mod judge;
+mod bounds;
+mod checker;
 mod log;
-mod loose;
 mod span;
-mod sweep;
+mod unplaced;
 
-pub use judge::{Options, check};
+pub use checker::{Options, check};

@@ -1,73 +1,80 @@
-//! Stretches of revisions at which a key was absent.
+//! Computes the ranges of revisions in which a key was absent.
 
 use super::log::{KeyLog, Log};
 
-/// From the first revision to the second, which is left out.
+/// A half-open range of revisions.
 pub(super) type Span = (u64, u64);
 
-/// Stretches looked at for one answer: a stale one may be of any time.
+/// The maximum number of ranges examined for one response. A stale read could match any time.
 const SPANS_MAX: usize = 4_096;
 
-/// Who asks, for what real time says of writes without a revision.
+/// The timing of a read. It determines which unplaced writes the read can or must observe.
 #[derive(Clone, Copy)]
-pub(super) struct Asker {
-    pub(super) called: u64,
-    pub(super) returned: u64,
-    /// Whether it must see everything that returned before it was called.
-    pub(super) current: bool,
+pub(super) struct Reader {
+    pub(super) invoked: u64,
+    pub(super) completed: u64,
+    /// Whether the read must observe everything that completed before its invocation.
+    pub(super) is_linearizable: bool,
 }
 
-/// The stretches within `window` at which a key may have been absent, the latest first, at most
-/// `most` of them. More than can be looked at: all of `window` is taken for possible.
-pub(super) fn absences(
+/// Returns up to `max_spans` ranges within `window` in which a key may have been absent, latest
+/// first. If there are too many ranges to examine, it returns the whole window.
+pub(super) fn absent_spans(
     log: &Log<'_>,
     key: &KeyLog,
     window: Span,
-    asker: Asker,
-    most: usize,
+    reader: Reader,
+    max_spans: usize,
 ) -> Vec<Span> {
     let (from, to) = window;
     let mut spans = Vec::new();
-    let last_set = if asker.current { key.loose.last_set(asker.called) } else { 0 };
+    let last_set = if reader.is_linearizable { key.unplaced.last_set(reader.invoked) } else { 0 };
     let mut end = to;
-    let mut place = if to == 0 { None } else { key.at(to - 1) };
+    let mut position = if to == 0 { None } else { key.last_at_or_before(to - 1) };
     for _ in 0..SPANS_MAX {
-        let (start, is_value) = place.map_or((0, false), |place| {
-            let (revision, entry) = key.settled[place];
+        let (start, is_value) = position.map_or((0, false), |position| {
+            let (revision, entry) = key.placed[position];
             (revision, log.entries[entry].value.is_some())
         });
-        let limit = key.next(start);
-        if end.min(limit) <= from || spans.len() >= most {
+        let limit = key.next_revision(start);
+        if end.min(limit) <= from || spans.len() >= max_spans {
             return spans;
         }
-        let overset = asker.current && key.loose.surely_set(asker.called, start);
-        if !is_value && !overset {
+        let overwritten =
+            reader.is_linearizable && key.unplaced.definitely_set(reader.invoked, start);
+        if !is_value && !overwritten {
             spans.push((start.max(from), end));
-        } else if let Some(first) = earliest(key, start, limit, last_set, asker)
+        } else if let Some(first) = earliest_delete(key, start, limit, last_set, reader)
             && first.max(from) < end
         {
             spans.push((first.max(from), end));
         }
         end = end.min(start);
-        match place {
+        match position {
             None => return spans,
-            Some(at) => place = at.checked_sub(1),
+            Some(op_index) => position = op_index.checked_sub(1),
         }
     }
     vec![window]
 }
 
-/// The lowest revision that a loose delete can have between two settled writes.
-fn earliest(key: &KeyLog, start: u64, limit: u64, last_set: u64, asker: Asker) -> Option<u64> {
-    let deletes = key.loose.deletes(asker.returned, start);
+/// Returns the lowest revision that an unplaced delete can have between two placed writes.
+fn earliest_delete(
+    key: &KeyLog,
+    start: u64,
+    limit: u64,
+    last_set: u64,
+    reader: Reader,
+) -> Option<u64> {
+    let deletes = key.unplaced.deletes(reader.completed, start);
     deletes
-        .filter(|delete| delete.returned > last_set && delete.fits(start, limit))
+        .filter(|delete| delete.completed > last_set && delete.fits(start, limit))
         .map(|delete| delete.above.max(start) + 1)
         .min()
 }
 
-/// What two lists of stretches, both the latest first, share.
-pub(super) fn common(one: &[Span], other: &[Span]) -> Vec<Span> {
+/// Intersects two lists of ranges. Both must be sorted latest first.
+pub(super) fn intersect(one: &[Span], other: &[Span]) -> Vec<Span> {
     let mut shared = Vec::new();
     let (mut left, mut right) = (one.iter().peekable(), other.iter().peekable());
     while let (Some(&&(from, to)), Some(&&(begin, end))) = (left.peek(), right.peek()) {

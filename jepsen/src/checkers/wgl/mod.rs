@@ -1,14 +1,14 @@
-//! The independent oracle of key-value histories: searches an order for each key, and looks at no
-//! revision.
+//! An independent linearizability checker for key-value histories. It searches for a valid order
+//! for each key and doesn't rely on revisions.
 //!
-//! Rule: the operations on a key can be put in an order that keeps real time and in which each
-//! read sees the last write. Keys are judged one by one, which is exact for single keys
-//! (locality: Herlihy & Wing, 1990) and necessary for transactions, whose writes are taken apart.
-//! Scans and stale reads are passed over.
+//! The operations on a key must have an order that respects real time and in which each read
+//! returns the last write. Keys are checked separately. For single-key operations this is exact
+//! (locality: Herlihy & Wing, 1990). Transactions are split into their writes, so for them it is
+//! only a necessary condition. Scans and stale reads are ignored.
 //!
-//! The search is Wing & Gong's (1993) with Lowe's (2017) memory of the configurations that led
-//! nowhere. It takes exponential time in the number of operations that overlap, so it has a
-//! budget, and short histories of few clients are what it is for.
+//! The search is Wing & Gong's (1993), with Lowe's (2017) cache of configurations that failed. Its
+//! time is exponential in the number of concurrent operations. It therefore has a budget, and is
+//! meant for short histories with few clients.
 
 mod model;
 mod search;

@@ -1,87 +1,92 @@
-//! Histories as calls on registers, and the verdict of the search.
+//! Converts a history into calls on registers, and the search's result into a verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::report::Findings;
 use super::super::verdict::Verdict;
-use super::search::{Call, Deed, Said, search};
-use crate::history::{Access, Action, End, Level, Op, Step, accesses};
+use super::search::{Call, SearchResult, Transition, search};
+use crate::history::{Access, Action, Completion, Level, Op, RegisterOp, accesses};
 
-/// Operations that a finding shows beside the one that could not be placed.
+/// The maximum number of concurrent operations listed with the one that can't be linearized.
 const NEIGHBOURS_MAX: usize = 12;
 
-/// What is promised, and how long the search may take.
+/// The guarantees to check, and the budget of the search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Levels whose reads must be linearizable; the others are passed over.
+    /// The levels at which reads must be linearizable. Other reads are ignored.
     pub linearizable: Vec<Level>,
-    /// Steps of the search for each key; more than that is [`Verdict::Unknown`].
+    /// The maximum number of search steps per key. Exceeding it gives [`Verdict::Unknown`].
     pub budget: u64,
 }
 
 impl Default for Options {
-    /// Default and strong reads; five million steps, a few seconds, a key.
+    /// Checks default and strong reads, with five million steps (a few seconds) per key.
     fn default() -> Self {
         Self { linearizable: vec![Level::Default, Level::Strong], budget: 5_000_000 }
     }
 }
 
-/// Judges reads and writes of single keys, without their revisions. A violation on any key
-/// outweighs an exceeded budget on another; no read or write at all is [`Verdict::Unknown`].
+/// Checks reads and writes of single keys, ignoring revisions. A violation on one key takes
+/// precedence over an exceeded budget on another. Returns [`Verdict::Unknown`] if there is no read
+/// or write.
 pub fn check(ops: &[Op], options: &Options) -> Verdict {
     let all = accesses(ops);
     let mut keys: BTreeMap<&str, Vec<&Access<'_>>> = BTreeMap::new();
     for access in &all {
-        if judged(&ops[access.op], access, options) {
+        if is_relevant(&ops[access.op], access, options) {
             keys.entry(access.key).or_default().push(access);
         }
     }
     let mut findings = Findings::new(ops);
-    let mut too_long = None;
+    let mut over_budget = None;
     let mut count = 0;
     for (key, accesses) in keys {
-        let accesses = needed(accesses);
+        let accesses = drop_unobserved_writes(accesses);
         let calls: Vec<Call> = accesses.iter().map(|access| call(ops, access)).collect();
-        count += calls.iter().filter(|call| call.returned.is_some()).count();
+        count += calls.iter().filter(|call| call.completed.is_some()).count();
         match search(&calls, options.budget) {
-            Said::Order => {}
-            Said::None(stuck) => {
-                let places = neighbours(ops, &accesses, stuck);
-                findings.say(format!("no order explains what key {key} showed"), &places);
+            SearchResult::Linearizable => {}
+            SearchResult::NotLinearizable(stuck) => {
+                let op_indexes = neighbours(ops, &accesses, stuck);
+                findings
+                    .add(format!("the operations on key {key} are not linearizable"), &op_indexes);
             }
-            Said::TooLong => too_long = Some(key),
+            SearchResult::BudgetExceeded => over_budget = Some(key),
         }
     }
-    match (findings.verdict(count), too_long) {
+    match (findings.verdict(count), over_budget) {
         (Verdict::Valid, Some(key)) => {
-            let why = format!("no order was found for key {key} within {} steps", options.budget);
-            Verdict::Unknown { why }
+            let reason =
+                format!("no order was found for key {key} within {} steps", options.budget);
+            Verdict::Unknown { reason }
         }
         (verdict, _) => verdict,
     }
 }
 
-fn judged(op: &Op, access: &Access<'_>, options: &Options) -> bool {
+fn is_relevant(op: &Op, access: &Access<'_>, options: &Options) -> bool {
     match (&op.action, access.end) {
-        (_, End::NotDone) => false,
-        // Nothing was compared, so it says nothing but that the write did not happen.
-        _ if matches!((access.step, access.end), (Step::Write(_), End::Refused)) => false,
+        (_, Completion::Failed) => false,
+        // A refused write without a comparison reveals nothing about the register.
+        _ if matches!((access.step, access.end), (RegisterOp::Write(_), Completion::Refused)) => {
+            false
+        }
         (Action::Read { level, .. }, end) => {
-            end == End::Done && options.linearizable.contains(level)
+            end == Completion::Ok && options.linearizable.contains(level)
         }
         _ => true,
     }
 }
 
-/// Leaves out unknown writes of values that nobody saw or compared with: they can only matter
-/// where a refusal must be explained.
-fn needed<'a>(mut accesses: Vec<&'a Access<'a>>) -> Vec<&'a Access<'a>> {
-    if accesses.iter().any(|access| access.end == End::Refused) {
+/// Removes writes with an unknown outcome whose values were never read or compared. They can only
+/// matter as the cause of a refusal.
+fn drop_unobserved_writes<'a>(mut accesses: Vec<&'a Access<'a>>) -> Vec<&'a Access<'a>> {
+    if accesses.iter().any(|access| access.end == Completion::Refused) {
         return accesses;
     }
     let used: BTreeSet<u64> = accesses.iter().filter_map(|access| used(access.step)).collect();
     accesses.retain(|access| match (access.end, access.step) {
-        (End::Unknown, Step::Write(Some(value)) | Step::Cas(_, Some(value))) => {
+        (Completion::Unknown, RegisterOp::Write(Some(value)) | RegisterOp::Cas(_, Some(value))) => {
             used.contains(&value)
         }
         _ => true,
@@ -89,34 +94,34 @@ fn needed<'a>(mut accesses: Vec<&'a Access<'a>>) -> Vec<&'a Access<'a>> {
     accesses
 }
 
-fn used(step: Step) -> Option<u64> {
+fn used(step: RegisterOp) -> Option<u64> {
     match step {
-        Step::Read(value) | Step::Cas(value, _) => value,
-        Step::Write(_) => None,
+        RegisterOp::Read(value) | RegisterOp::Cas(value, _) => value,
+        RegisterOp::Write(_) => None,
     }
 }
 
 fn call(ops: &[Op], access: &Access<'_>) -> Call {
     let op = &ops[access.op];
-    let deed = match (access.step, access.end) {
-        (Step::Read(value), _) => Deed::Read(value),
-        (Step::Write(value), _) => Deed::Write(value),
-        (Step::Cas(from, _), End::Refused) => Deed::Differs(from),
-        (Step::Cas(from, to), End::Unknown) => Deed::MaySwap(from, to),
-        (Step::Cas(from, to), _) => Deed::Swap(from, to),
+    let transition = match (access.step, access.end) {
+        (RegisterOp::Read(value), _) => Transition::Read(value),
+        (RegisterOp::Write(value), _) => Transition::Write(value),
+        (RegisterOp::Cas(from, _), Completion::Refused) => Transition::NotEqual(from),
+        (RegisterOp::Cas(from, to), Completion::Unknown) => Transition::MaybeCas(from, to),
+        (RegisterOp::Cas(from, to), _) => Transition::Cas(from, to),
     };
-    let returned = (access.end != End::Unknown).then_some(op.returned);
-    Call { called: op.called, returned, deed }
+    let completed = (access.end != Completion::Unknown).then_some(op.completed);
+    Call { invoked: op.invoked, completed, transition }
 }
 
-/// The operation that could not be placed, and those that were under way with it.
+/// Returns the operation that can't be linearized, and the operations concurrent with it.
 fn neighbours(ops: &[Op], accesses: &[&Access<'_>], stuck: usize) -> Vec<usize> {
     let centre = &ops[accesses[stuck].op];
-    let mut places = vec![accesses[stuck].op];
+    let mut op_indexes = vec![accesses[stuck].op];
     let near = accesses.iter().filter(|access| {
         let op = &ops[access.op];
-        op.called <= centre.returned && op.returned >= centre.called
+        op.invoked <= centre.completed && op.completed >= centre.invoked
     });
-    places.extend(near.take(NEIGHBOURS_MAX).map(|access| access.op));
-    places
+    op_indexes.extend(near.take(NEIGHBOURS_MAX).map(|access| access.op));
+    op_indexes
 }

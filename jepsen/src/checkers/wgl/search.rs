@@ -1,31 +1,31 @@
-//! Wing & Gong's search over one register, with Lowe's memory.
+//! Wing & Gong's linearizability search on one register, with Lowe's cache.
 
 use std::collections::HashSet;
 
-/// What is done to the register.
+/// The effect of an operation on the register.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Deed {
-    /// It must have this value.
+pub(super) enum Transition {
+    /// The register must have this value.
     Read(Option<u64>),
-    /// It takes this value.
+    /// The register is set to this value.
     Write(Option<u64>),
-    /// It has the first value and takes the second.
-    Swap(Option<u64>, Option<u64>),
-    /// It has not this value.
-    Differs(Option<u64>),
-    /// It takes the second value if it has the first: nobody knows whether it had.
-    MaySwap(Option<u64>, Option<u64>),
+    /// The register must have the first value and is set to the second.
+    Cas(Option<u64>, Option<u64>),
+    /// The register must not have this value.
+    NotEqual(Option<u64>),
+    /// The register is set to the second value if it has the first. The outcome is unknown.
+    MaybeCas(Option<u64>, Option<u64>),
 }
 
-impl Deed {
-    /// The state after it; `Err`: it cannot be done in this one.
+impl Transition {
+    /// Returns the next state, or `Err` if the transition is impossible in `state`.
     fn apply(self, state: Option<u64>) -> Result<Option<u64>, ()> {
         let (possible, after) = match self {
             Self::Read(value) => (value == state, state),
             Self::Write(value) => (true, value),
-            Self::Swap(from, to) => (from == state, to),
-            Self::Differs(value) => (value != state, state),
-            Self::MaySwap(from, to) => (true, if from == state { to } else { state }),
+            Self::Cas(from, to) => (from == state, to),
+            Self::NotEqual(value) => (value != state, state),
+            Self::MaybeCas(from, to) => (true, if from == state { to } else { state }),
         };
         if possible { Ok(after) } else { Err(()) }
     }
@@ -34,117 +34,123 @@ impl Deed {
 /// One operation on the register.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
-    pub(super) called: u64,
-    /// `None`: it never returned, so it may be left out.
-    pub(super) returned: Option<u64>,
-    pub(super) deed: Deed,
+    pub(super) invoked: u64,
+    /// The completion time. `None` means that the call never completed and may be omitted.
+    pub(super) completed: Option<u64>,
+    pub(super) transition: Transition,
 }
 
-/// What the search says.
+/// The result of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Said {
-    /// There is an order.
-    Order,
-    /// There is none; the call that could not be placed when most were.
-    None(usize),
-    /// The budget was used up.
-    TooLong,
+pub(super) enum SearchResult {
+    /// A valid order exists.
+    Linearizable,
+    /// No valid order exists. The value is the call that blocked the longest partial order.
+    NotLinearizable(usize),
+    /// The search used up its budget.
+    BudgetExceeded,
 }
 
-/// A configuration: the first word of the set that is not full, the words from there, the state.
-type Seen = (usize, Box<[u64]>, Option<u64>);
+/// The bit set of linearized calls and the register's state. The set is compressed to the index of
+/// its first word that isn't full, and the words from there on.
+type Configuration = (usize, Box<[u64]>, Option<u64>);
 
-/// The events as a ring: `2 * call` is its call, `2 * call + 1` its return, the last the anchor.
-struct Ring {
+/// The events as a circular doubly linked list. Event `2 * call` is the invocation, `2 * call + 1`
+/// is the completion, and the last one is the sentinel.
+struct EventList {
     next: Vec<usize>,
-    before: Vec<usize>,
-    anchor: usize,
+    previous: Vec<usize>,
+    sentinel: usize,
 }
 
-impl Ring {
+impl EventList {
     fn new(calls: &[Call]) -> Self {
         let mut events: Vec<(u64, bool, usize)> = Vec::with_capacity(calls.len() * 2);
-        for (at, call) in calls.iter().enumerate() {
-            events.push((call.called, false, 2 * at));
-            events.push((call.returned.unwrap_or(u64::MAX), true, 2 * at + 1));
+        for (call_index, call) in calls.iter().enumerate() {
+            events.push((call.invoked, false, 2 * call_index));
+            events.push((call.completed.unwrap_or(u64::MAX), true, 2 * call_index + 1));
         }
         events.sort_unstable();
-        let anchor = 2 * calls.len();
-        let mut ring =
-            Self { next: vec![anchor; anchor + 1], before: vec![anchor; anchor + 1], anchor };
-        let mut last = anchor;
+        let sentinel = 2 * calls.len();
+        let mut list = Self {
+            next: vec![sentinel; sentinel + 1],
+            previous: vec![sentinel; sentinel + 1],
+            sentinel,
+        };
+        let mut last = sentinel;
         for (.., event) in events {
-            ring.next[last] = event;
-            ring.before[event] = last;
+            list.next[last] = event;
+            list.previous[event] = last;
             last = event;
         }
-        ring.next[last] = anchor;
-        ring.before[anchor] = last;
-        ring
+        list.next[last] = sentinel;
+        list.previous[sentinel] = last;
+        list
     }
 
-    fn take_out(&mut self, event: usize) {
-        let (before, next) = (self.before[event], self.next[event]);
-        self.next[before] = next;
-        self.before[next] = before;
+    fn unlink(&mut self, event: usize) {
+        let (previous, next) = (self.previous[event], self.next[event]);
+        self.next[previous] = next;
+        self.previous[next] = previous;
     }
 
-    fn put_back(&mut self, event: usize) {
-        let (before, next) = (self.before[event], self.next[event]);
-        self.next[before] = event;
-        self.before[next] = event;
+    fn relink(&mut self, event: usize) {
+        let (previous, next) = (self.previous[event], self.next[event]);
+        self.next[previous] = event;
+        self.previous[next] = event;
     }
 }
 
-/// Searches an order, in at most `budget` steps.
-pub(super) fn search(calls: &[Call], budget: u64) -> Said {
-    let mut ring = Ring::new(calls);
-    let mut placed = vec![0_u64; calls.len().div_ceil(64)];
-    let mut seen: HashSet<Seen> = HashSet::new();
+/// Searches for a valid order in at most `budget` steps.
+pub(super) fn search(calls: &[Call], budget: u64) -> SearchResult {
+    let mut list = EventList::new(calls);
+    let mut linearized = vec![0_u64; calls.len().div_ceil(64)];
+    let mut visited: HashSet<Configuration> = HashSet::new();
     let mut stack: Vec<(usize, Option<u64>)> = Vec::new();
-    let mut left = calls.iter().filter(|call| call.returned.is_some()).count();
-    let (mut state, mut most, mut stuck) = (None, 0, 0);
-    let mut event = ring.next[ring.anchor];
+    let mut remaining = calls.iter().filter(|call| call.completed.is_some()).count();
+    let (mut state, mut max_depth, mut stuck) = (None, 0, 0);
+    let mut event = list.next[list.sentinel];
     let mut steps = 0;
-    while left > 0 {
+    while remaining > 0 {
         steps += 1;
         if steps > budget {
-            return Said::TooLong;
+            return SearchResult::BudgetExceeded;
         }
-        let at = event / 2;
-        if event.is_multiple_of(2) && event != ring.anchor {
-            if let Ok(new) = calls[at].deed.apply(state) {
-                placed[at / 64] |= 1 << (at % 64);
-                if seen.insert(compact(&placed, new)) {
-                    stack.push((at, state));
+        let call_index = event / 2;
+        if event.is_multiple_of(2) && event != list.sentinel {
+            if let Ok(new) = calls[call_index].transition.apply(state) {
+                linearized[call_index / 64] |= 1 << (call_index % 64);
+                if visited.insert(compact(&linearized, new)) {
+                    stack.push((call_index, state));
                     state = new;
-                    left -= usize::from(calls[at].returned.is_some());
-                    ring.take_out(event);
-                    ring.take_out(event + 1);
-                    event = ring.next[ring.anchor];
+                    remaining -= usize::from(calls[call_index].completed.is_some());
+                    list.unlink(event);
+                    list.unlink(event + 1);
+                    event = list.next[list.sentinel];
                     continue;
                 }
-                placed[at / 64] &= !(1 << (at % 64));
+                linearized[call_index / 64] &= !(1 << (call_index % 64));
             }
-            event = ring.next[event];
+            event = list.next[event];
             continue;
         }
-        if stack.len() >= most && event != ring.anchor {
-            (most, stuck) = (stack.len(), at);
+        if stack.len() >= max_depth && event != list.sentinel {
+            (max_depth, stuck) = (stack.len(), call_index);
         }
-        let Some((last, old)) = stack.pop() else { return Said::None(stuck) };
+        let Some((last, old)) = stack.pop() else { return SearchResult::NotLinearizable(stuck) };
         state = old;
-        placed[last / 64] &= !(1 << (last % 64));
-        left += usize::from(calls[last].returned.is_some());
-        ring.put_back(2 * last + 1);
-        ring.put_back(2 * last);
-        event = ring.next[2 * last];
+        linearized[last / 64] &= !(1 << (last % 64));
+        remaining += usize::from(calls[last].completed.is_some());
+        list.relink(2 * last + 1);
+        list.relink(2 * last);
+        event = list.next[2 * last];
     }
-    Said::Order
+    SearchResult::Linearizable
 }
 
-fn compact(placed: &[u64], state: Option<u64>) -> Seen {
-    let full = placed.iter().take_while(|word| **word == u64::MAX).count();
-    let used = placed.iter().rposition(|word| *word != 0).map_or(full, |last| last + 1).max(full);
-    (full, placed[full..used].into(), state)
+fn compact(linearized: &[u64], state: Option<u64>) -> Configuration {
+    let full = linearized.iter().take_while(|word| **word == u64::MAX).count();
+    let used =
+        linearized.iter().rposition(|word| *word != 0).map_or(full, |last| last + 1).max(full);
+    (full, linearized[full..used].into(), state)
 }

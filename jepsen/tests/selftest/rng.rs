@@ -1,15 +1,16 @@
-//! Random numbers from a seed, the same on every machine and with every version of everything.
+//! A seeded random number generator whose output is independent of the machine and of crate
+//! versions.
 
-/// SplitMix64.
-pub(crate) struct Dice(u64);
+/// The SplitMix64 generator.
+pub(crate) struct Rng(u64);
 
-impl Dice {
-    /// Each seed its own sequence.
+impl Rng {
+    /// Creates a generator. Each seed gives a different sequence.
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 0x5851_F42D_4C95_7F2D)
     }
 
-    /// Any number.
+    /// Returns the next number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -18,22 +19,22 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// True in `share` of a hundred cases.
-    pub(crate) fn percent(&mut self, share: u64) -> bool {
-        self.below(100) < share
+    /// Returns true with a probability of `percent` in a hundred.
+    pub(crate) fn chance(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
     }
 
-    /// One of these, if there are any.
+    /// Picks a random element, or returns `None` if the slice is empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         if from.is_empty() {
             return None;
         }
-        let at = usize::try_from(self.below(from.len() as u64)).expect("it is below a length");
-        from.get(at)
+        let index = usize::try_from(self.below(from.len() as u64)).expect("it is below a length");
+        from.get(index)
     }
 }

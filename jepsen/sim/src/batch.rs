@@ -1,4 +1,4 @@
-//! Many seeds, each in a process of its own, some at a time.
+//! Runs many seeds in parallel, each in its own process.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -11,12 +11,12 @@ use tokio::task::JoinSet;
 
 use crate::run::Outcome;
 
-/// A seed that takes longer than this, by the wall's clock, hangs.
-const HANGS: Duration = Duration::from_mins(2);
+/// A seed that takes longer than this in real time is considered hung.
+const SEED_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// What came of many seeds.
+/// The totals of many seeds.
 #[derive(Debug, Default)]
-pub(crate) struct Sum {
+pub(crate) struct Totals {
     pub(crate) seeds: u64,
     pub(crate) failed: Vec<(u64, String)>,
     pub(crate) virtual_ms: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Sum {
     pub(crate) faults: BTreeMap<String, u64>,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, seed: u64, outcome: Result<Outcome, String>) {
         self.seeds += 1;
         match outcome {
@@ -38,50 +38,50 @@ impl Sum {
                 for (fault, count) in outcome.faults {
                     *self.faults.entry(fault).or_default() += count;
                 }
-                if let Some(first) = outcome.wrong.first() {
+                if let Some(first) = outcome.violations.first() {
                     self.failed.push((seed, first.clone()));
                 }
             }
-            Err(why) => self.failed.push((seed, why)),
+            Err(reason) => self.failed.push((seed, reason)),
         }
     }
 }
 
-/// Runs the seeds, `jobs` at a time, with this planted bug active if there is one; stops at the
-/// first failure if `until_found`.
+/// Runs the seeds, `jobs` at a time, with the given planted bug active. If `until_found` is set, it
+/// stops at the first failure.
 ///
 /// # Errors
 ///
-/// If a seed cannot be run at all: nothing is known of it then.
+/// Fails if a seed's process can't be started, because its result is unknown then.
 pub(crate) async fn run(
     seeds: Range<u64>,
     jobs: usize,
     until_found: bool,
     planted: Option<&str>,
-    mut each: impl FnMut(u64, &Result<Outcome, String>),
-) -> anyhow::Result<Sum> {
-    let mut left: VecDeque<u64> = seeds.collect();
-    let (mut sum, mut running) = (Sum::default(), JoinSet::new());
+    mut on_outcome: impl FnMut(u64, &Result<Outcome, String>),
+) -> anyhow::Result<Totals> {
+    let mut pending: VecDeque<u64> = seeds.collect();
+    let (mut totals, mut running) = (Totals::default(), JoinSet::new());
     loop {
-        let stop = until_found && !sum.failed.is_empty();
+        let stop = until_found && !totals.failed.is_empty();
         while running.len() < jobs
             && !stop
-            && let Some(seed) = left.pop_front()
+            && let Some(seed) = pending.pop_front()
         {
             let planted = planted.map(str::to_owned);
-            running.spawn(async move { (seed, one(seed, planted).await) });
+            running.spawn(async move { (seed, run_seed(seed, planted).await) });
         }
         let Some(ended) = running.join_next().await else { break };
         let (seed, outcome) = ended.context("a seed's task")?;
         let outcome = outcome?;
-        each(seed, &outcome);
-        sum.add(seed, outcome);
+        on_outcome(seed, &outcome);
+        totals.add(seed, outcome);
     }
-    Ok(sum)
+    Ok(totals)
 }
 
-/// Runs one seed in a process of its own. A process that cannot be had is no verdict.
-async fn one(seed: u64, planted: Option<String>) -> anyhow::Result<Result<Outcome, String>> {
+/// Runs one seed in its own process. The outer error means that the process could not be started.
+async fn run_seed(seed: u64, planted: Option<String>) -> anyhow::Result<Result<Outcome, String>> {
     let program = std::env::current_exe().context("the program itself")?;
     let mut command = Command::new(program);
     command.args(["one", "--json", "--seed", &seed.to_string()]);
@@ -89,9 +89,9 @@ async fn one(seed: u64, planted: Option<String>) -> anyhow::Result<Result<Outcom
     if let Some(bug) = planted {
         command.env("PORTOLAN_PLANTED", bug);
     }
-    let began = portolan::time::now();
-    let Ok(output) = tokio::time::timeout(HANGS, command.output()).await else {
-        return Ok(Err(format!("hangs: no end within {HANGS:?}")));
+    let started = portolan::time::now();
+    let Ok(output) = tokio::time::timeout(SEED_TIMEOUT, command.output()).await else {
+        return Ok(Err(format!("timed out after {SEED_TIMEOUT:?}")));
     };
     let output = output.context("a process of a seed")?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -99,6 +99,11 @@ async fn one(seed: u64, planted: Option<String>) -> anyhow::Result<Result<Outcom
     Ok(parsed.ok_or_else(|| {
         let errors = String::from_utf8_lossy(&output.stderr);
         let errors: Vec<&str> = errors.lines().filter(|line| !line.is_empty()).take(4).collect();
-        format!("ended with {} after {:?}: {}", output.status, began.elapsed(), errors.join(" | "))
+        format!(
+            "ended with {} after {:?}: {}",
+            output.status,
+            started.elapsed(),
+            errors.join(" | ")
+        )
     }))
 }

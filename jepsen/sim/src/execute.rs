@@ -1,4 +1,4 @@
-//! One operation of a client on one replica, and what was learned of it.
+//! Executes one client operation on one replica and returns its outcome.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,25 +16,26 @@ use crate::server;
 
 /// How long a watch waits.
 const WATCH_WAIT: Duration = Duration::from_secs(4);
-/// A client that hears nothing for this long gives up.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// A client gives up after this long without a response.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Does one operation. A read without an answer was not done; any other may have been.
-pub(crate) async fn act(replica: &Replica, action: &Action) -> Outcome {
-    let late = || Outcome::Unknown { why: "no answer".to_owned() };
-    let outcome = match tokio::time::timeout(PATIENCE, attempt(replica, action)).await {
-        Ok(Ok(answer)) => Outcome::Done(answer),
-        Ok(Err(Unavailable::Unknown(why))) => Outcome::Unknown { why },
-        Ok(Err(other)) => Outcome::NotDone { why: other.to_string() },
-        Err(_elapsed) => late(),
+/// Executes one operation. Without a response, a read has failed and any other operation is
+/// unknown.
+pub(crate) async fn execute(replica: &Replica, action: &Action) -> Outcome {
+    let timed_out = || Outcome::Unknown { reason: "no answer".to_owned() };
+    let outcome = match tokio::time::timeout(TIMEOUT, attempt(replica, action)).await {
+        Ok(Ok(answer)) => Outcome::Ok(answer),
+        Ok(Err(Unavailable::Unknown(reason))) => Outcome::Unknown { reason },
+        Ok(Err(other)) => Outcome::Failed { reason: other.to_string() },
+        Err(_elapsed) => timed_out(),
     };
-    settled(action, outcome)
+    fail_unanswered_read(action, outcome)
 }
 
-/// A read changes nothing, so one without an answer is as one that was not done.
-pub(crate) fn settled(action: &Action, outcome: Outcome) -> Outcome {
+/// Turns a read's unknown outcome into a failure, because a read has no effect.
+pub(crate) fn fail_unanswered_read(action: &Action, outcome: Outcome) -> Outcome {
     match outcome {
-        Outcome::Unknown { why } if action.only_reads() => Outcome::NotDone { why },
+        Outcome::Unknown { reason } if action.is_read_only() => Outcome::Failed { reason },
         other => other,
     }
 }
@@ -51,12 +52,12 @@ async fn attempt(replica: &Replica, action: &Action) -> Result<Answer, Unavailab
             Ok(values(&read))
         }
         Action::Watch { key, after } => {
-            let waits = ReadOptions {
+            let blocking = ReadOptions {
                 after: Some(Index(*after)),
                 wait: Some(WATCH_WAIT),
                 ..ReadOptions::default()
             };
-            Ok(value(&replica.read(Query::Kv(key.clone()), waits).await?))
+            Ok(value(&replica.read(Query::Kv(key.clone()), blocking).await?))
         }
         Action::List { key, level } => {
             let read = replica.read(Query::Kv(key.clone()), options(*level)).await?;
@@ -64,23 +65,23 @@ async fn attempt(replica: &Replica, action: &Action) -> Result<Answer, Unavailab
             Ok(Answer::Elements { elements, revision })
         }
         Action::Append { key, element } => append(replica, key, *element).await,
-        Action::Open { ttl } => open(replica, *ttl).await,
+        Action::CreateSession { ttl } => create_session(replica, *ttl).await,
         Action::Renew { session } => {
             Ok(Answer::Alive { alive: replica.renew(session_id(session)).await?.is_some() })
         }
-        Action::Look { session } => {
+        Action::SessionInfo { session } => {
             let query = Query::Session(session_id(session));
             let read = replica.read(query, ReadOptions::default()).await?;
             let alive = matches!(&*read.answer, Stored::Sessions(found) if !found.is_empty());
             Ok(Answer::Alive { alive })
         }
-        Action::End { session } => {
+        Action::DestroySession { session } => {
             let written = replica.write(&Command::SessionDestroy(session_id(session))).await?;
             Ok(Answer::Written { revision: Some(written.index.0) })
         }
         Action::Acquire { key, session } => lock(replica, key, session).await,
         Action::Release { key, session } => unlock(replica, key, session).await,
-        other => Err(Unavailable::NotApplied(format!("no such work here: {other:?}"))),
+        other => Err(Unavailable::NotApplied(format!("unsupported action: {other:?}"))),
     }
 }
 
@@ -98,7 +99,7 @@ fn command(write: &Write) -> Command {
     Command::Kv(KvOp { key: write.key.clone(), verb })
 }
 
-/// A deletion does not say whether there was anything, so its index may be of an earlier write.
+/// Converts a write's result. A delete may change nothing, so its index may be an earlier write's.
 fn written(written: &Written, write: &Write) -> Answer {
     let index = Some(written.index.0);
     match written.reply {
@@ -109,7 +110,7 @@ fn written(written: &Written, write: &Write) -> Answer {
 
 async fn append(replica: &Replica, key: &str, element: u64) -> Result<Answer, Unavailable> {
     let read = replica.read(Query::Kv(key.to_owned()), ReadOptions::default()).await;
-    // Nothing was written yet, so whatever went wrong, it was not done.
+    // Nothing has been written yet, so any error is a definite failure.
     let read = read.map_err(|error| Unavailable::NotApplied(error.to_string()))?;
     let (mut elements, revision) = list(&read);
     elements.push(element);
@@ -123,7 +124,7 @@ async fn append(replica: &Replica, key: &str, element: u64) -> Result<Answer, Un
     })
 }
 
-async fn open(replica: &Replica, ttl: u64) -> Result<Answer, Unavailable> {
+async fn create_session(replica: &Replica, ttl: u64) -> Result<Answer, Unavailable> {
     let id = SessionId(Uuid::new_v4());
     let spec = SessionSpec {
         id,
@@ -139,7 +140,7 @@ async fn open(replica: &Replica, ttl: u64) -> Result<Answer, Unavailable> {
     };
     let written = replica.write(&Command::SessionCreate(spec)).await?;
     match written.reply {
-        Reply::Session(id) => Ok(Answer::Opened { session: id.to_string() }),
+        Reply::Session(id) => Ok(Answer::SessionCreated { session: id.to_string() }),
         other => Err(Unavailable::NotApplied(format!("{other:?}"))),
     }
 }
@@ -149,8 +150,8 @@ async fn lock(replica: &Replica, key: &str, session: &str) -> Result<Answer, Una
     let verb = KvVerb::Lock { value: Bytes::from_static(b"held"), flags: 0, session };
     let written = replica.write(&Command::Kv(KvOp { key: key.to_owned(), verb })).await?;
     match written.reply {
-        Reply::Flag(held) => Ok(Answer::Held { token: held.then_some(written.index.0) }),
-        // A session that has ended asks for nothing: that says nothing of the lock.
+        Reply::Flag(held) => Ok(Answer::Acquired { token: held.then_some(written.index.0) }),
+        // The session has ended, which says nothing about the state of the lock.
         other => Err(Unavailable::NotApplied(format!("{other:?}"))),
     }
 }
