@@ -1,6 +1,7 @@
 //! `agent`: reads the configuration with which a node is started.
 
 use super::console::Console;
+use super::hints::Cause;
 use crate::config::Config;
 use crate::node;
 
@@ -10,7 +11,10 @@ use crate::node;
 pub(super) fn load(args: &[String], console: &mut Console<'_>) -> Option<Config> {
     let loaded = Config::load_checked(args, &node::validate);
     // If standard error is closed, only the exit code reports the failure.
-    loaded.inspect_err(|error| drop(console.print_error(format_args!("==> {error}")))).ok()
+    if let Err(error) = &loaded {
+        drop(console.because(Cause::of_config(error)).print_error(format_args!("==> {error}")));
+    }
+    loaded.ok()
 }
 
 #[cfg(test)]
@@ -20,7 +24,7 @@ mod tests {
     #[test]
     fn error_for_a_wrong_configuration_is_consuls() {
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut console = Console { out: &mut out, err: &mut err };
+        let mut console = Console::new(&mut out, &mut err);
         assert!(load(&["-node=n".to_owned()], &mut console).is_none());
         assert_eq!(String::from_utf8(err).unwrap(), "==> data_dir cannot be empty\n");
     }
@@ -34,7 +38,7 @@ mod tests {
         {
             std::fs::write(&bad, text).unwrap();
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let mut console = Console { out: &mut out, err: &mut err };
+            let mut console = Console::new(&mut out, &mut err);
             let flag = format!("-config-dir={}", folder.path().display());
             assert!(load(&[flag], &mut console).is_none(), "{text}");
             let err = String::from_utf8(err).unwrap();

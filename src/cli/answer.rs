@@ -10,11 +10,16 @@ use std::fmt;
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde::de::DeserializeOwned;
 
+use super::hints::Cause;
+
 /// Maximum number of bytes that are shown of an error's text.
 pub(super) const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// How this program's answer to an unknown path begins. Consul's answer is empty.
 const NO_ENDPOINT: &str = "Invalid URL path";
+
+/// The answers of an agent that reaches no leader. Consul's API has no status of their own for them.
+const NO_LEADER: [&str; 2] = ["No cluster leader", "No known Consul servers"];
 
 /// An HTTP response with its whole body.
 #[derive(Debug)]
@@ -114,9 +119,16 @@ pub(super) struct StatusError {
 }
 
 impl StatusError {
-    fn new(status: u16, body: &[u8]) -> Self {
+    pub(super) fn new(status: u16, body: &[u8]) -> Self {
         let text = String::from_utf8_lossy(body.get(..ERROR_BYTES_MAX).unwrap_or(body));
         Self { status, text: text.into_owned() }
+    }
+
+    pub(super) fn cause(&self) -> Cause {
+        // Consul's agents put the way of the request before the reason.
+        let has_no_leader =
+            self.status == 500 && NO_LEADER.iter().any(|it| self.text.ends_with(it));
+        if has_no_leader { Cause::NoLeader } else { Cause::Refused(self.status) }
     }
 }
 
@@ -129,11 +141,6 @@ impl fmt::Display for StatusError {
 
 impl std::error::Error for StatusError {}
 
-/// The text of a [`StatusError`].
-pub(super) fn status_error(status: u16, body: &[u8]) -> String {
-    StatusError::new(status, body).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,8 +151,8 @@ mod tests {
 
     #[test]
     fn errors_contain_the_text_of_the_agent() {
-        assert_eq!(status_error(500, b""), "Unexpected response code: 500");
-        assert_eq!(status_error(400, b"no"), "Unexpected response code: 400 (no)");
+        assert_eq!(StatusError::new(500, b"").to_string(), "Unexpected response code: 500");
+        assert_eq!(StatusError::new(400, b"no").to_string(), "Unexpected response code: 400 (no)");
         let error = answer(404, None, "Query not found").expect_ok().unwrap_err().to_string();
         assert_eq!(error, "Unexpected response code: 404 (Query not found)");
     }

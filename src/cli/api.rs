@@ -10,6 +10,7 @@ use reqwest::{Client, Method, Proxy, RequestBuilder, Response, Url, redirect};
 use serde::de::DeserializeOwned;
 
 use super::answer::{Answer, foreign};
+use super::hints::Cause;
 use super::path::ApiPath;
 use crate::config::os_error_text;
 use crate::proxy::Proxies;
@@ -43,9 +44,19 @@ pub(super) struct Api {
     base: String,
     /// The Unix socket or the proxy to which the client connects, as errors name it.
     detour: Option<String>,
+    has_proxy: bool,
     token: Option<String>,
     basic: Option<String>,
     query: Vec<(&'static str, String)>,
+}
+
+/// A request that got no answer.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub(super) struct ConnectionError {
+    text: String,
+    /// `None` unless the connection was refused or had no route.
+    pub(super) cause: Option<Cause>,
 }
 
 /// The query parameters of a request.
@@ -77,7 +88,9 @@ impl Api {
         }
         let mut detour = address.strip_prefix("unix://").map(|path| format!("dial unix {path}"));
         let proxies = Proxies::from_environment();
-        if let Some(proxy) = Url::parse(&base).ok().and_then(|url| proxies.of(&url)) {
+        let proxy = Url::parse(&base).ok().and_then(|url| proxies.of(&url));
+        let has_proxy = proxy.is_some();
+        if let Some(proxy) = proxy {
             // The URL of a proxy may contain a password.
             let host = proxy.host_str().unwrap_or_default();
             let port = proxy.port_or_known_default().unwrap_or_default();
@@ -103,7 +116,7 @@ impl Api {
         }
         let client = builder.tls_danger_accept_invalid_certs(login.any_certificate).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
-        Ok(Self { client, base, detour, token, basic, query })
+        Ok(Self { client, base, detour, has_proxy, token, basic, query })
     }
 
     /// Sends a request and reads the whole answer.
@@ -156,7 +169,24 @@ impl Api {
     async fn request(&self, method: &Method, url: &str, body: Vec<u8>) -> Result<Response> {
         let request = self.client.request(method.clone(), url).body(body);
         let sent = self.authenticated(request).send().await;
-        sent.map_err(|error| anyhow!(connection_error(method, url, self.detour.as_deref(), &error)))
+        sent.map_err(|error| self.connection_error(method, url, &error).into())
+    }
+
+    fn connection_error(
+        &self,
+        method: &Method,
+        url: &str,
+        error: &reqwest::Error,
+    ) -> ConnectionError {
+        let mut sources = std::iter::successors(error.source(), |source| (*source).source());
+        let is_of_system = sources.any(|source| {
+            source.downcast_ref::<std::io::Error>().is_some_and(|io| io.raw_os_error().is_some())
+        });
+        let cause = if self.has_proxy { Cause::NoProxy } else { Cause::NoAgent };
+        ConnectionError {
+            text: connection_error(method, url, self.detour.as_deref(), error),
+            cause: (error.is_connect() && is_of_system).then_some(cause),
+        }
     }
 
     /// Sends a GET request. A status other than 200 is an error with the agent's text.

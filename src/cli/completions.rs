@@ -63,7 +63,7 @@ mod tests {
     fn run(line: &str) -> (u8, String) {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let mut console = Console { out: &mut out, err: &mut err };
+        let mut console = Console::new(&mut out, &mut err);
         let code = super::super::run::run_command_line("portolan", &words, &mut console);
         (code, String::from_utf8(out).unwrap())
     }

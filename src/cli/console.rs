@@ -4,6 +4,8 @@ use std::io::Write;
 
 use anyhow::Result;
 
+use super::hints::Cause;
+
 /// The exit code after success.
 pub(super) const DONE: u8 = 0;
 
@@ -16,9 +18,21 @@ pub(super) struct Console<'a> {
     pub(super) out: &'a mut dyn Write,
     /// Standard error.
     pub(super) err: &'a mut dyn Write,
+    /// Why the command has failed, if there is a hint for that.
+    pub(super) cause: Option<Cause>,
 }
 
-impl Console<'_> {
+impl<'a> Console<'a> {
+    pub(super) fn new(out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
+        Self { out, err, cause: None }
+    }
+
+    /// Notes why the command fails. The first cause counts.
+    pub(super) fn because(&mut self, cause: impl Into<Option<Cause>>) -> &mut Self {
+        self.cause = self.cause.or(cause.into());
+        self
+    }
+
     /// Prints a line on standard output.
     pub(super) fn print(&mut self, line: impl std::fmt::Display) -> Result<()> {
         Ok(writeln!(self.out, "{line}")?)
@@ -37,8 +51,13 @@ impl Console<'_> {
 
     /// Prints the error for a command with more or fewer arguments than it accepts.
     pub(super) fn wrong_number_of_arguments(&mut self, expected: usize, got: usize) -> Result<u8> {
-        let amount = if got > expected { "Too many" } else { "Not enough" };
-        self.fail(format_args!("{amount} arguments (expected {expected}, got {got})"))
+        let (amount, cause) = if got > expected {
+            ("Too many", Cause::TooManyArguments)
+        } else {
+            ("Not enough", Cause::TooFewArguments)
+        };
+        self.because(cause)
+            .fail(format_args!("{amount} arguments (expected {expected}, got {got})"))
     }
 
     /// Flushes both outputs. Call this function before a child process prints, to keep the lines in

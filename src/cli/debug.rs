@@ -16,6 +16,7 @@ use super::api::Api;
 use super::child::interrupted;
 use super::console::{Console, DONE};
 use super::event::agent_self;
+use super::hints::Cause;
 use super::monitor::stream;
 use super::target::Target;
 use crate::config::{format_duration, parse_duration};
@@ -57,7 +58,9 @@ pub(super) struct Debug {
 impl Debug {
     pub(super) async fn run(mut self, console: &mut Console<'_>) -> Result<u8> {
         if !self.args.is_empty() {
-            return console.fail("==> debug: Too many arguments provided, expected 0");
+            return console
+                .because(Cause::TooManyArguments)
+                .fail("==> debug: Too many arguments provided, expected 0");
         }
         // "found/" means the folder "found". The archive must be beside this folder, not inside.
         let output = self.output.take().filter(|output| !output.trim_end_matches('/').is_empty());

@@ -75,7 +75,7 @@ pub(super) fn run(line: &[&str]) -> (u8, String) {
 
 fn run_words(words: &[String]) -> (u8, String, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let mut console = Console { out: &mut out, err: &mut err };
+    let mut console = Console::new(&mut out, &mut err);
     let code = super::run::run_command_line("portolan", words, &mut console);
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (code, text(out), text(err))

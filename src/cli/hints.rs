@@ -2,12 +2,12 @@
 //!
 //! Many errors have Consul's exact text, because scripts compare it, and that text rarely names a
 //! cure. So the cure is a line of its own after the error. It is left out if the program is called as
-//! `consul`.
+//! `consul`. The hint follows from the command and the [`Cause`], never from the text of the error.
 
-use std::io::{self, Write};
+use base::config_error::{ConfigError, Mistake};
 
-/// How much of the error output is kept to choose a hint, in bytes.
-const KEPT_BYTES_MAX: usize = 4096;
+use super::answer::StatusError;
+use super::api::ConnectionError;
 
 const START: &str = "\"systemctl status portolan\" and \"journalctl -u portolan\" show why the agent \
     does not answer. On a new host, begin with \"portolan cluster create\" or \"portolan cluster join\".";
@@ -20,82 +20,95 @@ const REMOVE: &str = "To remove a host, run \"portolan leave\" on that host. If 
 const NO_MEMBER: &str = "\"portolan members\" lists the names. A node without an agent is removed with \
     PUT /v1/catalog/deregister.";
 
-/// How a command line begins, a part of its error, and the hint. The first match counts.
-const HINTS: &[(&str, &str, &str)] = &[
-    ("", "proxyconnect", "HTTP_PROXY or HTTPS_PROXY names this proxy. NO_PROXY makes exceptions."),
-    ("", "\": dial ", START),
-    ("status", "does not answer", START),
-    ("", "No cluster leader", "\"portolan status\" says what is wrong."),
-    ("", "No known Consul servers", "\"portolan status\" says what is wrong."),
-    ("status", "Too many arguments", INSTANCES),
-    ("catalog services", "Too many arguments", INSTANCES),
-    ("", "Too many arguments", "Options come before arguments. -help shows both."),
-    ("", "Not enough arguments", "-help shows the arguments of this command."),
-    ("", "invalid config key", "\"portolan config reference\" lists all keys."),
-    ("", "check' expected a map, got 'slice'", "For several checks, name each block \"checks\"."),
-    (
-        "",
-        "service' expected a map, got 'slice'",
-        "For several services, name each block \"services\".",
-    ),
-    (
-        "logs",
-        "",
-        "\"journalctl -u portolan\" shows the log, and \"portolan monitor\" its new lines.",
-    ),
-    ("remove", "", REMOVE),
-    ("rm", "", REMOVE),
-    ("node r", "", REMOVE),
-    ("cluster r", "", REMOVE),
-    ("force-leave", "No node found", NO_MEMBER),
-    ("agent", "flag provided but not defined", "\"portolan agent -help\" lists all flags."),
-    (
-        "",
-        "encrypt has invalid key",
-        "\"portolan keygen\" prints a valid key for encrypt. All hosts need the same key.",
-    ),
-    ("validate", "Must specify", FOLDER),
-    ("validate", "data_dir cannot be empty", FOLDER),
-    ("maint", "No service registered", IDS),
-    ("services deregister", "Open failed", "Arguments are files. Name a service with -id=ID."),
-    ("services register", "Open failed", "Arguments are files. Name a service with -name=NAME."),
-    ("session", "UUID", "\"portolan session list\" shows the ids of all sessions."),
-    (
-        "cluster join",
-        "the token",
-        "\"portolan cluster token\" prints the line, on any host of the cluster.",
-    ),
-];
+const STATUS: &str = "\"portolan status\" says what is wrong.";
+const SESSIONS: &str = "\"portolan session list\" shows the ids of all sessions.";
 
-/// Passes the error output of a command on, and keeps its beginning.
-pub(super) struct Errors<'a> {
-    output: &'a mut dyn Write,
-    kept: Vec<u8>,
+/// Why a command has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The agent does not answer.
+    NoAgent,
+    /// The HTTP proxy accepts no connection.
+    NoProxy,
+    /// The agent reaches no leader.
+    NoLeader,
+    /// The agent answers with this status.
+    Refused(u16),
+    /// No member has the name.
+    NoMember,
+    /// The token of a cluster can't be read.
+    InvalidToken,
+    TooManyArguments,
+    TooFewArguments,
+    Config(Mistake),
 }
 
-impl<'a> Errors<'a> {
-    pub(super) fn new(output: &'a mut dyn Write) -> Self {
-        Self { output, kept: Vec::new() }
+impl Cause {
+    /// The cause of an error, from the types in its chain.
+    pub(super) fn of(error: &anyhow::Error) -> Option<Self> {
+        error.chain().find_map(|error| {
+            let connection = error.downcast_ref::<ConnectionError>().and_then(|it| it.cause);
+            let status = error.downcast_ref::<StatusError>().map(StatusError::cause);
+            connection.or(status).or_else(|| Self::of_config(error.downcast_ref()?))
+        })
     }
 
-    /// Prints the hint for what the command `words` has written, if there is one.
-    pub(super) fn print_hint(self, words: &[String]) -> io::Result<()> {
-        let (line, error) = (words.join(" "), String::from_utf8_lossy(&self.kept));
-        let error = error.split("Usage:").next().unwrap_or_default();
-        let found =
-            HINTS.iter().find(|(begin, part, _)| line.starts_with(begin) && error.contains(part));
-        found.map_or(Ok(()), |(.., hint)| writeln!(self.output, "{hint}"))
+    pub(super) fn of_config(error: &ConfigError) -> Option<Self> {
+        error.mistake.map(Self::Config)
     }
 }
 
-impl Write for Errors<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let count = self.output.write(bytes)?;
-        self.kept.extend_from_slice(&bytes[..count.min(KEPT_BYTES_MAX - self.kept.len())]);
-        Ok(count)
-    }
+/// The hint for the command line `words`, which has failed.
+pub(super) fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static str> {
+    let words: Vec<_> = words.iter().map(String::as_str).collect();
+    let Some(cause) = cause else { return for_unknown_command(&words) };
+    Some(match (words.as_slice(), cause) {
+        (_, Cause::NoProxy) => {
+            "HTTP_PROXY or HTTPS_PROXY names this proxy. NO_PROXY makes exceptions."
+        }
+        (_, Cause::NoAgent) => START,
+        (_, Cause::NoLeader) => STATUS,
+        (_, Cause::NoMember) => NO_MEMBER,
+        (_, Cause::InvalidToken) => {
+            "\"portolan cluster token\" prints the line, on any host of the cluster."
+        }
+        (["status", ..] | ["catalog", "services", ..], Cause::TooManyArguments) => INSTANCES,
+        (_, Cause::TooManyArguments) => "Options come before arguments. -help shows both.",
+        (["validate", ..], Cause::TooFewArguments | Cause::Config(Mistake::NoDataDir)) => FOLDER,
+        (_, Cause::TooFewArguments) => "-help shows the arguments of this command.",
+        (["maint", ..], Cause::Refused(404)) => IDS,
+        (["session", "destroy" | "info" | "renew", ..], Cause::Refused(_)) => SESSIONS,
+        (["services", "deregister", ..], Cause::Config(Mistake::MissingFile)) => {
+            "Arguments are files. Name a service with -id=ID."
+        }
+        (["services", "register", ..], Cause::Config(Mistake::MissingFile)) => {
+            "Arguments are files. Name a service with -name=NAME."
+        }
+        (_, Cause::Config(mistake)) => return for_mistake(mistake),
+        (_, Cause::Refused(_)) => return None,
+    })
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
+fn for_mistake(mistake: Mistake) -> Option<&'static str> {
+    Some(match mistake {
+        Mistake::UnknownKey => "\"portolan config reference\" lists all keys.",
+        Mistake::UnknownFlag => "\"portolan agent -help\" lists all flags.",
+        Mistake::SeveralChecks => "For several checks, name each block \"checks\".",
+        Mistake::SeveralServices => "For several services, name each block \"services\".",
+        Mistake::InvalidKey => {
+            "\"portolan keygen\" prints a valid key for encrypt. All hosts need the same key."
+        }
+        _ => return None,
+    })
+}
+
+/// Commands that people know from other programs.
+fn for_unknown_command(words: &[&str]) -> Option<&'static str> {
+    match words {
+        ["logs", ..] => Some(
+            "\"journalctl -u portolan\" shows the log, and \"portolan monitor\" its new lines.",
+        ),
+        ["remove" | "rm", ..] | ["node" | "cluster", "remove" | "rm", ..] => Some(REMOVE),
+        _ => None,
     }
 }

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::api::{Api, Query};
 use super::columns::pairs;
 use super::console::{Console, DONE};
+use super::hints::Cause;
 use super::input::{decode_base64, read_input};
 use super::kv_export::{Export, Import};
 use super::path::ApiPath;
@@ -204,7 +205,7 @@ impl Put {
             [key, data] => (key, data.as_str()),
             more => {
                 let count = more.len();
-                return console.fail(format_args!(
+                return console.because(Cause::TooManyArguments).fail(format_args!(
                     "Error! Too many arguments (expected 1 or 2, got {count})"
                 ));
             }

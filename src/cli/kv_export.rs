@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::console::{Console, DONE};
+use super::hints::Cause;
 use super::input::{decode_base64, read_input};
 use super::kv::{Pair, key_path, list};
 use super::target::Servers;
@@ -73,6 +74,7 @@ impl Import {
             more => {
                 let count = more.len();
                 return console
+                    .because(Cause::TooManyArguments)
                     .fail(format_args!("Error! Too many arguments (expected 1, got {count})"));
             }
         };

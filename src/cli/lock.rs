@@ -11,6 +11,7 @@ use tokio::process::Child;
 use super::api::Api;
 use super::child::{command, failure, interrupted, start_error, stop};
 use super::console::{Console, DONE};
+use super::hints::Cause;
 use super::key_lock::{KeyLock, SESSION_TTL, join_key};
 use super::path::ApiPath;
 use super::semaphore::Semaphore;
@@ -147,7 +148,11 @@ impl Lock {
         match hold.clean_up().await {
             Ok(true) => self.trace(console, "Cleanup succeeded")?,
             Ok(false) => self.trace(console, "Cleanup aborted, lock in use")?,
-            Err(error) => return console.fail(format_args!("Lock cleanup failed: {error:#}")),
+            Err(error) => {
+                return console
+                    .because(Cause::of(&error))
+                    .fail(format_args!("Lock cleanup failed: {error:#}"));
+            }
         }
         Ok(if failed && self.child_exit_code { CHILD_FAILED } else { DONE })
     }

@@ -9,6 +9,7 @@ use super::answer::Answer;
 use super::api::Api;
 use super::console::{Console, DONE, FAILED};
 use super::flags::help_of;
+use super::hints::Cause;
 use super::path::ApiPath;
 use super::target::Target;
 use crate::model::{AGENT_CHECK, MemberStatus};
@@ -78,7 +79,7 @@ impl Join {
             match answer.and_then(Answer::expect_done) {
                 Ok(()) => joined += 1,
                 Err(error) => {
-                    console.print_error(format_args!(
+                    console.because(Cause::of(&error)).print_error(format_args!(
                         "Error joining address '{address}': {error:#}"
                     ))?;
                 }
@@ -118,14 +119,14 @@ impl ForceLeave {
         let path = ApiPath::named("agent/force-leave/", name);
         let left = api.send(Method::PUT, path, query, Vec::new()).await;
         let left = left.context("Error force leaving")?;
-        if String::from_utf8_lossy(&left.body).contains(NO_MEMBER)
-            && remove_node(&api, name).await.context("Error removing the node")?
-        {
+        let is_unknown = String::from_utf8_lossy(&left.body).contains(NO_MEMBER);
+        if is_unknown && remove_node(&api, name).await.context("Error removing the node")? {
             console.print(format_args!(
                 "{name} is no member. Removed its node from the catalog, with all its services."
             ))?;
             return Ok(DONE);
         }
+        console.because(is_unknown.then_some(Cause::NoMember));
         left.expect_done().context("Error force leaving")?;
         if is_alive {
             console.print_error(format_args!(

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail};
 use reqwest::{Method, Response};
 
-use super::answer::{ERROR_BYTES_MAX, status_error};
+use super::answer::{ERROR_BYTES_MAX, StatusError};
 use super::api::{Api, read_body};
 use super::child::interrupted;
 use super::console::{Console, DONE};
@@ -33,7 +33,7 @@ pub(super) async fn stream(api: &Api, level: &str, json: bool) -> Result<Respons
     if status == 200 {
         return Ok(response);
     }
-    bail!(status_error(status, &read_body(response, ERROR_BYTES_MAX).await?))
+    bail!(StatusError::new(status, &read_body(response, ERROR_BYTES_MAX).await?))
 }
 
 impl Monitor {

@@ -181,7 +181,7 @@ c     id-c  c:8300   false  removed
         let refused = |line: &[&str]| {
             let words: Vec<_> = line.iter().map(|&word| word.to_owned()).collect();
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let console = &mut Console { out: &mut out, err: &mut err };
+            let console = &mut Console::new(&mut out, &mut err);
             assert_eq!(run_command_line("portolan", &words, console), 1, "{line:?}");
             assert_eq!(out, b"", "{line:?}");
             String::from_utf8(err).unwrap()

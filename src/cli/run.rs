@@ -8,9 +8,10 @@ use anyhow::Result;
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
+use super::catalog::NoPair;
 use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
-use super::hints::Errors;
+use super::hints::{Cause, hint};
 use super::{
     agent, catalog, cluster, cni, completions, debug, docker, event, exec, info, keyring, kv, lock,
     maint, members, membership, monitor, network, operator, rtt, services, session, snapshot,
@@ -120,14 +121,12 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
         None => ("portolan", &[][..]),
     };
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
-    let mut console = Console { out: &mut out, err: &mut err };
+    let mut console = Console::new(&mut out, &mut err);
     if words.is_empty()
         && let Some(environment) = cni_environment()
     {
         return ExitCode::from(exit_code(cni::run(&environment, &mut console), &mut console));
     }
-    let mut errors = Errors::new(&mut err);
-    let mut console = Console { out: &mut out, err: &mut errors };
     let code = match words.split_first() {
         Some((word, rest)) if word == "agent" => {
             if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
@@ -142,8 +141,11 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
         }
         _ => run_command_line(program, words, &mut console),
     };
-    if code != DONE && program != "consul" {
-        drop(errors.print_hint(&unknown_command::meant(words))); // standard error may be closed
+    if code != DONE
+        && program != "consul"
+        && let Some(hint) = hint(&unknown_command::meant(words), console.cause)
+    {
+        drop(console.print_error(hint)); // standard error may be closed
     }
     ExitCode::from(code)
 }
@@ -212,7 +214,11 @@ impl Command {
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
-            Self::Network(network) => network.run(console).await.map_err(network::plain_error),
+            Self::Network(network) => {
+                let done = network.run(console).await;
+                console.because(done.as_ref().err().and_then(Cause::of));
+                done.map_err(network::plain_error)
+            }
             Self::Operator(operator) => operator.run(console).await,
             Self::Reload(reload) => reload.run(console).await,
             Self::Rtt(rtt) => rtt.run(console).await,
@@ -251,7 +257,7 @@ fn exit_code(done: Result<u8>, console: &mut Console<'_>) -> u8 {
             let pipe = error.downcast_ref::<std::io::Error>();
             if pipe.is_none_or(|error| error.kind() != std::io::ErrorKind::BrokenPipe) {
                 // If standard error is closed, only the exit code reports the failure.
-                drop(console.print_error(format_args!("{error:#}")));
+                drop(console.because(Cause::of(&error)).print_error(format_args!("{error:#}")));
             }
             FAILED
         }
@@ -269,7 +275,7 @@ fn parse_error(error: &clap::Error) -> String {
     let value = text(ContextKind::InvalidValue);
     // Only errors of this program's own parsers are shown. The errors of clap would not match those
     // of Consul.
-    let why = error.source().map(ToString::to_string).filter(|why| why.starts_with("Missing"));
+    let why = error.source().and_then(|why| why.downcast_ref::<NoPair>()).map(ToString::to_string);
     match flag {
         "" => error.to_string().trim_end().to_owned(),
         flag => {
@@ -312,8 +318,7 @@ mod tests {
     fn run_line(line: &str) -> (u8, String, String) {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
         let (mut out, mut err) = (Vec::new(), Vec::new());
-        let code =
-            run_command_line("consul", &words, &mut Console { out: &mut out, err: &mut err });
+        let code = run_command_line("consul", &words, &mut Console::new(&mut out, &mut err));
         (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 
-use super::answer::{ERROR_BYTES_MAX, foreign, status_error};
+use super::answer::{ERROR_BYTES_MAX, StatusError, foreign};
 use super::api::read_body;
 use super::columns::pairs;
 use super::console::{Console, DONE};
@@ -101,8 +101,7 @@ impl Save {
         let status = answer.status().as_u16();
         if status != 200 {
             let text = read_body(answer, ERROR_BYTES_MAX).await?;
-            return console
-                .fail(format_args!("Error saving snapshot: {}", status_error(status, &text)));
+            return Err(StatusError::new(status, &text)).context("Error saving snapshot");
         }
         // The file gets its name only after its content was verified.
         let unverified = PathBuf::from(format!("{file}.unverified.tmp{}", std::process::id()));
@@ -164,7 +163,7 @@ async fn upload(
     let not_imported = answer.headers().get(NOT_IMPORTED).cloned();
     let text = read_body(answer, ERROR_BYTES_MAX).await?;
     if status != 200 {
-        return console.fail(format_args!("{}: {}", texts.failed, status_error(status, &text)));
+        return Err(StatusError::new(status, &text)).context(texts.failed);
     }
     if !text.is_empty() {
         return Err(foreign(&url, status, "the answer is not empty")).context(texts.failed);
@@ -255,7 +254,7 @@ mod tests {
         let name = file.to_str().unwrap();
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let words = ["snapshot", "inspect", name].map(str::to_owned);
-        let mut console = super::Console { out: &mut out, err: &mut err };
+        let mut console = super::Console::new(&mut out, &mut err);
         assert_eq!(super::super::run::run_command_line("p", &words, &mut console), 0);
         let shown = "ID           2-5-9\nSize         5\nIndex        5\n\
                      Term         2\nVersion      1\n\n";

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::api::Api;
 use super::columns::printable;
 use super::console::{Console, DONE};
+use super::hints::Cause;
 use super::target::Target;
 use crate::model::{PROBLEM_META, split_host_port};
 
@@ -163,7 +164,10 @@ impl Status {
         let report = match Report::read(&api).await {
             Ok(report) => report,
             Err(error) => {
-                console.print_error(format_args!("{error:#}"))?;
+                let timed_out = error.is::<tokio::time::error::Elapsed>().then_some(Cause::NoAgent);
+                console
+                    .because(timed_out.or_else(|| Cause::of(&error)))
+                    .print_error(format_args!("{error:#}"))?;
                 return Ok(UNKNOWN);
             }
         };
@@ -207,9 +211,8 @@ impl Report {
     async fn read(api: &Api) -> Result<Self> {
         let stale: &[(&str, &str)] = &[("stale", "")];
         let agent = tokio::time::timeout(ANSWER_MAX, api.get_json("agent/self", &[])).await;
-        let agent = agent
-            .ok()
-            .with_context(|| format!("The agent does not answer within {ANSWER_MAX:?}"))?;
+        let agent =
+            agent.with_context(|| format!("The agent does not answer within {ANSWER_MAX:?}"))?;
         let agent: Agent = agent.context("Error asking the agent")?;
         let members = api.get_json("agent/members", &[]).await;
         let leader = api.get_json("status/leader", &[]).await;

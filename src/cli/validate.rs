@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::console::{Console, DONE};
+use super::hints::Cause;
 use crate::config::{Format, reference, validate};
 use crate::node;
 
@@ -54,11 +55,15 @@ impl Validate {
             Err(error) => return console.fail(error),
         };
         if self.args.is_empty() {
-            return console.fail("Must specify at least one config file or directory");
+            return console
+                .because(Cause::TooFewArguments)
+                .fail("Must specify at least one config file or directory");
         }
         let paths: Vec<_> = self.args.iter().map(PathBuf::from).collect();
         match validate(&paths, format, &node::validate) {
-            Err(error) => console.fail(format_args!("Config validation failed: {error}")),
+            Err(error) => console
+                .because(Cause::of_config(&error))
+                .fail(format_args!("Config validation failed: {error}")),
             Ok(_) if self.quiet => Ok(DONE),
             Ok(config) => {
                 for warning in config.warnings {

@@ -37,7 +37,7 @@ impl<T: Record + Clone> Collection<T> {
         let (mut watcher, hold) = (self.watch(), self.hold(name, value, lease.id()));
         loop {
             watcher.next().await;
-            let holder = watcher.records().get(name).and_then(|held| held.lease());
+            let holder = watcher.entries.get(name).and_then(|held| held.session);
             if holder.is_some_and(|holder| holder != lease.id()) {
                 continue;
             }
@@ -48,9 +48,7 @@ impl<T: Record + Clone> Collection<T> {
             }
             lease.renew().await?;
             // The other leader may be gone before the watcher has seen it.
-            if !watcher.is_unreadable(name) {
-                watcher = self.watch();
-            }
+            watcher = self.watch();
         }
     }
 }
@@ -72,7 +70,7 @@ impl<T: Record + Clone> Leadership<T> {
         let mut watcher = self.collection.watch();
         loop {
             watcher.next().await;
-            if watcher.records().get(&self.name).is_none_or(|held| held.version() != self.fence) {
+            if watcher.entries.get(&self.name).is_none_or(|held| held.modify != self.fence) {
                 return;
             }
         }

@@ -4,8 +4,9 @@
 //! same in a collection of any size. The store answers with all records if it can't tell: after a restore,
 //! or when it has removed tombstones that the watcher has not seen. So do servers of an earlier version.
 //! The watcher compares such a list with what it has, and its caller gets only the differences then too.
+//! A checksum in each answer shows whether the copy is right. If it is not, the watcher lists again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 pub struct Watcher<T> {
     collection: Collection<T>,
     records: BTreeMap<String, Stored<T>>,
-    unreadable: BTreeSet<String>,
+    /// All keys by name, also those whose records this version can't read.
+    pub(super) entries: BTreeMap<String, Arc<KvEntry>>,
+    /// The wrapping sum of the versions in `entries`.
+    checksum: u64,
     /// The index up to which `records` has all changes; 0 if the next read must list all records.
     since: Index,
     /// When the pause after an error ends.
@@ -47,7 +51,8 @@ impl<T: Record + Clone> Collection<T> {
         Watcher {
             collection: self.clone(),
             records: BTreeMap::new(),
-            unreadable: BTreeSet::new(),
+            entries: BTreeMap::new(),
+            checksum: 0,
             since: Index(0),
             retry_at: None,
         }
@@ -56,8 +61,8 @@ impl<T: Record + Clone> Collection<T> {
 
 impl<T: Record + Clone> Watcher<T> {
     /// Waits for changes, and returns them. Changes of one transaction come together, and a record that
-    /// has changed twice may come once. The first list returns also if it is empty, and so does the first
-    /// one after an error. While the store can't be reached, this keeps trying.
+    /// has changed twice may come once. The result is empty if a new list has no differences, or if only
+    /// unreadable records have changed. While the store can't be reached, this keeps trying.
     ///
     /// Cancel safe: no change is lost if the future is dropped.
     pub async fn next(&mut self) -> Vec<Change<T>> {
@@ -66,10 +71,9 @@ impl<T: Record + Clone> Watcher<T> {
                 sleep_until(at).await;
                 self.retry_at = None;
             }
-            let is_first = self.since == Index(0);
             match self.read().await {
-                Ok(changes) if changes.is_empty() && !is_first => {}
-                Ok(changes) => return changes,
+                Ok(Some(changes)) => return changes,
+                Ok(None) => {}
                 Err(error) => {
                     let kind = self.collection.prefix.trim_start_matches('\0');
                     tracing::debug!(kind, %error, "cannot follow records; trying again");
@@ -90,10 +94,11 @@ impl<T: Record + Clone> Watcher<T> {
     /// Whether the store has this record in a form that this version can't read. Such a record does not
     /// count as gone: [`Self::records`] has its last readable form, if there was one.
     pub fn is_unreadable(&self, name: &str) -> bool {
-        self.unreadable.contains(name)
+        self.entries.get(name) != self.records.get(name).map(|known| &known.entry)
     }
 
-    async fn read(&mut self) -> Result<Vec<Change<T>>, Unavailable> {
+    /// `None` if there is nothing to report.
+    async fn read(&mut self) -> Result<Option<Vec<Change<T>>>, Unavailable> {
         let (client, prefix, since) =
             (&self.collection.client, self.collection.key(""), self.since);
         let query = if client.supports(Feature::KvChanges) {
@@ -103,44 +108,55 @@ impl<T: Record + Clone> Watcher<T> {
         };
         let options = ReadOptions { after: Some(since), ..ReadOptions::default() };
         let read = client.read(query, options).await?;
-        let changes = match &*read.answer {
-            Answer::Kv(all) => self.apply(all, None),
-            Answer::KvChanges { written, deleted } => self.apply(written, deleted.as_deref()),
+        let (written, deleted, checksum) = match &*read.answer {
+            Answer::Kv(all) => (all, None, None),
+            Answer::KvChanges { written, deleted, checksum } => {
+                (written, deleted.as_deref(), Some(*checksum))
+            }
             other => return Err(unexpected(other)),
         };
-        self.since = read.index.max(Index(1));
-        Ok(changes)
+        let differences = self.differences(written, deleted);
+        let version = |entry: Option<&Arc<KvEntry>>| entry.map_or(0, |entry| entry.modify.0);
+        let own = differences.iter().fold(self.checksum, |sum, (name, entry)| {
+            sum.wrapping_sub(version(self.entries.get(name))).wrapping_add(version(*entry))
+        });
+        if deleted.is_some() && checksum != Some(own) {
+            self.since = Index(0);
+            return Ok(None);
+        }
+        (self.since, self.checksum) = (read.index.max(Index(1)), own);
+        let has_news = since == Index(0) || !differences.is_empty();
+        let changes = differences.into_iter().filter_map(|(name, entry)| self.apply(name, entry));
+        Ok(has_news.then_some(changes.collect()))
     }
 
-    /// Without a list of `deleted` keys, `written` has all keys.
-    fn apply(&mut self, written: &[Arc<KvEntry>], deleted: Option<&[Arc<str>]>) -> Vec<Change<T>> {
+    /// The keys that differ from `entries`, by name; `None` for one that is gone. Without a list of
+    /// `deleted` keys, `written` has all keys.
+    fn differences<'a>(
+        &self,
+        written: &'a [Arc<KvEntry>],
+        deleted: Option<&[Arc<str>]>,
+    ) -> BTreeMap<String, Option<&'a Arc<KvEntry>>> {
         let name = |key: &str| self.collection.name(key).to_owned();
-        let mut gone: BTreeSet<String> = match deleted {
-            Some(keys) => keys.iter().map(|key| name(key)).collect(),
-            None => self.records.keys().chain(&self.unreadable).cloned().collect(),
+        let mut all: BTreeMap<_, _> = match deleted {
+            Some(keys) => keys.iter().map(|key| (name(key), None)).collect(),
+            None => self.entries.keys().map(|name| (name.clone(), None)).collect(),
         };
-        let mut changes = Vec::new();
-        for entry in written {
-            let name = name(&entry.key);
-            gone.remove(&name);
-            self.unreadable.remove(&name);
-            if self.records.get(&name).is_some_and(|known| known.entry == *entry) {
-                continue;
-            }
-            let Some(stored) = Stored::<T>::decode_or_warn(entry) else {
-                self.unreadable.insert(name);
-                continue;
-            };
-            let after = Some(stored.value.clone());
-            let before = self.records.insert(name.clone(), stored).map(|known| known.value);
-            changes.push(Change { name, before, after });
-        }
-        for name in gone {
-            self.unreadable.remove(&name);
-            if let Some(known) = self.records.remove(&name) {
-                changes.push(Change { name, before: Some(known.value), after: None });
-            }
-        }
-        changes
+        all.extend(written.iter().map(|entry| (name(&entry.key), Some(entry))));
+        all.retain(|name, entry| self.entries.get(name) != *entry);
+        all
+    }
+
+    fn apply(&mut self, name: String, entry: Option<&Arc<KvEntry>>) -> Option<Change<T>> {
+        let Some(entry) = entry else {
+            self.entries.remove(&name);
+            let before = Some(self.records.remove(&name)?.value);
+            return Some(Change { name, before, after: None });
+        };
+        self.entries.insert(name.clone(), Arc::clone(entry));
+        let stored = Stored::<T>::decode_or_warn(entry)?;
+        let after = Some(stored.value.clone());
+        let before = self.records.insert(name.clone(), stored).map(|known| known.value);
+        Some(Change { name, before, after })
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base::config_error::Mistake;
 use base::environment::host_name;
 use uuid::Uuid;
 
@@ -56,7 +57,7 @@ pub(super) fn build(
     let ports = read_ports(&layer)?;
     let data_dir = layer.path("data_dir");
     if data_dir.is_none() && !dev {
-        return Err(ConfigError::new("data_dir cannot be empty"));
+        return Err(ConfigError::new("data_dir cannot be empty").of(Mistake::NoDataDir));
     }
     let retry_join = read_join_addresses(&layer, "retry_join", &mut warnings)?;
     let start_join = read_join_addresses(&layer, "start_join", &mut warnings)?;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use base::config_error::Mistake;
+
 use super::layer::{ConfigError, Layer, parse_bool};
 use super::load::Format;
 use super::options::{Kind, find_flag};
@@ -67,10 +69,11 @@ impl Flags {
             _ => {
                 let setting = find_flag(name).ok_or_else(|| {
                     ConfigError::new(format!("flag provided but not defined: -{name}"))
+                        .of(Mistake::UnknownFlag)
                 })?;
                 self.values
                     .set_text(setting, &value)
-                    .map_err(|ConfigError(why)| ConfigError::new(format!("flag -{name}: {why}")))?;
+                    .map_err(|why| ConfigError::new(format!("flag -{name}: {why}")))?;
             }
         }
         Ok(())

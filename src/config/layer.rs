@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use base::config_error::ConfigError;
+use base::config_error::Mistake;
 use serde_json::{Map, Value, json};
 
 use super::definitions::{self, Definition};
@@ -61,7 +62,10 @@ impl Layer {
         }
         let unknown: Vec<_> =
             unknown.iter().map(|key| format!("invalid config key {key}")).collect();
-        if unknown.is_empty() { Ok(layer) } else { Err(ConfigError::new(unknown.join(", "))) }
+        if unknown.is_empty() {
+            return Ok(layer);
+        }
+        Err(ConfigError::new(unknown.join(", ")).of(Mistake::UnknownKey))
     }
 
     fn read_section(
@@ -363,7 +367,12 @@ pub(super) fn as_single<'a>(key: &str, value: &'a Value) -> Result<&'a Value, Co
 }
 
 pub(super) fn not_a_map(key: &str, value: &Value) -> ConfigError {
-    ConfigError::new(format!("'{key}' expected a map, got '{}'", go_type_name(value)))
+    let mistake = match key.rsplit('.').next().filter(|_| value.is_array()) {
+        Some("service") => Some(Mistake::SeveralServices),
+        Some("check") => Some(Mistake::SeveralChecks),
+        _ => None,
+    };
+    ConfigError::new(format!("'{key}' expected a map, got '{}'", go_type_name(value))).of(mistake)
 }
 
 /// The name that Go gives to the type of a value. Consul's errors contain this name.

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use base::config_error::Mistake;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::build::build;
@@ -138,7 +140,10 @@ pub fn validate(
 
 fn checked(built: Result<Config, ConfigError>, rules: Rules<'_>) -> Result<Config, ConfigError> {
     let config = built?;
-    rules(&config).map_err(ConfigError)?;
+    let is_invalid = |key: &String| BASE64_STANDARD.decode(key).is_err();
+    let mistake =
+        config.encrypt.key.as_ref().is_some_and(is_invalid).then_some(Mistake::InvalidKey);
+    rules(&config).map_err(|message| ConfigError { message, mistake })?;
     Ok(config)
 }
 
@@ -169,8 +174,8 @@ impl Files {
         };
         match self.0.iter().rfind(|(_, layer)| self.0.len() > 1 && has_error(layer)) {
             // The error of a definition has its file already.
-            Some((file, _)) if !error.0.contains(&*file.to_string_lossy()) => {
-                ConfigError(format!("{error} (in {})", file.display()))
+            Some((file, _)) if !error.message.contains(&*file.to_string_lossy()) => {
+                ConfigError { message: format!("{error} (in {})", file.display()), ..error }
             }
             _ => error,
         }
@@ -267,7 +272,8 @@ pub(super) fn parse(
     if root.is_null() {
         return Ok(Layer::default());
     }
-    let layer = Layer::read(&root).map_err(|ConfigError(why)| parse_failed(name, &why))?;
+    let layer =
+        Layer::read(&root).map_err(|why| parse_failed(name, &why.message).of(why.mistake))?;
     warnings.extend(unregistered_parts(name, &root));
     Ok(layer.with_file(name))
 }
@@ -279,6 +285,7 @@ fn parse_failed(name: &str, why: &str) -> ConfigError {
 fn open_failed(path: &Path, why: &str) -> ConfigError {
     let path = path.display();
     ConfigError::new(format!("config: Open failed on {path}. open {path}: {why}"))
+        .of(Mistake::MissingFile)
 }
 
 /// The text of an error of the system as Go prints it: in lower case and without its number.
@@ -306,7 +313,7 @@ mod tests {
         for text in ["log_level = \"x\"", "bind_addr = \"x\"", "verify_incoming = true"] {
             std::fs::write(&bad, text).unwrap();
             let error = load(&["-config-dir", folder.path().to_str().unwrap()]).unwrap_err();
-            assert!(error.0.ends_with(&format!(" (in {})", bad.display())), "{error}");
+            assert!(error.message.ends_with(&format!(" (in {})", bad.display())), "{error}");
         }
     }
 

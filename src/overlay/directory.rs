@@ -91,6 +91,7 @@ impl Directory {
     }
 
     /// `hosts` returns the members whose version knows no options of networks.
+    #[must_use]
     pub fn with_outdated(self, hosts: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
         Self { outdated: Arc::new(hosts), ..self }
     }
@@ -141,6 +142,10 @@ impl Directory {
     }
 
     /// The same, with options.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::create`], or if the options are invalid.
     pub async fn create_with(
         &self,
         new: &NewNetwork,

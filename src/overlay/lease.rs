@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::lifecycle::Shutdown;
 use base::telemetry::LastProblem;
-use client::{Lease, LeaseError, LeaseOptions, Raw};
+use client::{Lease, LeaseError, LeaseOptions, Raw, Stored};
 use tokio::time::{interval, sleep};
 use uuid::Uuid;
 
@@ -24,6 +24,8 @@ const TTL: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of operations in a transaction.
 const OPERATIONS_MAX: usize = 128;
+
+const RESTORED: &str = "the store was restored from a backup";
 
 /// Describes a lease of `host`.
 pub(super) fn lease_options<'a>(purpose: &'a str, host: &'a str) -> LeaseOptions<'a> {
@@ -63,13 +65,14 @@ impl Overlay {
             changed.await;
         }
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
+        // First, so that a restore during the next steps is noticed.
+        let mut revision = self.revision().await?;
         self.confirm_blocks().await?;
         let options = lease_options("networks of containers", self.host());
         let lease = Lease::resume(self.directory().client(), self.state().lease, options).await;
         let lease = lease.map_err(|error| error.to_string())?;
         self.note(|state| state.lease = Some(lease.id()));
         let mut published = self.published(&lease).await.map_err(|error| text(&error))?;
-        let mut revision = self.revision().await?;
         let mut ticks = interval(lease.renew_interval());
         let (mut removed, mut idle) = (Vec::new(), IdleBlocks::default());
         loop {
@@ -81,8 +84,13 @@ impl Overlay {
             }
             let wanted = self.records(&state, mtu);
             if published != wanted {
-                let written = self.write(&lease, &plan::publish(&published, &wanted)).await;
-                revision = Some(written.map_err(|error| text(&error))?);
+                let steps = plan::publish(&published, &wanted);
+                let written = self.write(&lease, &steps, revision.as_ref()).await;
+                let written = written.map_err(|error| text(&error))?;
+                revision = self.revision().await?;
+                if revision.as_ref().is_none_or(|stored| stored.value != written) {
+                    return Err(RESTORED.to_owned());
+                }
                 published = wanted;
             }
             tokio::select! {
@@ -96,7 +104,7 @@ impl Overlay {
                     }
                     self.give_back_idle(&mut idle).await?;
                     if self.revision().await? != revision {
-                        return Err("the store was restored from a backup".to_owned());
+                        return Err(RESTORED.to_owned());
                     }
                 }
             }
@@ -132,9 +140,9 @@ impl Overlay {
     }
 
     /// A random value that changes with each write of this host.
-    async fn revision(&self) -> Result<Option<Raw>, String> {
+    async fn revision(&self) -> Result<Option<Stored<Raw>>, String> {
         let found = self.directory().revisions().get(self.host()).await;
-        Ok(found.map_err(|error| error.to_string())?.map(|stored| stored.value))
+        found.map_err(|error| error.to_string())
     }
 
     /// Everything that this host publishes.
@@ -158,18 +166,25 @@ impl Overlay {
         records
     }
 
-    /// Carries out the steps, and returns the new revision.
-    async fn write(&self, lease: &Lease, steps: &[Step<'_>]) -> directory::Result<Raw> {
+    /// Carries out the steps, and returns the new revision. The store refuses them unless it still has the
+    /// `last` one: a write must not hide a restore.
+    async fn write(
+        &self,
+        lease: &Lease,
+        steps: &[Step<'_>],
+        last: Option<&Stored<Raw>>,
+    ) -> directory::Result<Raw> {
         let (directory, revision) = (self.directory(), Raw(Uuid::new_v4().to_string().into()));
         let all = directory.collection::<Raw>("");
         let operations = steps.iter().map(|step| match step {
             Step::Remove(name) => all.remove(name),
             Step::Hold(name, value) => all.hold(name, value, lease.id()),
         });
-        let last = directory.revisions().set(self.host(), &revision);
-        let operations: Vec<_> = operations.chain([last]).collect();
-        for part in operations.chunks(OPERATIONS_MAX) {
-            if !directory.transact(part.to_vec()).await? {
+        let is_unchanged = directory.revisions().expect(self.host(), last);
+        let new = directory.revisions().set(self.host(), &revision);
+        let operations: Vec<_> = operations.chain([new]).collect();
+        for part in operations.chunks(OPERATIONS_MAX - 1) {
+            if !directory.transact([std::slice::from_ref(&is_unchanged), part].concat()).await? {
                 return Err(refused("the store refuses this host's records"));
             }
         }

@@ -165,8 +165,7 @@ impl NetworkRecord {
 
     /// Replaces the options.
     pub fn set_options(&mut self, options: &NetworkOptions) {
-        let options = serde_json::to_value(options).expect("options can be written as JSON");
-        self.later.insert(FIELD.to_owned(), options);
+        self.later.insert(FIELD.to_owned(), serde_json::json!(options));
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) enum ArchiveError {
     /// The list of checksums lacks a file.
     #[error("failed to read snapshot file: hash check failed for {0:?}")]
     NoSum(&'static str),
-    /// `meta.json` is invalid, or describes another state.
+    /// `meta.json` or the list of checksums is invalid, or describes another state.
     #[error("{0}")]
     Meta(String),
     /// The checksum of a file is wrong.
@@ -154,22 +154,21 @@ fn extract(
 
 /// Checks that both files are listed with their checksums, and that every listed file exists.
 fn compare(files: &BTreeMap<&'static str, File>, sums: &str) -> Result<(), ArchiveError> {
-    let listed: BTreeMap<_, _> = sums
-        .lines()
-        .filter_map(|line| line.split_once(' '))
-        .map(|(sum, name)| (name.trim(), sum))
-        .collect();
-    let mut needed = [SUMS, META, STATE].into_iter().chain(listed.keys().copied());
-    if let Some(name) = needed.find(|name| !files.contains_key(name)) {
-        return Err(ArchiveError::Missing(name.to_owned()));
+    let missing = |name: &str| ArchiveError::Missing(name.to_owned());
+    if let Some(name) = [SUMS, META, STATE].into_iter().find(|name| !files.contains_key(name)) {
+        return Err(missing(name));
     }
-    for (name, file) in files.iter().filter(|(name, _)| **name != SUMS) {
-        let sum = listed.get(name).ok_or(ArchiveError::NoSum(name))?;
+    let mut unlisted = vec![META, STATE];
+    for line in sums.lines() {
+        let invalid = || ArchiveError::Meta("failed to read hashes".to_owned());
+        let (sum, name) = line.split_once(' ').ok_or_else(invalid)?;
+        let (name, file) = files.get_key_value(name.trim()).ok_or_else(|| missing(name.trim()))?;
         if !sum.eq_ignore_ascii_case(&file.sum) {
             return Err(ArchiveError::Sum(name));
         }
+        unlisted.retain(|other| other != name);
     }
-    Ok(())
+    unlisted.first().map_or(Ok(()), |name| Err(ArchiveError::NoSum(name)))
 }
 
 /// The decompressed stream. It keeps its first error in Go's words, to tell it from those of the tar file.

@@ -100,6 +100,20 @@ fn peers() -> Peers {
 }
 
 #[test]
+fn every_line_of_the_checksums_counts() {
+    let good = format!("{0}  {META}\n{0}  {STATE}\n", sum(b"", || {}));
+    for (first, expected) in [
+        ("junk", ArchiveError::Meta("failed to read hashes".to_owned())),
+        ("00  state.bin", ArchiveError::Sum(STATE)),
+        ("00  other", ArchiveError::Missing("other".to_owned())),
+    ] {
+        let sums = format!("{first}\n{good}");
+        let archive = archive_of(&[(META, b""), (STATE, b""), (SUMS, sums.as_bytes())]);
+        assert_eq!(unpack(&archive), Err(expected));
+    }
+}
+
+#[test]
 fn a_packed_backup_is_unpacked_unchanged() {
     for whole in [backup(), Backup::default()] {
         assert_eq!(unpack(&pack(&whole, &peers(), || {})), Ok((whole, LeftOut::default())));

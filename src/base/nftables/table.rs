@@ -87,6 +87,10 @@ struct Written {
 impl TableWriter {
     /// Replaces the table in the kernel if it differs from `table`. Returns whether another program had
     /// changed it. If nothing has changed, this costs one short request.
+    ///
+    /// # Errors
+    ///
+    /// That of the kernel.
     pub fn keep(&mut self, table: &Table) -> io::Result<bool> {
         let outcome = self.compare_and_replace(table);
         if outcome.is_err() {
@@ -152,6 +156,10 @@ impl TableWriter {
 }
 
 /// Removes a table from the network namespace of this thread, if it exists.
+///
+/// # Errors
+///
+/// That of the kernel.
 pub fn remove_table(name: &CStr) -> io::Result<()> {
     let mut socket = NetlinkSocket::new();
     let mut request = Request::new().op_gettable_do(&header());

@@ -21,6 +21,10 @@ pub fn header() -> Nfgenmsg {
 }
 
 /// Sends the requests that `fill` adds as one transaction.
+///
+/// # Errors
+///
+/// That of the kernel. Nothing has changed then.
 pub fn commit(
     socket: &mut NetlinkSocket,
     fill: impl FnOnce(&mut Chained<'static>),
@@ -33,6 +37,10 @@ pub fn commit(
 
 /// Like [`commit`], on a new socket that can be passed to another process. The library doesn't give its
 /// own sockets away.
+///
+/// # Errors
+///
+/// As for [`commit`].
 pub fn commit_on_new_socket(fill: impl FnOnce(&mut Chained<'static>)) -> io::Result<Socket> {
     let socket = Socket::new(NETLINK.into(), Type::RAW, Some(NETFILTER.into()))?;
     socket.set_nonblocking(true)?;

@@ -251,7 +251,10 @@ fn timestamp() -> String {
 /// The module that logged an event, without the name of the crate.
 fn module(event: &Event<'_>) -> &'static str {
     let target = event.metadata().target();
-    target.split_once("::").map_or(target, |(_, place)| place)
+    // These two crates are each one module of the library.
+    let is_module = |rest: &&str| rest.starts_with("overlay") || rest.starts_with("client");
+    let module = target.strip_prefix("portolan_").filter(is_module);
+    module.unwrap_or_else(|| target.split_once("::").map_or(target, |(_, place)| place))
 }
 
 fn text_line(event: &Event<'_>) -> String {

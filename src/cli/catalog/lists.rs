@@ -215,9 +215,13 @@ impl Services {
     }
 }
 
-/// Checks that metadata has the form `key=value`. The error is Consul's.
-fn parse_pair(text: &str) -> Result<String, String> {
-    let wrong = || format!("Missing \"=\" value in argument: {text}");
+/// Metadata that does not have the form `key=value`. The text is Consul's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Missing \"=\" value in argument: {0}")]
+pub(in crate::cli) struct NoPair(String);
+
+fn parse_pair(text: &str) -> Result<String, NoPair> {
+    let wrong = || NoPair(text.to_owned());
     text.contains('=').then(|| text.to_owned()).ok_or_else(wrong)
 }
 

@@ -14,6 +14,7 @@ use super::servers::{ANSWER_MAX, PAUSE, SERVERS, release, take_lock, wait_until_
 use super::token::ClusterToken;
 use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE};
+use crate::cli::hints::Cause;
 use crate::cli::target::Target;
 use crate::cli::validate::random_key;
 use crate::config::{
@@ -154,12 +155,16 @@ impl Join {
             return console.fail("Exactly one token is needed: portolan cluster join TOKEN");
         };
         let token = match token.as_str() {
-            "-" => ClusterToken::from_input().context("Error reading the token")?,
+            "-" => ClusterToken::from_input()
+                .inspect_err(|_| {
+                    console.because(Cause::InvalidToken);
+                })
+                .context("Error reading the token")?,
             token => token.parse(),
         };
         let token = match token {
             Ok(token) => token,
-            Err(why) => return console.fail(why),
+            Err(why) => return console.because(Cause::InvalidToken).fail(why),
         };
         // A host may try again if it did not reach the cluster, also through another member.
         let earlier = self.place.is_server_with(&token)?;
@@ -185,7 +190,7 @@ impl Join {
         }
         let was_server = earlier == Some(true);
         let role = if was_server { Role::Server } else { Role::Agent };
-        let mut membership = Membership { token, bind, role };
+        let membership = Membership { token, bind, role };
         self.place.write(&membership)?;
         if self.place.no_start {
             return self.place.print_start(console, &membership.token);
@@ -204,7 +209,18 @@ impl Join {
                 .print(format_args!("This host is a server of the cluster again, at {bind}."))?;
             return Ok(DONE);
         }
-        let lock = if self.agent_only { None } else { take_lock(&api).await? };
+        self.take_role(&api, membership, console).await
+    }
+
+    /// Makes this host, which is a member, a server if the cluster needs one.
+    async fn take_role(
+        &self,
+        api: &Api,
+        mut membership: Membership,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let bind = membership.bind;
+        let lock = if self.agent_only { None } else { take_lock(api).await? };
         if let Some(session) = lock {
             membership.role = Role::Server;
             self.place.write(&membership)?;

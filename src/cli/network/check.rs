@@ -140,7 +140,7 @@ mod tests {
         let mut report: Report = serde_json::from_str(REPORT).unwrap();
         let print = |report: &Report| {
             let (mut out, mut err) = (Vec::new(), Vec::new());
-            let code = report.print(&mut Console { out: &mut out, err: &mut err }).unwrap();
+            let code = report.print(&mut Console::new(&mut out, &mut err)).unwrap();
             (code, String::from_utf8(out).unwrap())
         };
         let wanted = "\

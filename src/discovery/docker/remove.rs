@@ -20,6 +20,7 @@ use crate::agent::engine_error;
 /// The network through which the Engine connects the containers of our networks to the outside. It
 /// creates this network whenever it needs it.
 const GATEWAY_NETWORK: &str = "docker_gwbridge";
+const DEFAULT_NETWORK: &str = "bridge";
 
 /// What was done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub enum Removal {
     Moved {
         /// The container's name.
         container: String,
-        /// The network's name.
+        /// The name of the bridge. It is `bridge` if the network could not be replaced.
         network: String,
     },
 }
@@ -115,26 +116,39 @@ async fn replace(
         let disconnected = disconnect(engine, &container, &name).await;
         outcome = outcome.and(disconnected.map(|its| drop(aliases.insert(container, its))));
     }
-    if let Err(error) = engine.remove_network(&network.id.unwrap_or_default()).await {
-        return outcome.and(Err(error));
-    }
-    report(Removal::Removed(name.clone()));
-    if aliases.is_empty() {
-        return outcome;
-    }
     // With the labels, Compose still knows the network as its own.
-    let Network { internal, labels, .. } = network;
-    let bridge =
-        NetworkCreateRequest { name: name.clone(), internal, labels, ..Default::default() };
-    let id = engine.create_network(bridge).await?.id;
+    let Network { id, internal, labels, .. } = network;
+    let replaced = async {
+        engine.remove_network(&id.unwrap_or_default()).await?;
+        report(Removal::Removed(name.clone()));
+        if !aliases.is_empty() {
+            let name = name.clone();
+            engine
+                .create_network(NetworkCreateRequest {
+                    name,
+                    internal,
+                    labels,
+                    ..Default::default()
+                })
+                .await?;
+        }
+        Ok(())
+    };
+    let replaced = replaced.await;
     for (container, aliases) in aliases {
+        // The default bridge keeps ports published. It has no aliases, and leads to the outside.
+        let (network, aliases) = match replaced {
+            Ok(()) => (name.as_str(), aliases),
+            Err(_) if internal == Some(true) => continue,
+            Err(_) => (DEFAULT_NETWORK, None),
+        };
         let endpoint_config = Some(EndpointSettings { aliases, ..EndpointSettings::default() });
         let request = NetworkConnectRequest { container: container.clone(), endpoint_config };
-        let connected = engine.connect_network(&id, request).await;
-        let moved = Removal::Moved { container, network: name.clone() };
+        let connected = engine.connect_network(network, request).await;
+        let moved = Removal::Moved { container, network: network.to_owned() };
         outcome = outcome.and(connected.map(|()| report(moved)));
     }
-    outcome
+    replaced.and(outcome)
 }
 
 /// Returns the aliases that the container had in the network.

@@ -87,6 +87,10 @@ impl Inner {
         after: Index,
         wait: Option<Duration>,
     ) -> Result<Evaluation, Unavailable> {
+        // A watcher that is ahead of the store has followed another history, and needs all keys now.
+        if matches!(query, Query::KvChanges { .. }) && after > self.view.index().max(Index(1)) {
+            return Ok(self.view.query(&query));
+        }
         let wait = match wait {
             Some(wait) if !wait.is_zero() => wait.min(self.options.wait_max),
             _ => self.options.wait_default,

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::model::{
-    Answer, Backup, Command, Index, Member, Node, Query, RESERVED_PREFIX, ReadOptions,
-    Registration, VERSION_TAG,
+    Answer, Backup, Command, Consistency, Feature, Index, Member, Node, Query, RESERVED_PREFIX,
+    ReadOptions, Registration, Unavailable, VERSION_TAG,
 };
 use client::{
-    Change, Client, Collection, Lease, LeaseError, LeaseOptions, Operation, Outcome, Raw,
-    StoreError, Watcher,
+    Backend, Change, Client, Collection, Lease, LeaseError, LeaseOptions, Operation, Outcome, Raw,
+    Request, Response, StoreError, Watcher,
 };
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::Replica;
 use super::tests::{Alone, LIMIT};
 
 /// For how long a test watches that nothing happens.
@@ -184,9 +186,72 @@ async fn the_answer_to_a_watcher_has_only_what_has_changed() {
         [(since, (1, Some(1))), (Index(0), (19, None)), (Index(9999), (19, None))]
     {
         let answer = it.read(Query::KvChanges { prefix: prefix.clone(), since }).await;
-        let Answer::KvChanges { written, deleted } = answer else { panic!("{answer:?}") };
+        let Answer::KvChanges { written, deleted, .. } = answer else { panic!("{answer:?}") };
         assert_eq!((written.len(), deleted.map(|keys| keys.len())), expected, "{since:?}");
     }
+    it.server.end().await;
+}
+
+/// Sends each request to the server that is current, as after the data folder was replaced.
+struct Switch(Arc<Mutex<Replica>>);
+
+impl Backend for Switch {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+        let replica = self.0.lock().clone();
+        Box::pin(async move { replica.answer(request).await })
+    }
+
+    fn changed_now(&self, _: &Query, _: Consistency) -> Option<Index> {
+        None
+    }
+
+    fn last_contact(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn leader_changed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn supports(&self, _: Feature) -> bool {
+        true
+    }
+}
+
+#[tokio::test]
+async fn a_watcher_notices_another_history_whose_index_is_lower_or_higher() {
+    let (long, short) = (Fixture::start(2).await, Fixture::start(2).await);
+    let current = Arc::new(Mutex::new(long.server.replica.clone()));
+    let client = Client::local(Switch(Arc::clone(&current)));
+    let mut watcher = Collection::new(&client, "counter/").watch();
+    long.set("a", 1).await;
+    for count in 1..=20 {
+        long.set("b", count).await;
+    }
+    short.set("c", 1).await;
+    assert_eq!(next(&mut watcher).await, ["a - 1", "b - 20"]);
+    *current.lock() = short.server.replica.clone();
+    assert_eq!(next(&mut watcher).await, ["a 1 -", "b 20 -", "c - 1"]);
+    *current.lock() = long.server.replica.clone();
+    assert_eq!(next(&mut watcher).await, ["a - 1", "b - 20", "c 1 -"]);
+    tokio::join!(long.server.end(), short.server.end());
+}
+
+#[tokio::test]
+async fn a_leader_of_a_later_version_counts_as_one() {
+    let it = Fixture::start(2).await;
+    let (one, later, value) = (it.lease().await, it.lease().await, Counter::default());
+    let first = it.counters.lead("leader", &value, &one).await.unwrap();
+    let mut lost = Box::pin(first.lost());
+    assert!(timeout(MOMENT, &mut lost).await.is_err());
+    let raw = Collection::new(&it.client, "counter/");
+    let take_over = [raw.remove("leader"), raw.hold("leader", &Raw("later".into()), later.id())];
+    assert!(it.client.transact(take_over).await.unwrap().is_applied());
+    timeout(LIMIT, lost).await.unwrap();
+    let mut waiting = Box::pin(it.counters.lead("leader", &value, &one));
+    assert!(timeout(MOMENT, &mut waiting).await.is_err());
+    later.end().await.unwrap();
+    assert!(timeout(LIMIT, waiting).await.unwrap().unwrap().fence() > first.fence());
     it.server.end().await;
 }
 

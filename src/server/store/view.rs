@@ -304,12 +304,15 @@ fn entries_below(tables: &Tables, prefix: &str) -> Evaluation {
 fn changes_below(tables: &Tables, prefix: &str, since: Index) -> Evaluation {
     let (index, last) = (tables.counters.index, &tables.counters.last);
     let is_known = since > Index(0) && (last.reaped.max(last.restored)..=index).contains(&since);
-    let written = tables.kv.under(prefix).filter(|entry| !is_known || entry.modify > since);
+    let mut checksum = 0_u64;
+    let all =
+        tables.kv.under(prefix).inspect(|entry| checksum = checksum.wrapping_add(entry.modify.0));
+    let written = all.filter(|entry| !is_known || entry.modify > since);
     let written: Vec<_> = written.map(Arc::clone).collect();
     let deleted = is_known.then(|| tables.kv.deleted_under(prefix, since));
     let is_same = written.is_empty() && deleted.as_ref().is_some_and(Vec::is_empty);
     let changed = if is_same { since } else { index };
-    Evaluation::new(Answer::KvChanges { written, deleted }, index).changed_at(changed)
+    Evaluation::new(Answer::KvChanges { written, deleted, checksum }, index).changed_at(changed)
 }
 
 fn names_below(tables: &Tables, prefix: &str, separator: &str) -> Evaluation {
