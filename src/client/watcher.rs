@@ -26,7 +26,7 @@ pub struct Watcher<T> {
     records: BTreeMap<String, Stored<T>>,
     /// All keys by name, also those whose records this version can't read.
     pub(super) entries: BTreeMap<String, Arc<KvEntry>>,
-    /// The wrapping sum of the versions in `entries`.
+    /// The checksum of `entries`.
     checksum: u64,
     /// The index up to which `records` has all changes; 0 if the next read must list all records.
     since: Index,
@@ -116,9 +116,9 @@ impl<T: Record + Clone> Watcher<T> {
             other => return Err(unexpected(other)),
         };
         let differences = self.differences(written, deleted);
-        let version = |entry: Option<&Arc<KvEntry>>| entry.map_or(0, |entry| entry.modify.0);
+        let part = |entry: Option<&Arc<KvEntry>>| entry.map_or(0, |entry| entry.checksum());
         let own = differences.iter().fold(self.checksum, |sum, (name, entry)| {
-            sum.wrapping_sub(version(self.entries.get(name))).wrapping_add(version(*entry))
+            sum.wrapping_sub(part(self.entries.get(name))).wrapping_add(part(*entry))
         });
         if deleted.is_some() && checksum != Some(own) {
             self.since = Index(0);

@@ -56,7 +56,7 @@ pub enum Answer {
         /// The keys that were deleted. `None` if the store can't tell, as after a restore: `written`
         /// has all keys then.
         deleted: Option<Vec<Arc<str>>>,
-        /// The wrapping sum of the `modify` indexes of all keys with the prefix. A caller whose copy has
+        /// The wrapping sum of [`KvEntry::checksum`] over all keys with the prefix. A caller whose copy has
         /// another sum has followed another history, as before the data folder was replaced by an older one.
         checksum: u64,
     },

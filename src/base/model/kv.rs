@@ -31,3 +31,12 @@ pub struct KvEntry {
     /// The index of the command that last changed it.
     pub modify: Index,
 }
+
+impl KvEntry {
+    /// This entry's part of the checksum in [`Answer::KvChanges`](super::Answer::KvChanges): FNV-1a of
+    /// its key, its version and the length of its value. Agents and servers must compute the same.
+    pub fn checksum(&self) -> u64 {
+        let parts = self.key.bytes().map(u64::from).chain([self.modify.0, self.value.len() as u64]);
+        parts.fold(0xcbf2_9ce4_8422_2325, |sum, part| (sum ^ part).wrapping_mul(0x0100_0000_01b3))
+    }
+}

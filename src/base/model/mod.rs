@@ -29,7 +29,7 @@ mod topic;
 mod txn;
 mod version;
 
-pub use backup::Backup;
+pub use self::{backup::Backup, kv::KvEntry, kv::RESERVED_PREFIX};
 pub use catalog::{
     CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
     PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
@@ -40,7 +40,6 @@ pub use command::{
 pub use coordinate::{Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate};
 #[expect(deprecated, reason = "it is a part of a release")]
 pub use go_regex::go_regex;
-pub use kv::{KvEntry, RESERVED_PREFIX};
 pub use member::{
     AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
     SERVER_SERVICE, Server, host_port, split_host_port,

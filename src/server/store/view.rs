@@ -306,7 +306,7 @@ fn changes_below(tables: &Tables, prefix: &str, since: Index) -> Evaluation {
     let is_known = since > Index(0) && (last.reaped.max(last.restored)..=index).contains(&since);
     let mut checksum = 0_u64;
     let all =
-        tables.kv.under(prefix).inspect(|entry| checksum = checksum.wrapping_add(entry.modify.0));
+        tables.kv.under(prefix).inspect(|entry| checksum = checksum.wrapping_add(entry.checksum()));
     let written = all.filter(|entry| !is_known || entry.modify > since);
     let written: Vec<_> = written.map(Arc::clone).collect();
     let deleted = is_known.then(|| tables.kv.deleted_under(prefix, since));
