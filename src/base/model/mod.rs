@@ -29,7 +29,9 @@ mod topic;
 mod txn;
 mod version;
 
-pub use self::{backup::Backup, kv::KvEntry, kv::RESERVED_PREFIX};
+pub use answer::{Answer, Read};
+pub use autopilot::{Autopilot, ServerHealth};
+pub use backup::Backup;
 pub use catalog::{
     CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
     PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
@@ -38,8 +40,12 @@ pub use command::{
     COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,
 };
 pub use coordinate::{Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate};
+pub use event::Event;
+pub use go_regex::compile_go_regex;
 #[expect(deprecated, reason = "it is a part of a release")]
 pub use go_regex::go_regex;
+pub use ids::{ClusterTime, Index, SessionId};
+pub use kv::{KvEntry, RESERVED_PREFIX};
 pub use member::{
     AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
     SERVER_SERVICE, Server, host_port, split_host_port,
@@ -52,11 +58,7 @@ pub use prepared::{
 pub use query::{Consistency, Query, ReadOptions};
 pub use reply::{Refusal, Reply, Unavailable, Written};
 pub use session::{Behavior, Session, SessionSpec};
+pub use template::{InvalidTemplate, Template};
+pub use topic::Topic;
 pub use txn::{RecordKey, RecordVerb, TxnError, TxnOp, TxnResult};
 pub use version::{Feature, SERVER_VERSION, VERSION_TAG};
-
-pub use self::{answer::Answer, answer::Read, autopilot::Autopilot, autopilot::ServerHealth};
-pub use self::{
-    event::Event, go_regex::compile_go_regex, ids::ClusterTime, ids::Index, ids::SessionId,
-};
-pub use self::{template::InvalidTemplate, template::Template, topic::Topic};
