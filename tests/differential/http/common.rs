@@ -112,9 +112,7 @@ fn known_differences(
         {
             &[&OTHER_DATACENTER]
         }
-        ("PUT", "/v1/snapshot") if query.is_empty() && ["", "{\"Bogus\":1}"].contains(&body) => {
-            &[&ARCHIVE_ERROR_TEXT]
-        }
+        ("PUT", "/v1/snapshot") if query.is_empty() && body.is_empty() => &[&ARCHIVE_ERROR_TEXT],
         _ => &[],
     }
 }

@@ -13,7 +13,7 @@ const REFUSED: &[Request] = &[
     put("/v1/snapshot?dc=nowhere", "x"),
     put("/v1/snapshot", "").differs(&[&ARCHIVE_ERROR_TEXT]),
     put("/v1/snapshot", "nope"),
-    other("PUT", "/v1/snapshot", Payload::Fill(1000)).differs(&[&ARCHIVE_ERROR_TEXT]),
+    other("PUT", "/v1/snapshot", Payload::Fill(1000)),
     post("/v1/snapshot", ""),
     other("DELETE", "/v1/snapshot", Payload::Text("")),
     get("/v1/snapshot?stale&consistent").differs(&[&STRICT]),
