@@ -22,7 +22,7 @@ pub enum Mistake {
     SeveralServices,
     /// `check` has a list.
     SeveralChecks,
-    /// `encrypt` is not base64.
+    /// `encrypt` is not a key in base64.
     InvalidKey,
     /// No file sets `data_dir`.
     NoDataDir,

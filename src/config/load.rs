@@ -140,7 +140,9 @@ pub fn validate(
 
 fn checked(built: Result<Config, ConfigError>, rules: Rules<'_>) -> Result<Config, ConfigError> {
     let config = built?;
-    let is_invalid = |key: &String| BASE64_STANDARD.decode(key).is_err();
+    let is_invalid = |key: &String| {
+        BASE64_STANDARD.decode(key).map_or(true, |key| ![16, 24, 32].contains(&key.len()))
+    };
     let mistake =
         config.encrypt.key.as_ref().is_some_and(is_invalid).then_some(Mistake::InvalidKey);
     rules(&config).map_err(|message| ConfigError { message, mistake })?;

@@ -126,7 +126,7 @@ impl CheckReport {
                      with \"portolan force-leave {host}\"."
                 )
             } else {
-                format!("The agent on {host} is overloaded, or has to be updated: see its log.")
+                format!("{host} has just failed, or its agent is overloaded or too old: see its log.")
             };
             Problem { problem: format!("{host} does not answer."), cure }
         });
