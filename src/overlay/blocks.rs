@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use base::model::{Answer, Query, ReadOptions};
-use client::{Collection, Operation, Raw, Stored};
+use client::{Collection, Operation, Raw, StoreError, Stored};
+use futures::future::try_join_all;
 use ipnet::Ipv4Net;
 
 use super::directory::{ATTEMPTS_MAX, Directory, Result};
@@ -85,6 +86,22 @@ impl Directory {
         let entries = blocks.list().await?.into_iter();
         let entries = entries.filter_map(|(name, owner)| Some((name.parse().ok()?, owner)));
         Ok(Owners { entries: entries.collect(), blocks, host })
+    }
+
+    /// The same for only these blocks, at a cost that does not depend on the size of the network.
+    pub(super) async fn owners_of<'a>(
+        &self,
+        network: u32,
+        host: &'a str,
+        wanted: &[Ipv4Net],
+    ) -> Result<Owners<'a>> {
+        let blocks = self.blocks(network);
+        let records = &blocks;
+        let read = |block: Ipv4Net| async move {
+            Ok::<_, StoreError>(records.get(&block.to_string()).await?.map(|owner| (block, owner)))
+        };
+        let entries = try_join_all(wanted.iter().copied().map(read)).await?;
+        Ok(Owners { entries: entries.into_iter().flatten().collect(), blocks, host })
     }
 
     /// Makes a host the owner of one more block of a network. `known` are the blocks that it knows to

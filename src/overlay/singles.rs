@@ -70,8 +70,10 @@ impl Directory {
         address: Ipv4Addr,
     ) -> Result<Ipv4Net> {
         let (layout, mut asked) = (Layout::of(network), BTreeSet::new());
+        let concerned: Vec<_> =
+            layout.block_of(address).into_iter().chain([address.into()]).collect();
         for _ in 0..ATTEMPTS_MAX {
-            let owners = self.owners(network.number, host).await?;
+            let owners = self.owners_of(network.number, host, &concerned).await?;
             let claim = Claim { owners: &owners, layout: &layout, host };
             let block = claim.deciding(address);
             if let Some(holder) = claim.holder(address)
