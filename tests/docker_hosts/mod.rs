@@ -6,3 +6,4 @@
 mod attach;
 mod guards;
 mod harness;
+mod restore;

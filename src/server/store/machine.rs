@@ -105,7 +105,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`Fault`] if a payload is no envelope, if its command is of a later version, or if an earlier batch could not be written.
+    /// [`Fault`] if a payload is no envelope, if its command is of a later version, or if an earlier
+    /// batch could not be written.
     pub fn apply(&mut self, payloads: &[Bytes], position: Bytes) -> Result<Applied, Fault> {
         failpoint!("store.apply.before", Fault::new);
         let envelopes = payloads.iter().map(read).collect::<Result<Vec<_>, Fault>>()?;
