@@ -48,9 +48,11 @@ impl Overlay {
             self.admit();
             let until_changed = async {
                 tokio::pin!(changed);
-                self.compare_filter(&mut last_problem).await;
+                let mut is_kept = self.compare_filter(&mut last_problem).await;
                 while timeout(COMPARE_INTERVAL, &mut changed).await.is_err() {
-                    self.compare_filter(&mut last_problem).await;
+                    if !(is_kept && self.inner.kernel.is_filter_untouched()) {
+                        is_kept = self.compare_filter(&mut last_problem).await;
+                    }
                 }
             };
             // Dropping a comparison is safe: the kernel gets all of a table or nothing.
@@ -61,8 +63,12 @@ impl Overlay {
         }
     }
 
-    async fn compare_filter(&self, last_problem: &mut LastProblem) {
-        let Err(error) = self.inner.kernel.keep_filter().await else { return last_problem.clear() };
+    /// Returns whether the kernel has the filter afterwards.
+    async fn compare_filter(&self, last_problem: &mut LastProblem) -> bool {
+        let Err(error) = self.inner.kernel.keep_filter().await else {
+            last_problem.clear();
+            return true;
+        };
         if last_problem.is_new(&error.kind().to_string()) {
             tracing::error!(
                 %error,
@@ -70,5 +76,6 @@ impl Overlay {
                  packets into the networks of containers"
             );
         }
+        false
     }
 }

@@ -99,6 +99,19 @@ impl TableWriter {
         outcome
     }
 
+    /// Whether no program has changed any table since the last comparison of [`Self::keep`]. This uses the
+    /// socket that is open already, so the thread may be in any network namespace. It does not block.
+    pub fn is_untouched(&mut self) -> bool {
+        let Some(last) = self.written.as_ref().and_then(|written| written.generation) else {
+            return false;
+        };
+        let now = self.generation();
+        if now.is_err() {
+            *self = Self::default();
+        }
+        now.is_ok_and(|now| now == last)
+    }
+
     fn compare_and_replace(&mut self, table: &Table) -> io::Result<bool> {
         let mut requests = Chained::new(0);
         table.replace(&mut requests);

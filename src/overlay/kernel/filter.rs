@@ -87,6 +87,12 @@ impl Kernel {
     pub(crate) async fn keep_filter(&self) -> io::Result<()> {
         self.0.keep_filter().await
     }
+
+    /// Whether the kernel surely has what the last call of [`Self::keep_filter`] has left there. The cost
+    /// does not depend on the number of hosts.
+    pub(crate) fn is_filter_untouched(&self) -> bool {
+        self.0.filter.writer.try_lock().is_some_and(|mut writer| writer.is_untouched())
+    }
 }
 
 impl Shared {

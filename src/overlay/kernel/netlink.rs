@@ -1,7 +1,7 @@
 //! Requests to the kernel about links, addresses, neighbours and routes.
 
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use base::netns::Namespace;
 use futures::StreamExt as _;
@@ -61,6 +61,12 @@ impl Change {
 pub(super) struct Netlink {
     handle: ConnectionHandle<RouteNetlinkMessage>,
     connection: Connection<RouteNetlinkMessage>,
+}
+
+impl fmt::Debug for Netlink {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Netlink").finish_non_exhaustive()
+    }
 }
 
 impl Netlink {

@@ -122,13 +122,8 @@ impl Kernel {
     pub(crate) async fn change_hosts(&self, changes: &[HostChange]) -> bool {
         let mut repaired = self.0.repaired.lock().await;
         for change in changes {
-            let changed = async {
-                let last = repaired.remove(&change.network)?;
-                let namespace = self.0.namespaces.open(change.network).ok()??;
-                let mut netlink = Netlink::open(&namespace).await.ok()?;
-                last.change_host(&mut netlink, change, self.0.address).await
-            };
-            let Some(now) = changed.await else { return false };
+            let Some(last) = repaired.remove(&change.network) else { return false };
+            let Some(now) = last.change_host(change, self.0.address).await else { return false };
             repaired.insert(change.network, now);
         }
         true
@@ -214,23 +209,14 @@ impl Shared {
         match last {
             Some(last) if last.is(wanted) => return Ok((Changes::default(), last)),
             Some(last) if last.differs_only_in_hosts(wanted) => {
-                match self.change_hosts(wanted, last).await {
+                match last.change_hosts(wanted, self.address).await {
                     Ok(done) => return Ok(done),
                     Err(error) => tracing::debug!(%error, "a network differs from its last repair"),
                 }
             }
-            _ => {}
+            other => drop(other),
         }
         self.put_right(wanted, None).await
-    }
-
-    async fn change_hosts(
-        &self,
-        wanted: &Network,
-        last: Repaired,
-    ) -> io::Result<(Changes, Repaired)> {
-        let namespace = self.namespaces.open(wanted.number)?.ok_or(io::ErrorKind::NotFound)?;
-        last.change_hosts(&mut Netlink::open(&namespace).await?, wanted, self.address).await
     }
 
     async fn put_right(

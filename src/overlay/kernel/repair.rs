@@ -38,6 +38,9 @@ pub(super) struct Repaired {
     entries: Entries,
     /// Whether `entries` has changes of hosts that `network` lacks.
     is_amended: bool,
+    /// It stays open for changes of other hosts, because opening it costs more than such a change. It
+    /// keeps the namespace alive, so this value must be dropped before the network is removed.
+    netlink: Netlink,
 }
 
 impl Repair<'_> {
@@ -55,7 +58,8 @@ impl Repair<'_> {
         let present = Entries::dump(&mut self.netlink, entries.tunnel()).await?;
         let is_complete = self.connecting.is_none();
         self.changes += entries.apply(&mut self.netlink, &present, is_complete).await?;
-        Ok((self.changes, Repaired { network, links, entries, is_amended: false }))
+        let netlink = self.netlink;
+        Ok((self.changes, Repaired { network, links, entries, is_amended: false, netlink }))
     }
 
     /// Returns the interfaces as they are afterwards.
@@ -114,23 +118,18 @@ impl Repaired {
 
     /// Changes the entries for other hosts without reading the kernel. `address` is that of this host.
     pub(super) async fn change_hosts(
-        self,
-        netlink: &mut Netlink,
+        mut self,
         wanted: &Network,
         address: Ipv4Addr,
     ) -> io::Result<(Changes, Self)> {
         let entries = wanted_entries(wanted, address, &self.links)?;
-        let changes = entries.apply(netlink, &self.entries, true).await?;
-        Ok((
-            changes,
-            Self { network: wanted.clone(), links: self.links, entries, is_amended: false },
-        ))
+        let changes = entries.apply(&mut self.netlink, &self.entries, true).await?;
+        Ok((changes, Self { network: wanted.clone(), entries, is_amended: false, ..self }))
     }
 
     /// Changes the entries for one host, without looking at the others. `None` if that is not enough.
     pub(super) async fn change_host(
         mut self,
-        netlink: &mut Netlink,
         change: &HostChange,
         address: Ipv4Addr,
     ) -> Option<Self> {
@@ -143,7 +142,7 @@ impl Repaired {
         if !self.entries.replace_host(&old, &new) {
             return None;
         }
-        new.apply(netlink, &old, true).await.ok()?;
+        new.apply(&mut self.netlink, &old, true).await.ok()?;
         Some(Self { is_amended: true, ..self })
     }
 }

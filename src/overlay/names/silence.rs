@@ -161,7 +161,11 @@ impl Overlay {
 /// nothing against it.
 async fn answers(at: SocketAddr) -> bool {
     match timeout(PROBE_INTERVAL, TcpStream::connect(at)).await {
-        Ok(Ok(_)) => true,
+        Ok(Ok(stream)) => {
+            // A reset ends the connection with one packet, and neither kernel has to remember it.
+            drop(stream.set_zero_linger());
+            true
+        }
         Ok(Err(error)) => {
             !matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
         }
