@@ -119,6 +119,9 @@ async fn run_scenario(
     }
     nemesis.inject_faults().await?;
     nemesis.heal_all().await?;
+    // A message that has stalled still blocks its connection: up to 100 times the latency and the jitter.
+    let longest_stall = if plan.stalls > 0 { plan.latency * 300 } else { Duration::ZERO };
+    let healthy_at = portolan::time::now() + longest_stall;
     check::wait_until_available(shared, Duration::from_secs(20)).await?;
     nemesis.wait_for_operators().await?;
     // The clients continue for a moment, so that the healed cluster gets some load too.
@@ -129,6 +132,9 @@ async fn run_scenario(
     }
     check::wait_until_converged(shared, Duration::from_secs(20)).await?;
     check::final_reads(shared).await;
+    if portolan::time::now() < healthy_at {
+        tokio::time::sleep_until(healthy_at).await;
+    }
     elections::check(world, shared).await?;
     match world.witness.broken().first() {
         Some(first) => Err(first.clone()),
