@@ -9,8 +9,8 @@ extern crate support;
 pub use base::fuzz;
 pub use base::{codec, lifecycle, limits, model, netns, proxy, seal, telemetry, time};
 pub use discovery::{agent, container_dns, dns, docker};
-pub use overlay;
 pub use server::{replica, store, watch};
+pub use {access, overlay};
 
 /// The crate `client`, with the connections to servers that this program uses.
 pub mod client {

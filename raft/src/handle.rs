@@ -45,6 +45,25 @@ pub trait Inbound: Send + Sync + 'static {
     /// The future is polled on the runtime of the Raft node. Run slow work on another runtime,
     /// because slow work would delay heartbeats on this runtime.
     fn agent(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes>;
+
+    /// Decides about a new connection. `credentials` are those of [`crate::Encryption::identify`], and
+    /// `as_node` says whether the peer wants to take part in consensus. With `None`, this value answers
+    /// the connection's requests.
+    ///
+    /// # Errors
+    ///
+    /// The reason for a refusal, which the peer receives.
+    fn admit(&self, _credentials: &[u8], _as_node: bool) -> Result<Option<Admitted>, String> {
+        Ok(None)
+    }
+}
+
+/// The terms of a connection that [`Inbound::admit`] has accepted.
+pub struct Admitted {
+    /// Answers the requests of this connection.
+    pub inbound: Arc<dyn Inbound>,
+    /// The connection is closed when this future returns.
+    pub revoked: BoxFuture<'static, ()>,
 }
 
 /// A running node. Cheap to clone. It runs until [`Raft::stop`].
@@ -234,6 +253,12 @@ impl Raft {
     /// other.
     pub fn redirect(&self, node: NodeId, address: Option<String>) {
         self.inner.peers.redirect(node, address);
+    }
+
+    /// Sends further requests to other nodes over new connections, for example because this node has new
+    /// credentials. Requests that are under way finish on the old ones.
+    pub fn reconnect(&self) {
+        self.inner.peers.reconnect();
     }
 
     /// Returns a receiver that has the current status and is notified of each change. The status

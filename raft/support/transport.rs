@@ -5,7 +5,9 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -22,6 +24,12 @@ pub trait Encryption: Debug + Send + Sync + 'static {
 
     /// Sets up the encryption of a connection that this node accepted.
     fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Halves>>;
+
+    /// Like [`Encryption::accept`], and also returns the credentials that the peer has proved in the
+    /// handshake. Only the application reads them.
+    fn identify(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<(Halves, Bytes)>> {
+        self.accept(stream).map_ok(|halves| (halves, Bytes::new())).boxed()
+    }
 }
 
 /// The two directions of a connection that is ready for use.

@@ -51,6 +51,29 @@ impl Environment {
     }
 }
 
+/// Which cluster the command line works on, from environment variables.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ContextEnvironment {
+    /// `PORTOLAN_HOST`: an address, as for `portolan context add`.
+    pub host: Option<String>,
+    /// `PORTOLAN_CONTEXT`: the name of a context.
+    pub context: Option<String>,
+    /// The folder of the user's settings: `XDG_CONFIG_HOME`, or `.config` in `HOME`.
+    pub config_home: Option<std::path::PathBuf>,
+}
+
+/// Reads the variables that choose a cluster.
+pub fn context_environment() -> ContextEnvironment {
+    let filled = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let in_home = || Some(std::path::Path::new(&filled("HOME")?).join(".config"));
+    ContextEnvironment {
+        host: filled("PORTOLAN_HOST"),
+        context: filled("PORTOLAN_CONTEXT"),
+        config_home: filled("XDG_CONFIG_HOME").map(Into::into).or_else(in_home),
+    }
+}
+
 /// What a container runtime tells this program if it starts it as a plugin of CNI. An empty text is a
 /// variable that is not set.
 ///

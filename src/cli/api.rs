@@ -1,6 +1,7 @@
 //! A client of an agent's HTTP API. Its errors are those of Consul's command line.
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -12,6 +13,7 @@ use serde::de::DeserializeOwned;
 use super::answer::{Answer, foreign};
 use super::hints::Cause;
 use super::path::ApiPath;
+use super::remote::Tunnel;
 use crate::config::os_error_text;
 use crate::proxy::Proxies;
 
@@ -45,6 +47,7 @@ pub(super) struct Api {
     /// The Unix socket or the proxy to which the client connects, as errors name it.
     detour: Option<String>,
     has_proxy: bool,
+    tunnel: Option<Arc<Tunnel>>,
     token: Option<String>,
     basic: Option<String>,
     query: Vec<(&'static str, String)>,
@@ -72,9 +75,11 @@ impl Api {
         let mut builder = base::http_client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(redirect::Policy::none());
-        let base = match address.strip_prefix("unix://") {
+        let tunnel = address.strip_prefix("ssh://").map(Tunnel::open).transpose()?.map(Arc::new);
+        let socket = address.strip_prefix("unix://").map(std::path::PathBuf::from);
+        let base = match socket.or_else(|| tunnel.as_deref().map(Tunnel::socket)) {
             Some(path) => {
-                builder = builder.unix_socket(std::path::PathBuf::from(path));
+                builder = builder.unix_socket(path);
                 "http://localhost".to_owned()
             }
             None if address.starts_with("http://") || address.starts_with("https://") => {
@@ -116,7 +121,7 @@ impl Api {
         }
         let client = builder.tls_danger_accept_invalid_certs(login.any_certificate).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
-        Ok(Self { client, base, detour, has_proxy, token, basic, query })
+        Ok(Self { client, base, detour, has_proxy, tunnel, token, basic, query })
     }
 
     /// Sends a request and reads the whole answer.
@@ -178,6 +183,9 @@ impl Api {
         url: &str,
         error: &reqwest::Error,
     ) -> ConnectionError {
+        if let Some(tunnel) = &self.tunnel {
+            return ConnectionError { text: tunnel.failure(), cause: None };
+        }
         let mut sources = std::iter::successors(error.source(), |source| (*source).source());
         let is_of_system = sources.any(|source| {
             source.downcast_ref::<std::io::Error>().is_some_and(|io| io.raw_os_error().is_some())

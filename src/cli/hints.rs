@@ -16,7 +16,7 @@ const IDS: &str = "This needs the id of a service of this host. \"portolan docke
 const INSTANCES: &str =
     "\"portolan catalog instances NAME\" shows the hosts and the health of a service.";
 const REMOVE: &str = "To remove a host, run \"portolan leave\" on that host. If it is dead, run \"portolan \
-    force-leave NAME\" on another one.";
+    force-leave NAME\" on another one. In a secure cluster, \"portolan node rm NAME\" also takes its rights.";
 const NO_MEMBER: &str = "\"portolan members\" lists the names. A node without an agent is removed with \
     PUT /v1/catalog/deregister.";
 
@@ -67,10 +67,11 @@ pub(super) fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static st
             "HTTP_PROXY or HTTPS_PROXY names this proxy. NO_PROXY makes exceptions."
         }
         (_, Cause::NoAgent) => START,
+        (["node", "rm", ..], Cause::Refused(409)) => REMOVE,
         (_, Cause::NoLeader) => STATUS,
         (_, Cause::NoMember) => NO_MEMBER,
         (_, Cause::InvalidToken) => {
-            "\"portolan cluster token\" prints the line, on any host of the cluster."
+            "\"portolan cluster token\" prints the line, on a server of the cluster."
         }
         (["status", ..] | ["catalog", "services", ..], Cause::TooManyArguments) => INSTANCES,
         (_, Cause::TooManyArguments) => "Options come before arguments. -help shows both.",
@@ -108,7 +109,7 @@ fn for_unknown_command(words: &[&str]) -> Option<&'static str> {
         ["logs", ..] => Some(
             "\"journalctl -u portolan\" shows the log, and \"portolan monitor\" its new lines.",
         ),
-        ["remove" | "rm", ..] | ["node" | "cluster", "remove" | "rm", ..] => Some(REMOVE),
+        ["remove" | "rm", ..] | ["cluster", "remove" | "rm", ..] => Some(REMOVE),
         _ => None,
     }
 }

@@ -13,9 +13,9 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
-    agent, catalog, cluster, cni, completions, debug, docker, event, exec, info, keyring, kv, lock,
-    maint, members, membership, monitor, network, operator, rtt, services, session, snapshot,
-    status, unknown_command, unsupported, validate, version, watch,
+    agent, catalog, cluster, cni, completions, debug, docker, event, exec, hosts, info, keyring,
+    kv, lock, maint, members, membership, monitor, network, operator, remote, rtt, services,
+    session, snapshot, status, unknown_command, unsupported, validate, version, watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -44,7 +44,15 @@ enum Command {
     /// Describes the options of the agent.
     #[command(subcommand)]
     Config(validate::Configs),
+    /// Names the clusters that commands work on, from a laptop or in CI.
+    ///
+    /// With ssh://USER@SERVER, commands use the admin socket of that server. The user must be root or
+    /// in the group portolan there. PORTOLAN_HOST names an address and PORTOLAN_CONTEXT a context for
+    /// one command.
+    #[command(subcommand)]
+    Context(remote::Context),
     Debug(debug::Debug),
+    DialStdio(remote::DialStdio),
     /// Shows how the containers of this host become services.
     ///
     /// Each published port of a container is a service. Variables or labels of the container describe
@@ -75,11 +83,17 @@ enum Command {
     /// Creates, shows and removes the networks that containers on all hosts share.
     #[command(subcommand)]
     Network(network::Network),
+    /// Lists, approves, promotes, demotes and removes the hosts of the cluster.
+    ///
+    /// These commands need the admin socket of a server: run them there with sudo, or with a context.
+    #[command(subcommand)]
+    Node(hosts::Node),
     /// Shows and changes the servers of the cluster, and recovers a lost quorum.
     #[command(subcommand)]
     Operator(operator::Operator),
     Reload(membership::Reload),
     Rtt(rtt::Rtt),
+    Secure(hosts::Secure),
     /// Registers services with the local agent, and deregisters them.
     ///
     /// "catalog instances" lists all services with their hosts, ports and health.
@@ -127,6 +141,7 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     {
         return ExitCode::from(exit_code(cni::run(&environment, &mut console), &mut console));
     }
+    cluster::hide_token(words);
     let code = match words.split_first() {
         Some((word, rest)) if word == "agent" => {
             if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
@@ -195,10 +210,12 @@ impl Command {
         match self {
             Self::Agent(Agent { .. }) => console.fail("agent must be the first argument"),
             Self::Catalog(catalog) => catalog.run(console).await,
-            Self::Cluster(cluster) => cluster.run(console).await,
+            Self::Cluster(cluster) => plainly(cluster.run(console).await, console),
             Self::Completions(completions) => completions.run(console),
             Self::Config(config) => config.run(console),
+            Self::Context(context) => context.run(console),
             Self::Debug(debug) => debug.run(console).await,
+            Self::DialStdio(dial) => dial.run(console),
             Self::Docker(docker) => docker.run(console).await,
             Self::Event(event) => event.run(console).await,
             Self::Exec(exec) => exec.run(console),
@@ -214,11 +231,9 @@ impl Command {
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
-            Self::Network(network) => {
-                let done = network.run(console).await;
-                console.because(done.as_ref().err().and_then(Cause::of));
-                done.map_err(network::plain_error)
-            }
+            Self::Network(network) => plainly(network.run(console).await, console),
+            Self::Node(node) => plainly(node.run(console).await, console),
+            Self::Secure(secure) => plainly(secure.run(console).await, console),
             Self::Operator(operator) => operator.run(console).await,
             Self::Reload(reload) => reload.run(console).await,
             Self::Rtt(rtt) => rtt.run(console).await,
@@ -231,6 +246,12 @@ impl Command {
             Self::Watch(watch) => watch.run(console).await,
         }
     }
+}
+
+/// The outcome of a command that Consul doesn't have, with the agent's reason in plain words.
+fn plainly(done: Result<u8>, console: &mut Console<'_>) -> Result<u8> {
+    console.because(done.as_ref().err().and_then(Cause::of));
+    done.map_err(network::plain_error)
 }
 
 /// The table of all commands. Its help texts call the program `program`.

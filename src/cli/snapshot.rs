@@ -20,6 +20,7 @@ const RESTORE_BYTES_MAX: u64 = 8 << 30;
 /// The response header that lists which data of a Consul snapshot was not imported. This program
 /// does not support such data.
 const NOT_IMPORTED: &str = "x-portolan-not-imported";
+const WARNING: &str = "x-portolan-warning";
 
 /// Saves, restores, imports and inspects snapshots of the cluster's data.
 #[derive(Debug, clap::Subcommand)]
@@ -31,6 +32,8 @@ pub(super) enum Snapshot {
 }
 
 /// Saves all data of the cluster to a file that only its owner may read, and verifies the file.
+///
+/// In a secure cluster, only the admin socket of a server saves the networks and the identities of hosts.
 #[derive(Debug, clap::Args)]
 pub(super) struct Save {
     #[command(flatten)]
@@ -103,6 +106,7 @@ impl Save {
             let text = read_body(answer, ERROR_BYTES_MAX).await?;
             return Err(StatusError::new(status, &text)).context("Error saving snapshot");
         }
+        warn(&answer, console)?;
         // The file gets its name only after its content was verified.
         let unverified = PathBuf::from(format!("{file}.unverified.tmp{}", std::process::id()));
         let mut target = create_private(&unverified)
@@ -134,6 +138,14 @@ impl Save {
     }
 }
 
+/// Prints the agent's warning, such as that it covers only a part of the data.
+fn warn(answer: &reqwest::Response, console: &mut Console<'_>) -> Result<()> {
+    match answer.headers().get(WARNING).and_then(|text| text.to_str().ok()) {
+        Some(text) => console.print_error(format_args!("{text}.")),
+        None => Ok(()),
+    }
+}
+
 /// What a command prints after success, and after a failure.
 #[derive(Clone, Copy)]
 struct Texts {
@@ -161,6 +173,7 @@ async fn upload(
     let status = answer.status().as_u16();
     let url = answer.url().to_string();
     let not_imported = answer.headers().get(NOT_IMPORTED).cloned();
+    warn(&answer, console)?;
     let text = read_body(answer, ERROR_BYTES_MAX).await?;
     if status != 200 {
         return Err(StatusError::new(status, &text)).context(texts.failed);

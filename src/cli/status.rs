@@ -11,6 +11,7 @@ use super::api::Api;
 use super::columns::printable;
 use super::console::{Console, DONE};
 use super::hints::Cause;
+use super::own_identity::OwnIdentity;
 use super::target::Target;
 use crate::model::{PROBLEM_META, split_host_port};
 
@@ -20,7 +21,7 @@ const SHOWN_MAX: usize = 15;
 const PROBLEM_CHARS_MAX: usize = 400;
 
 /// The cure for an agent whose key is not that of its cluster.
-const OTHER_KEY: &str = ". \"portolan cluster token\" on another host prints a line with the key of the \
+const OTHER_KEY: &str = ". \"portolan cluster token\" on a server prints a line with the key of the \
     cluster. Run that line here: it says how to start over";
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
@@ -89,6 +90,10 @@ struct Report {
     refused: Vec<String>,
     /// What hosts report to be wrong with the networks, each with its cure.
     of_networks: Vec<String>,
+    /// The agent's identity, in a secure cluster.
+    identity: Option<OwnIdentity>,
+    /// Whether every client of the agent's HTTP port may register a check that runs a program.
+    runs_scripts: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -147,6 +152,9 @@ struct Agent {
     join_key_refused: bool,
     #[serde(default)]
     refused_agents: Vec<String>,
+    identity: Option<OwnIdentity>,
+    #[serde(default)]
+    debug_config: serde_json::Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -236,8 +244,12 @@ impl Report {
         } else {
             Peers::default()
         };
-        let of_networks =
-            if leader.is_empty() { Vec::new() } else { super::network::problems(api).await };
+        let is_guest = agent.identity.as_ref().is_some_and(|identity| identity.role.is_none());
+        let of_networks = if leader.is_empty() || is_guest {
+            Vec::new()
+        } else {
+            super::network::problems(api).await
+        };
         Ok(Self {
             of_networks,
             datacenter: agent.config.datacenter,
@@ -251,11 +263,47 @@ impl Report {
             join_error: agent.join_error,
             is_key_refused: agent.join_key_refused,
             refused: agent.refused_agents,
+            identity: agent.identity,
+            runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })
     }
 
     /// Everything that is wrong, the most urgent first.
     fn problems(&self) -> Vec<Problem> {
+        if let Some(removed) = self.identity.as_ref().and_then(|it| it.problem("removed")) {
+            // All other problems follow from this one.
+            return vec![Problem { urgency: Urgency::Critical, what: removed.text.clone() }];
+        }
+        let mut problems = self.problems_of_identity();
+        problems.extend(self.problems_of_cluster());
+        problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
+        problems
+    }
+
+    fn problems_of_identity(&self) -> Vec<Problem> {
+        let Some(identity) = &self.identity else { return Vec::new() };
+        let mut problems = Vec::new();
+        for problem in &identity.problems {
+            let (urgency, what) = match problem.kind.as_str() {
+                // The agent asks again in a moment.
+                "unconfirmed" if !self.leader.is_empty() => continue,
+                "clock" | "role" => (Urgency::Warning, problem.text.clone()),
+                "waiting" => {
+                    (Urgency::Critical, format!("{}. Its key is {}", problem.text, identity.key))
+                }
+                _ => (Urgency::Critical, problem.text.clone()),
+            };
+            problems.push(Problem { urgency, what });
+        }
+        if self.runs_scripts {
+            let what = "enable_script_checks lets every user of this host run programs as the agent, which \
+                        undoes the protection of a secure cluster. Use enable_local_script_checks";
+            problems.push(Problem { urgency: Urgency::Warning, what: what.to_owned() });
+        }
+        problems
+    }
+
+    fn problems_of_cluster(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut add = |urgency, what: String| problems.push(Problem { urgency, what });
         if let Some(why) = &self.join_error {
@@ -324,7 +372,6 @@ impl Report {
             add(Urgency::Warning, self.risk_of_two_servers());
         }
         problems.extend(self.problems_of_hosts().chain(self.problems_of_networks()));
-        problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
     }
 

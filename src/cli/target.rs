@@ -1,17 +1,21 @@
 //! The flags that select an agent and authenticate the user.
 
 use anyhow::{Context as _, Result, bail};
+use base::environment::context_environment;
 
 use super::api::{Api, Login};
+use super::remote::chosen_address;
 use crate::config::{Environment, decode_text, environment};
+use crate::node::find_admin_socket;
 
-/// The address of the agent if neither a flag nor the environment names one.
+/// The address of the agent if nothing names one, and this user can open no admin socket.
 const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
 
 /// The flags of commands that are about the agent itself.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(super) struct Target {
-    /// Address of the agent: host:port, a URL, or unix:///path; also `CONSUL_HTTP_ADDR`.
+    /// Address of the agent: host:port, a URL, unix:///path or ssh://user@server; also
+    /// `PORTOLAN_HOST` and `CONSUL_HTTP_ADDR`. By default that of the context, or the admin socket.
     #[arg(long = "http-addr", value_name = "address", help_heading = "HTTP API options")]
     http_addr: Option<String>,
     /// ACL token; also `CONSUL_HTTP_TOKEN`.
@@ -56,10 +60,37 @@ pub(super) struct Servers {
 impl Target {
     /// Creates a client for this agent.
     pub(super) fn open(&self) -> Result<Api> {
-        self.open_with(&environment(), &Servers::default())
+        self.open_with(&environment(), &Servers::default(), self.chosen()?)
     }
 
-    fn open_with(&self, env: &Environment, servers: &Servers) -> Result<Api> {
+    /// Creates a client for the agent of this machine, whatever cluster the user works on.
+    pub(super) fn open_local(&self) -> Result<Api> {
+        self.open_with(&environment(), &Servers::default(), None)
+    }
+
+    /// Whether commands go to the host of a context, or to one that ssh reaches.
+    pub(super) fn is_remote(&self) -> Result<bool> {
+        Ok(self.chosen()?.is_some()
+            || self.http_addr.as_ref().is_some_and(|it| it.starts_with("ssh://")))
+    }
+
+    /// The address of the cluster that the user works on, unless a flag or Consul's variable names an agent.
+    fn chosen(&self) -> Result<Option<String>> {
+        if self.http_addr.as_ref().is_some_and(|address| !address.is_empty()) {
+            return Ok(None);
+        }
+        match context_environment().host {
+            None if environment().http_addr.is_none() => chosen_address(),
+            host => Ok(host),
+        }
+    }
+
+    fn open_with(
+        &self,
+        env: &Environment,
+        servers: &Servers,
+        chosen: Option<String>,
+    ) -> Result<Api> {
         let either = |flag: &Option<String>, env: &Option<String>| {
             flag.clone().filter(|text| !text.is_empty()).or_else(|| env.clone())
         };
@@ -72,9 +103,11 @@ impl Target {
             client_key: either(&self.client_key, &env.client_key),
             any_certificate: env.http_ssl_verify.as_deref() == Some("false"),
         };
-        let address = either(&self.http_addr, &env.http_addr);
-        let address = address.unwrap_or_else(|| ADDRESS_DEFAULT.to_owned());
         let https = matches!(env.http_ssl.as_deref(), Some("true" | "1"));
+        let address = chosen.or_else(|| either(&self.http_addr, &env.http_addr));
+        let admin =
+            || Some(format!("unix://{}", find_admin_socket().filter(|_| !https)?.display()));
+        let address = address.or_else(admin).unwrap_or_else(|| ADDRESS_DEFAULT.to_owned());
         let address = match address.split_once("://") {
             None if https => format!("https://{address}"),
             _ => address,
@@ -115,6 +148,6 @@ impl Target {
 impl Servers {
     /// Creates a client that adds these flags to every request.
     pub(super) fn open(&self) -> Result<Api> {
-        self.target.open_with(&environment(), self)
+        self.target.open_with(&environment(), self, self.target.chosen()?)
     }
 }

@@ -18,8 +18,10 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["checks"], &["catalog", "instances"]),
     (&["service"], &["services"]),
     (&["nodes"], &["catalog", "nodes"]),
-    (&["node", "list"], &["catalog", "nodes"]),
-    (&["node", "ls"], &["catalog", "nodes"]),
+    (&["node", "list"], &["node", "ls"]),
+    (&["node", "remove"], &["node", "rm"]),
+    (&["context", "create"], &["context", "add"]),
+    (&["context", "list"], &["context", "ls"]),
     (&["kv", "ls"], &["kv", "get", "-keys"]),
     (&["kv", "list"], &["kv", "get", "-keys"]),
     (&["kv", "rm"], &["kv", "delete"]),
@@ -36,6 +38,9 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["cluster", "leave"], &["leave"]),
 ];
 
+/// The flags that make `node ls` another name of `catalog nodes`.
+const CATALOG_FLAGS: [&str; 5] = ["detailed", "filter", "near", "node-meta", "service"];
+
 /// Replaces the words that name no command but have an obvious meaning.
 pub(super) fn meant(words: &[String]) -> Vec<String> {
     if let [first, rest @ ..] = words
@@ -46,6 +51,15 @@ pub(super) fn meant(words: &[String]) -> Vec<String> {
         words.truncate(super::run::command_length(&words));
         words.push("-help".to_owned());
         return words;
+    }
+    let is_of_catalog = |word: &String| {
+        word.trim_start_matches('-').split('=').next().is_some_and(|it| CATALOG_FLAGS.contains(&it))
+    };
+    if let [node, list, flags @ ..] = words
+        && matches!((node.as_str(), list.as_str()), ("node", "ls" | "list"))
+        && flags.iter().any(is_of_catalog)
+    {
+        return [&["catalog".to_owned(), "nodes".to_owned()], flags].concat();
     }
     let begins = |typed: &[&str]| typed.iter().eq(words.iter().take(typed.len()));
     match SYNONYMS.iter().find(|(typed, _)| begins(typed)) {

@@ -52,7 +52,12 @@ impl<T> Stored<T> {
 }
 
 impl<T: Record> Stored<T> {
-    pub(super) fn decode(entry: Arc<KvEntry>) -> Result<Self, UnknownRecord> {
+    /// Reads the record in an entry of the store.
+    ///
+    /// # Errors
+    ///
+    /// If this version can't read it.
+    pub fn decode(entry: Arc<KvEntry>) -> Result<Self, UnknownRecord> {
         Ok(Self { value: T::decode(&entry.value)?, entry })
     }
 

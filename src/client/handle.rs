@@ -3,6 +3,7 @@
 //! Each method creates a [`Request`] and passes it to a [`Backend`].
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::codec;
@@ -12,6 +13,7 @@ use base::model::{
 };
 
 use super::backend::Backend;
+use super::enrolment::{Enrolled, Enrolment};
 use super::remote::Remote;
 use super::requests::{ClusterStatus, Digest, Request, Response};
 use super::transport::Transport;
@@ -20,17 +22,41 @@ use super::transport::Transport;
 #[derive(Clone)]
 pub struct Client {
     backend: Arc<dyn Backend>,
+    has_identity: Arc<AtomicBool>,
 }
 
 impl Client {
     /// Creates a client of the replica in this process.
     pub fn local(replica: impl Backend) -> Self {
-        Self { backend: Arc::new(replica) }
+        Self { backend: Arc::new(replica), has_identity: Arc::default() }
     }
 
     /// Creates a client of the servers, for an agent without a replica.
     pub fn remote(remote: Remote<impl Transport>) -> Self {
-        Self { backend: Arc::new(remote) }
+        Self { backend: Arc::new(remote), has_identity: Arc::default() }
+    }
+
+    /// The same client for a host that may get an identity. The owner of `flag` sets it then.
+    #[must_use]
+    pub fn with_identity(self, flag: Arc<AtomicBool>) -> Self {
+        Self { has_identity: flag, ..self }
+    }
+
+    /// Whether this host has an identity in a secure cluster.
+    pub fn has_identity(&self) -> bool {
+        self.has_identity.load(Ordering::Relaxed)
+    }
+
+    /// Asks for the standing of this host.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if no server with a leader answers.
+    pub async fn enrol(&self, enrolment: Enrolment) -> Result<Enrolled, Unavailable> {
+        match self.backend.send(Request::Enrol(Box::new(enrolment))).await? {
+            Response::Enrolled(enrolled) => Ok(*enrolled),
+            other => Err(other.unexpected()),
+        }
     }
 
     /// Whether every server can read what this feature needs. Sends no request. The leader refuses a

@@ -1,7 +1,7 @@
 //! Keeps records in the store for as long as their owner lives.
 //!
-//! A lease is a session that deletes its keys when it ends. It lasts for two TTLs after its last renewal,
-//! and it also ends when its node is removed from the catalog.
+//! A lease is a session that deletes its keys when it ends. It lasts for two TTLs after its last renewal.
+//! Unless its host has an identity, it also ends when its node is removed from the catalog.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::handle::Client;
 pub struct LeaseOptions<'a> {
     /// A few words for the list of sessions.
     pub purpose: &'a str,
-    /// The host that owns it. It must be in the catalog.
+    /// The host that owns it. Without an identity, it must be in the catalog.
     pub node: &'a str,
     /// Half of the time for which the lease lasts without a renewal, in whole seconds.
     pub ttl: Duration,
@@ -53,7 +53,11 @@ impl Lease {
     pub async fn create(client: &Client, options: LeaseOptions<'_>) -> Result<Self, LeaseError> {
         let LeaseOptions { purpose, node, ttl } = options;
         let spec = SessionSpec {
-            id: SessionId(Uuid::new_v4()),
+            id: if client.has_identity() {
+                SessionId::new_lease()
+            } else {
+                SessionId(Uuid::new_v4())
+            },
             name: purpose.to_owned(),
             node: node.to_owned(),
             lock_delay_ms: 0,
@@ -80,7 +84,7 @@ impl Lease {
         earlier: Option<SessionId>,
         options: LeaseOptions<'_>,
     ) -> Result<Self, LeaseError> {
-        match earlier {
+        match earlier.filter(|id| id.is_lease() == client.has_identity()) {
             Some(id) if client.renew(id).await?.is_some() => {
                 Ok(Self { client: client.clone(), id, ttl: options.ttl })
             }
@@ -91,6 +95,12 @@ impl Lease {
     /// Identifies the lease in [`Collection::hold`](super::Collection::hold) and [`Self::resume`].
     pub fn id(&self) -> SessionId {
         self.id
+    }
+
+    /// Whether the host has got an identity since. Its owner should move the records to a new lease then,
+    /// because Consul's API can end this one.
+    pub fn is_outdated(&self) -> bool {
+        self.client.has_identity() && !self.id.is_lease()
     }
 
     /// The time between two renewals. It is shorter than the TTL, so each one is early enough.

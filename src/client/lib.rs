@@ -26,6 +26,7 @@
 mod backend;
 mod choice;
 mod collection;
+mod enrolment;
 mod handle;
 mod leadership;
 mod lease;
@@ -39,6 +40,7 @@ mod watcher;
 
 pub use backend::Backend;
 pub use collection::{Collection, StoreError, Stored};
+pub use enrolment::{Enrolled, Enrolment, GossipKey, Grant, Rejection, Role, Secret, Standing};
 pub use handle::Client;
 pub use leadership::Leadership;
 pub use lease::{Lease, LeaseError, LeaseOptions};

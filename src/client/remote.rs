@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::backend::Backend;
 use super::choice::{Choice, Failure, FailureStreak, Target, may_retry, targets};
+use super::enrolment::{Enrolled, Enrolment};
 use super::requests::{Request, Response};
 use super::transport::{SendError, ServerClientOptions, Transport};
 
@@ -78,7 +79,16 @@ impl<T> fmt::Debug for Remote<T> {
 impl<T: Transport> Remote<T> {
     /// Creates a client of the servers among `members`. The caller must run within tokio's runtime.
     pub fn new(options: RemoteOptions, members: watch::Receiver<MemberList>) -> Self {
-        let servers = T::new(&ServerClientOptions {
+        Self::connecting(options, members, T::new)
+    }
+
+    /// The same with the connections that `connect` creates.
+    pub fn connecting(
+        options: RemoteOptions,
+        members: watch::Receiver<MemberList>,
+        connect: impl FnOnce(&ServerClientOptions) -> T,
+    ) -> Self {
+        let servers = connect(&ServerClientOptions {
             streams: options.streams.clone(),
             number: options.number,
             datacenter: options.datacenter.clone(),
@@ -93,6 +103,38 @@ impl<T: Transport> Remote<T> {
             waits: Semaphore::new(limits::AGENT_WAITS_MAX),
         };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// Asks one server after another for the standing of this host: first those that gossip reports, and
+    /// then those at the `saved` addresses. A host that has missed a new gossip key knows only the latter.
+    ///
+    /// # Errors
+    ///
+    /// That of the first server, if none answers.
+    pub async fn enrol(
+        &self,
+        enrolment: Enrolment,
+        saved: &[String],
+    ) -> Result<Enrolled, Unavailable> {
+        let inner = &self.inner;
+        let mut all: Vec<Target> = self.targets(&inner.members.borrow());
+        let used = inner.choice.lock().pick(&all, time::now(), time::random()).map(|it| it.raft);
+        all.sort_by_key(|target| Some(target.raft) != used);
+        all.extend(saved.iter().map(|address| Target { raft: 0, address: address.clone() }));
+        let (request, mut first) = (Request::Enrol(Box::new(enrolment)), None);
+        for Target { raft, address } in all {
+            let why =
+                match inner.servers.send(raft, &address, &request, limits::AGENT_CALL_MAX).await {
+                    Ok(Response::Enrolled(enrolled)) => return Ok(*enrolled),
+                    Ok(Response::Unavailable(why)) => why,
+                    Ok(_) => Unavailable::NoLeader,
+                    Err(SendError::NotSent(why) | SendError::Unknown(why)) => {
+                        Unavailable::NotApplied(format!("server {address}: {why}"))
+                    }
+                };
+            first.get_or_insert(why);
+        }
+        Err(first.unwrap_or(Unavailable::NoServers))
     }
 
     /// Closes all connections to servers.

@@ -16,6 +16,8 @@ use base::model::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::enrolment::{Enrolled, Enrolment};
+
 /// A request that every server answers, even if the server does not lead.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
@@ -38,6 +40,9 @@ pub enum Request {
     Health,
     /// Asks for a hash of the server's state. Answer: [`Response::Digest`].
     Digest,
+    /// Asks for the identity of the calling host. Needs
+    /// [`Feature::Identities`](base::model::Feature::Identities). Answer: [`Response::Enrolled`].
+    Enrol(Box<Enrolment>),
 }
 
 impl Request {
@@ -57,7 +62,8 @@ impl Request {
             | Self::Changed(..)
             | Self::Status
             | Self::Health
-            | Self::Digest => true,
+            | Self::Digest
+            | Self::Enrol(_) => true,
         }
     }
 }
@@ -85,6 +91,8 @@ pub enum Response {
     Stopping,
     /// The request failed.
     Unavailable(Unavailable),
+    /// The standing of the calling host.
+    Enrolled(Box<Enrolled>),
 }
 
 impl Response {
@@ -154,6 +162,7 @@ mod tests {
             Request::Transfer(None),
             Request::Health,
             Request::Digest,
+            Request::Enrol(Box::default()),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

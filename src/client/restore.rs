@@ -14,17 +14,32 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn restore(&self, parts: Vec<Backup>) -> Result<Written, Unavailable> {
-        let id = time::random();
-        let mut sent = 0;
+        if parts.is_empty() {
+            return self.write(Command::Restore(Box::default())).await;
+        }
+        let (id, parts) = self.stage(parts).await?;
+        self.step(Command::RestoreParts { id, parts }).await
+    }
+
+    /// The same with [`Command::RestoreAll`], which only a server itself may write.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::write`].
+    pub async fn restore_all(&self, parts: Vec<Backup>) -> Result<Written, Unavailable> {
+        let (id, parts) = self.stage(parts).await?;
+        self.step(Command::RestoreAll { id, parts }).await
+    }
+
+    /// Stores the parts. Returns the number that they share, and how many they are.
+    async fn stage(&self, parts: Vec<Backup>) -> Result<(u64, u32), Unavailable> {
+        let (id, mut sent) = (time::random(), 0);
         for records in parts {
             let records = Box::new(records);
             self.step(Command::RestorePart { id, part: sent, records }).await?;
             sent += 1;
         }
-        if sent == 0 {
-            return self.write(Command::Restore(Box::default())).await;
-        }
-        self.step(Command::RestoreParts { id, parts: sent }).await
+        Ok((id, sent))
     }
 
     /// Writes one command of a restore. This fails if another restore has begun in the meantime.

@@ -20,6 +20,7 @@ use super::encrypt::read_encrypt;
 use super::http::{read_allowed_hosts, read_http};
 use super::layer::{ConfigError, Layer};
 use super::listen::read_listen_addresses;
+use super::secure::read_secure;
 use super::unsupported::check_unsupported;
 use super::values::{
     Config, LimitOptions, LogRotationOptions, PerformanceOptions, Ports, TelemetryOptions,
@@ -138,6 +139,7 @@ pub(super) fn build(
         http: read_http(&layer)?,
         http_allowed_hosts: read_allowed_hosts(&layer)?,
         encrypt: read_encrypt(&layer),
+        secure: read_secure(&layer)?,
         autopilot: read_autopilot(&layer),
         warnings,
     })

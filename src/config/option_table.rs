@@ -430,6 +430,18 @@ pub const OPTIONS: &[Setting] = &[
     used("disable_keyring_file", Switch, "false")
         .flag(&["disable-keyring-file"])
         .help("Keeps the encryption keys only in memory."),
+    // The identities of hosts.
+    used("admin_socket", Text, "")
+        .flag(&["admin-socket"])
+        .help("Sets the socket for administrators. Default: /run/portolan/admin.sock, see the page on security."),
+    used("secure.authority", Text, "")
+        .help("Names the authority that this host expects when it joins: the fingerprint in the join line."),
+    used("secure.join_file", Text, "")
+        .help("Names the file with the join secret. The agent removes it after it has joined, if it may."),
+    used("secure.authority_file", Text, "")
+        .help("Starts a secure cluster with the authority that follows from the secret in this file. The server removes it then, if it may."),
+    used("secure.server_if_needed", Switch, "false")
+        .help("Makes this host a server when it joins, if its secure cluster has not had three."),
     // TLS and access control, which are not supported yet.
     refused("ca_file", Text),
     refused("ca_path", Text),

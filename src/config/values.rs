@@ -18,6 +18,7 @@ use super::docker::DockerOptions;
 use super::encrypt::EncryptOptions;
 use super::http::HttpOptions;
 use super::listen::ListenAddresses;
+use super::secure::SecureOptions;
 use super::watches::WatchOptions;
 
 /// The validated configuration of an agent. The option table says what each option does.
@@ -141,6 +142,8 @@ pub struct Config {
     pub http_allowed_hosts: Vec<String>,
     /// How the traffic between agents is encrypted.
     pub encrypt: EncryptOptions,
+    /// The section `secure`, and the admin socket.
+    pub secure: SecureOptions,
     /// The autopilot configuration that a new cluster starts with.
     pub autopilot: AutopilotOptions,
     /// One line for the log about each accepted option that needs attention.

@@ -262,14 +262,15 @@ impl Gossip {
         let asked: BTreeSet<String> =
             report.members.iter().map(|member| member.id.clone()).collect();
         let (sender, mut responses) = mpsc::channel(2 * alive.max(1));
-        let id = time::random();
+        let from = self.inner.membership.lock().identity();
+        let request = KeyringRequest::new(from, operation, &self.inner.options.keyring);
+        let id = request.id;
         {
             let mut pending = self.inner.pending_requests.lock();
             pending.retain(|_, waiting| !waiting.is_closed()); // a cancelled call leaves its entry
             pending.insert(id, sender);
         }
-        let from = self.inner.membership.lock().identity();
-        let request = Rumor::KeyringRequest(KeyringRequest { id, from, operation });
+        let request = Rumor::KeyringRequest(request);
         self.inner.membership.lock().spread(&request, time::now());
         run::flush_outputs(&self.inner);
         let collect = async {

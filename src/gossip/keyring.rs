@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::identity::Identity;
 use crate::model::Member;
 use crate::seal::Keyring;
+use crate::{codec, time};
 
 /// An operation on the keyring of every member. Keys are in base64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,11 +29,31 @@ pub enum KeyringOperation {
 /// The request to apply an operation, which is sent to all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KeyringRequest {
-    /// A random number.
+    /// A random number, with a signature.
     pub(super) id: u64,
     /// The member that collects the responses.
     pub(super) from: Identity,
     pub(super) operation: KeyringOperation,
+}
+
+impl KeyringRequest {
+    /// The lower half of the id signs the upper half and the operation. Earlier versions take the whole
+    /// for a random number.
+    pub(super) fn new(from: Identity, operation: KeyringOperation, keyring: &Keyring) -> Self {
+        let mut request = Self { id: time::random() << 32, from, operation };
+        request.id |= u64::from(keyring.sign(&request.signed()));
+        request
+    }
+
+    /// Whether the sender has a key that counts. A host that was just removed has not.
+    pub(super) fn is_signed(&self, keyring: &Keyring) -> bool {
+        let signature = u32::try_from(self.id & u64::from(u32::MAX)).unwrap_or_default();
+        keyring.is_signed(&self.signed(), signature)
+    }
+
+    fn signed(&self) -> Vec<u8> {
+        codec::encode(&(self.id >> 32, self.from.address.to_string(), &self.operation))
+    }
 }
 
 /// The response of one member.

@@ -196,6 +196,10 @@ fn send(inner: &Inner, to: SocketAddr, bytes: &[u8]) {
 async fn answer(inner: Arc<Inner>, request: KeyringRequest) {
     let operation = request.operation.clone();
     let keyring = inner.options.keyring.clone();
+    if !request.is_signed(&keyring) {
+        let why = "its keyring request is not signed with a key of this cluster";
+        return inner.log_refusal(request.from.address.ip(), why);
+    }
     // The operation may write the keyring to a file, which blocks the thread.
     let applied = tokio::task::spawn_blocking(move || keyring::apply(&operation, &keyring)).await;
     let result = applied.unwrap_or_else(|error| Err(error.to_string()));

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use access::{Identity, Problem};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -57,6 +58,12 @@ pub(super) async fn own(call: Call) -> Outcome {
     if let Some(error) = call.backends.gossip.join_error() {
         shown["JoinError"] = error.into();
         shown["JoinKeyRefused"] = call.backends.gossip.is_key_refused().into();
+    }
+    if let Some(report) = call.common.guards.identity.as_ref().and_then(Identity::report) {
+        let problem = |it: &Problem| json!({"Kind": it.kind(), "Text": it.to_string()});
+        let problems: Vec<_> = report.problems.iter().map(problem).collect();
+        shown["Identity"] = json!({"Role": report.role, "Key": report.key,
+            "Confirmed": report.is_confirmed, "Problems": problems});
     }
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {

@@ -430,6 +430,7 @@ fn command_kind(command: &Command) -> &'static str {
         | Command::Restore(_)
         | Command::RestorePart { .. }
         | Command::RestoreParts { .. }
+        | Command::RestoreAll { .. }
         | Command::CoordinateUpdate(_)
         | Command::Autopilot { .. }
         | Command::ClusterId(_) => "other",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use access::Identity;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::cache::Cache;
@@ -19,6 +20,7 @@ use crate::gossip::Gossip;
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::limits::{ARCHIVES_MAX, HTTP_REQUESTS_MAX};
 use crate::overlay::Directory;
+use crate::replica::Replica;
 use crate::telemetry::{LogMonitor, Metrics};
 
 /// The settings of the HTTP API, and the facts about its node that it shows.
@@ -90,6 +92,12 @@ pub struct Guards {
     pub allowed_hosts: Vec<String>,
     /// The socket of the Docker Engine. Its users may attach containers; without one, only root may.
     pub engine_socket: Option<PathBuf>,
+    /// Whether only administrators can connect to the listener.
+    pub is_admin_socket: bool,
+    /// The replica of this process, on a server.
+    pub replica: Option<Replica>,
+    /// The identity of this host.
+    pub identity: Option<Identity>,
 }
 
 /// The modules that do the work of the handlers. Cheap to clone.

@@ -147,13 +147,18 @@ fn dispatch(
     };
     let extras = Extras::of_route(&head.headers, &options.response_headers);
     let answered = |outcome| Dispatched::Outcome(route, extras.clone(), outcome);
-    if let Err(failure) = options.access.path(&path) {
+    // These options limit the clients of Consul's API, and must not lock out an administrator.
+    let access = Some(&options.access).filter(|_| !shared.guards.is_admin_socket);
+    if let Some(Err(failure)) = access.map(|access| access.path(&path)) {
         return answered(Err(failure));
     }
-    let Some(handler) = routes::handler(route, &head.method) else {
+    let Some((handler, right)) = routes::handler(route, &head.method) else {
         return answered(Ok(not_allowed(route, &head.method)));
     };
-    if let Err(failure) = options.access.write(&head.method, client.address) {
+    if let Some(Err(failure)) = access.map(|access| access.write(&head.method, client.address)) {
+        return answered(Err(failure));
+    }
+    if let Err(failure) = shared.guards.require(right, peer) {
         return answered(Err(failure));
     }
     if let Err(failure) = check_sender(&head, peer, &options, &shared.guards) {

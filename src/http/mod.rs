@@ -35,6 +35,7 @@ mod metrics;
 mod monitor;
 mod near;
 mod network;
+mod nodes;
 mod operator;
 mod params;
 mod prepared;

@@ -1,4 +1,5 @@
-//! The table of routes: method, path, handler, and a short text for the documentation.
+//! The table of routes: the right that a route needs, its method, path and handler, and a short text for
+//! the documentation.
 //!
 //! hyper serves the connections and axum provides the types of bodies and headers, but axum's
 //! router is not used. Consul has rules of its own for cleaning and redirecting paths, and for
@@ -13,10 +14,11 @@ use std::sync::LazyLock;
 use axum::http::Method;
 
 use super::call::{Call, Outcome, Output};
+use super::caller::Right;
 use super::{
     agent_health, agent_host, agent_members, agent_registrations, agent_self, autopilot, catalog,
-    coordinate, event, health, keyring, kv, metrics, monitor, network, operator, prepared, session,
-    snapshot, status, txn, unsupported,
+    coordinate, event, health, keyring, kv, metrics, monitor, network, nodes, operator, prepared,
+    session, snapshot, status, txn, unsupported,
 };
 use crate::gossip::KeyringOperation;
 
@@ -39,6 +41,7 @@ struct Route {
     method: Method,
     path: &'static str,
     run: Handler,
+    right: Right,
     text: &'static str,
 }
 
@@ -53,8 +56,14 @@ pub struct RouteText {
     pub text: &'static str,
 }
 
-const fn row(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
-    Route { method, path, run, text }
+/// A route that every caller may use. It must never lead to a deployment or a secret.
+const fn open(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Open, text }
+}
+
+/// A route for the admin socket of a server.
+const fn fleet(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Fleet, text }
 }
 
 use Handler::{Async, Immediate, Infallible};
@@ -73,536 +82,589 @@ const LIKEWISE: &str = "likewise";
 /// The table. The rows of one path stand together, because the header `Allow` lists its methods in
 /// this order. The most frequent requests come first, because handlers are searched from the top.
 static ROUTES: &[Route] = &[
-    row(GET, "/v1/kv/", Async(|call| Box::pin(kv::get(call))), "a key, or all keys with a prefix"),
-    row(
+    open(GET, "/v1/kv/", Async(|call| Box::pin(kv::get(call))), "a key, or all keys with a prefix"),
+    open(
         PUT,
         "/v1/kv/",
         Async(|call| Box::pin(kv::put(call))),
         "writes a key, also conditionally or with a lock",
     ),
-    row(
+    open(
         DELETE,
         "/v1/kv/",
         Async(|call| Box::pin(kv::delete(call))),
         "deletes a key, or all keys with a prefix",
     ),
-    row(
+    open(
         PUT,
         "/v1/txn",
         Async(|call| Box::pin(txn::put(call))),
         "operations on keys and the catalog, all or none of them",
     ),
-    row(
+    open(
         GET,
         "/v1/health/service/",
         Async(|call| Box::pin(health::service(call))),
         "instances with checks",
     ),
-    row(
+    open(
         GET,
         "/v1/health/checks/",
         Async(|call| Box::pin(health::service_checks(call))),
         "checks of a service",
     ),
-    row(GET, "/v1/health/node/", Async(|call| Box::pin(health::node(call))), "checks of a node"),
-    row(GET, "/v1/health/state/", Async(|call| Box::pin(health::state(call))), "checks in a state"),
-    row(
+    open(GET, "/v1/health/node/", Async(|call| Box::pin(health::node(call))), "checks of a node"),
+    open(
+        GET,
+        "/v1/health/state/",
+        Async(|call| Box::pin(health::state(call))),
+        "checks in a state",
+    ),
+    open(
         GET,
         "/v1/catalog/service/",
         Async(|call| Box::pin(catalog::service(call))),
         "instances of a service",
     ),
-    row(
+    open(
         GET,
         "/v1/catalog/services",
         Async(|call| Box::pin(catalog::services(call))),
         "all services with their tags",
     ),
-    row(GET, "/v1/catalog/nodes", Async(|call| Box::pin(catalog::nodes(call))), "all nodes"),
-    row(
+    open(GET, "/v1/catalog/nodes", Async(|call| Box::pin(catalog::nodes(call))), "all nodes"),
+    open(
         GET,
         "/v1/catalog/node/",
         Async(|call| Box::pin(catalog::node(call))),
         "a node with its services by id",
     ),
-    row(
+    open(
         GET,
         "/v1/catalog/node-services/",
         Async(|call| Box::pin(catalog::node_services(call))),
         "a node with a list of its services",
     ),
-    row(
+    open(
         GET,
         "/v1/catalog/datacenters",
         Async(|call| Box::pin(catalog::datacenters(call))),
         "the data centers known here",
     ),
-    row(
+    open(
         PUT,
         "/v1/catalog/register",
         Async(|call| Box::pin(catalog::register(call))),
         "a node, with a service and checks",
     ),
-    row(
+    open(
         PUT,
         "/v1/catalog/deregister",
         Async(|call| Box::pin(catalog::deregister(call))),
         "removes a node, a service or a check",
     ),
-    row(PUT, "/v1/session/create", Async(|call| Box::pin(session::create(call))), "a new session"),
-    row(
+    open(PUT, "/v1/session/create", Async(|call| Box::pin(session::create(call))), "a new session"),
+    open(
         PUT,
         "/v1/session/destroy/",
         Async(|call| Box::pin(session::destroy(call))),
         "ends a session",
     ),
-    row(
+    open(
         PUT,
         "/v1/session/renew/",
         Async(|call| Box::pin(session::renew(call))),
         "renews a session's TTL",
     ),
-    row(GET, "/v1/session/info/", Async(|call| Box::pin(session::info(call))), "one session"),
-    row(
+    open(GET, "/v1/session/info/", Async(|call| Box::pin(session::info(call))), "one session"),
+    open(
         GET,
         "/v1/session/node/",
         Async(|call| Box::pin(session::of_node(call))),
         "a node's sessions",
     ),
-    row(GET, "/v1/session/list", Async(|call| Box::pin(session::list(call))), "all sessions"),
-    row(GET, "/v1/query", Async(|call| Box::pin(prepared::list(call))), "all prepared queries"),
-    row(POST, "/v1/query", Async(|call| Box::pin(prepared::create(call))), "a new prepared query"),
-    row(
+    open(GET, "/v1/session/list", Async(|call| Box::pin(session::list(call))), "all sessions"),
+    open(GET, "/v1/query", Async(|call| Box::pin(prepared::list(call))), "all prepared queries"),
+    open(POST, "/v1/query", Async(|call| Box::pin(prepared::create(call))), "a new prepared query"),
+    open(
         GET,
         "/v1/query/",
         Async(|call| Box::pin(prepared::get(call))),
         "a prepared query; runs or explains it",
     ),
-    row(
+    open(
         PUT,
         "/v1/query/",
         Async(|call| Box::pin(prepared::update(call))),
         "changes a prepared query",
     ),
-    row(
+    open(
         DELETE,
         "/v1/query/",
         Async(|call| Box::pin(prepared::delete(call))),
         "removes a prepared query",
     ),
-    row(OPTIONS, "/v1/query/", Infallible(prepared::options), "the methods, with an empty object"),
-    row(
+    open(OPTIONS, "/v1/query/", Infallible(prepared::options), "the methods, with an empty object"),
+    open(
         GET,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::get(call))),
         "the networks of containers, or one with its hosts",
     ),
-    row(
+    open(
         PUT,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::put(call))),
         "creates a network of containers",
     ),
-    row(
+    open(
         DELETE,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::delete(call))),
         "removes a network of containers",
     ),
-    row(
+    open(
         PUT,
         "/v1/internal/network-check",
         Async(|call| Box::pin(network::check(call))),
         "tests the ways between all hosts with networks",
     ),
-    row(
+    open(
         GET,
         "/v1/internal/network-problems",
         Async(|call| Box::pin(network::problems(call))),
         "what hosts report to be wrong with the networks",
     ),
-    row(
+    open(
         PUT,
         "/v1/internal/network-attach/",
         Async(|call| Box::pin(network::attach(call))),
         "gives a running container of this host one more interface",
     ),
-    row(
+    open(
         GET,
         "/v1/coordinate/datacenters",
         Async(|call| Box::pin(coordinate::datacenters(call))),
         "the servers' network coordinates",
     ),
-    row(
+    open(
         GET,
         "/v1/coordinate/nodes",
         Async(|call| Box::pin(coordinate::nodes(call))),
         "all nodes' network coordinates",
     ),
-    row(
+    open(
         GET,
         "/v1/coordinate/node/",
         Async(|call| Box::pin(coordinate::node(call))),
         "a node's network coordinates",
     ),
-    row(
+    open(
         PUT,
         "/v1/coordinate/update",
         Async(|call| Box::pin(coordinate::update(call))),
         "a node's network coordinate",
     ),
-    row(
+    open(
         GET,
         "/v1/agent/self",
         Async(|call| Box::pin(agent_self::own(call))),
         "this agent: settings, member, counters",
     ),
-    row(GET, "/v1/agent/version", Infallible(agent_self::version), "this program's version"),
-    row(
+    open(GET, "/v1/agent/version", Infallible(agent_self::version), "this program's version"),
+    open(
         GET,
         "/v1/agent/host",
         Async(|call| Box::pin(agent_host::host(call))),
         "this agent's machine",
     ),
-    row(GET, "/v1/agent/monitor", Immediate(monitor::monitor), "streams the log"),
-    row(
+    open(GET, "/v1/agent/monitor", Immediate(monitor::monitor), "streams the log"),
+    open(
         GET,
         "/v1/agent/members",
         Immediate(agent_members::members),
         "the members that this agent knows",
     ),
-    row(
+    open(
         GET,
         "/v1/agent/services",
         Async(|call| Box::pin(agent_registrations::services(call))),
         "this agent's services",
     ),
-    row(
+    open(
         GET,
         "/v1/agent/service/",
         Async(|call| Box::pin(agent_registrations::service(call))),
         "one of this agent's services",
     ),
-    row(
+    open(
         GET,
         "/v1/agent/checks",
         Async(|call| Box::pin(agent_registrations::checks(call))),
         "this agent's checks",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/service/register",
         Async(|call| Box::pin(agent_registrations::register_service(call))),
         "adds a service with its checks",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/service/deregister/",
         Async(|call| Box::pin(agent_registrations::deregister_service(call))),
         "removes a service",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/service/maintenance/",
         Async(|call| Box::pin(agent_registrations::service_maintenance(call))),
         "maintenance of a service",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/register",
         Async(|call| Box::pin(agent_registrations::register_check(call))),
         "adds a check",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/deregister/",
         Async(|call| Box::pin(agent_registrations::deregister_check(call))),
         "removes a check",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/pass/",
         Async(|call| Box::pin(agent_registrations::pass(call))),
         "a TTL check passes",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/warn/",
         Async(|call| Box::pin(agent_registrations::warn(call))),
         "a TTL check warns",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/fail/",
         Async(|call| Box::pin(agent_registrations::fail(call))),
         "a TTL check is critical",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/check/update/",
         Async(|call| Box::pin(agent_registrations::update(call))),
         "the status and output of a TTL check",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/maintenance",
         Async(|call| Box::pin(agent_registrations::maintenance(call))),
         "maintenance of this node",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/join/",
         Async(|call| Box::pin(agent_members::join(call))),
         "joins a cluster",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/leave",
         Async(|call| Box::pin(agent_members::leave(call))),
         "leaves the cluster and stops",
     ),
-    row(
+    open(
         PUT,
         "/v1/agent/reload",
         Async(|call| Box::pin(agent_self::reload(call))),
         "reads the configuration anew",
     ),
-    row(PUT, "/v1/acl/bootstrap", NO_ACL, "says that access control is off"),
-    row(POST, "/v1/acl/login", NO_ACL, LIKEWISE),
-    row(POST, "/v1/acl/logout", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/replication", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/tokens", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/token", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/token/self", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    row(DELETE, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/policies", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/policy", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    row(DELETE, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/policy/name/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/roles", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/role", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    row(DELETE, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/role/name/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/auth-methods", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/auth-method", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    row(DELETE, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/binding-rules", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/binding-rule", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    row(DELETE, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    row(POST, "/v1/acl/rules/translate", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/rules/translate/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/create", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/update", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/destroy/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/info/", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/acl/clone/", NO_ACL, LIKEWISE),
-    row(GET, "/v1/acl/list", NO_ACL, LIKEWISE),
-    row(POST, "/v1/internal/acl/authorize", NO_ACL, LIKEWISE),
-    row(PUT, "/v1/agent/token/", NO_ACL, LIKEWISE),
-    row(
+    open(PUT, "/v1/acl/bootstrap", NO_ACL, "says that access control is off"),
+    open(POST, "/v1/acl/login", NO_ACL, LIKEWISE),
+    open(POST, "/v1/acl/logout", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/replication", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/tokens", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/token", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/token/self", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/token/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/token/", NO_ACL, LIKEWISE),
+    open(DELETE, "/v1/acl/token/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/policies", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/policy", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/policy/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/policy/", NO_ACL, LIKEWISE),
+    open(DELETE, "/v1/acl/policy/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/policy/name/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/roles", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/role", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/role/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/role/", NO_ACL, LIKEWISE),
+    open(DELETE, "/v1/acl/role/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/role/name/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/auth-methods", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/auth-method", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
+    open(DELETE, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/binding-rules", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/binding-rule", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
+    open(DELETE, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
+    open(POST, "/v1/acl/rules/translate", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/rules/translate/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/create", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/update", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/destroy/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/info/", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/acl/clone/", NO_ACL, LIKEWISE),
+    open(GET, "/v1/acl/list", NO_ACL, LIKEWISE),
+    open(POST, "/v1/internal/acl/authorize", NO_ACL, LIKEWISE),
+    open(PUT, "/v1/agent/token/", NO_ACL, LIKEWISE),
+    open(
         PUT,
         "/v1/agent/force-leave/",
         Immediate(agent_members::force_leave),
         "removes a failed member",
     ),
-    row(GET, "/v1/agent/metrics", Immediate(metrics::metrics), "metrics as JSON or for Prometheus"),
-    row(GET, "/v1/agent/metrics/stream", Immediate(metrics::stream), "streams the metrics"),
-    row(GET, "/v1/agent/connect/", Immediate(unsupported::refuse), "says that there is no mesh"),
-    row(POST, "/v1/agent/connect/", Immediate(unsupported::refuse), LIKEWISE),
-    row(
+    open(
+        GET,
+        "/v1/agent/metrics",
+        Immediate(metrics::metrics),
+        "metrics as JSON or for Prometheus",
+    ),
+    open(GET, "/v1/agent/metrics/stream", Immediate(metrics::stream), "streams the metrics"),
+    open(GET, "/v1/agent/connect/", Immediate(unsupported::refuse), "says that there is no mesh"),
+    open(POST, "/v1/agent/connect/", Immediate(unsupported::refuse), LIKEWISE),
+    open(
         GET,
         "/v1/agent/health/service/id/",
         Immediate(agent_health::by_id),
         "whether one of this agent's services is healthy",
     ),
-    row(
+    open(
         GET,
         "/v1/agent/health/service/name/",
         Immediate(agent_health::by_name),
         "whether this agent's services with a name are healthy",
     ),
-    row(
+    open(
         PUT,
         "/v1/event/fire/",
         Async(|call| Box::pin(event::fire(call))),
         "sends an event to all members",
     ),
-    row(
+    open(
         GET,
         "/v1/event/list",
         Async(|call| Box::pin(event::list(call))),
         "the last events that this agent received",
     ),
-    row(
+    open(
         GET,
         "/v1/status/leader",
         Async(|call| Box::pin(status::leader(call))),
         "the leader's address",
     ),
-    row(
+    open(
         GET,
         "/v1/status/peers",
         Async(|call| Box::pin(status::peers(call))),
         "the servers' addresses",
     ),
-    row(
+    open(
         GET,
         "/v1/operator/raft/configuration",
         Async(|call| Box::pin(operator::configuration(call))),
         "the servers",
     ),
-    row(
+    open(
         DELETE,
         "/v1/operator/raft/peer",
         Async(|call| Box::pin(operator::remove_peer(call))),
         "removes a server",
     ),
-    row(
+    open(
         PUT,
         "/v1/operator/raft/transfer-leader",
         Async(|call| Box::pin(operator::transfer_leader(call))),
         "makes another server the leader",
     ),
-    row(
+    open(
         POST,
         "/v1/operator/raft/transfer-leader",
         Async(|call| Box::pin(operator::transfer_leader(call))),
         "makes another server the leader",
     ),
-    row(
+    open(
         GET,
         "/v1/operator/autopilot/configuration",
         Async(|call| Box::pin(autopilot::configuration(call))),
         "autopilot's settings",
     ),
-    row(
+    open(
         PUT,
         "/v1/operator/autopilot/configuration",
         Async(|call| Box::pin(autopilot::configure(call))),
         "changes autopilot's settings",
     ),
-    row(
+    open(
         GET,
         "/v1/operator/autopilot/health",
         Async(|call| Box::pin(autopilot::health(call))),
         "whether the servers are healthy",
     ),
-    row(
+    open(
         GET,
         "/v1/operator/autopilot/state",
         Async(|call| Box::pin(autopilot::state(call))),
         "the health of each server",
     ),
-    row(
+    open(
         GET,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::list(call))),
         "the encryption keys of the cluster",
     ),
-    row(
+    open(
         POST,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Install))),
         "adds an encryption key at every member",
     ),
-    row(
+    open(
         PUT,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Use))),
         "makes every member encrypt with a key",
     ),
-    row(
+    open(
         DELETE,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Remove))),
         "removes a key from every member",
     ),
-    row(
+    open(
         GET,
         "/v1/catalog/connect/",
         Async(|call| Box::pin(catalog::connect(call))),
         "the proxies of a service",
     ),
-    row(
+    open(
         GET,
         "/v1/health/connect/",
         Async(|call| Box::pin(health::connect(call))),
         "the proxies of a service, with checks",
     ),
-    row(
+    open(
         GET,
         "/v1/health/ingress/",
         Immediate(unsupported::ingress),
         "no instances, because there are no gateways",
     ),
-    row(
+    open(
         GET,
         "/v1/catalog/gateway-services/",
         Immediate(unsupported::gateway_services),
         "no services, because there are no gateways",
     ),
-    row(GET, "/v1/config/", Immediate(unsupported::config), "no configuration entries"),
-    row(
+    open(GET, "/v1/config/", Immediate(unsupported::config), "no configuration entries"),
+    open(
         DELETE,
         "/v1/config/",
         Immediate(unsupported::forget),
         "does nothing, because there are no entries",
     ),
-    row(PUT, "/v1/config", Immediate(unsupported::refuse), "says that there is no mesh"),
-    row(GET, "/v1/connect/intentions", Immediate(unsupported::intentions), "no intentions"),
-    row(
+    open(PUT, "/v1/config", Immediate(unsupported::refuse), "says that there is no mesh"),
+    open(GET, "/v1/connect/intentions", Immediate(unsupported::intentions), "no intentions"),
+    open(
         POST,
         "/v1/connect/intentions",
         Immediate(unsupported::refuse),
         "says that there is no mesh",
     ),
-    row(
+    open(
         GET,
         "/v1/connect/intentions/",
         Immediate(unsupported::intention),
         "allows all connections",
     ),
-    row(
+    open(
         PUT,
         "/v1/connect/intentions/",
         Immediate(unsupported::refuse),
         "says that there is no mesh",
     ),
-    row(DELETE, "/v1/connect/intentions/", Immediate(unsupported::refuse), LIKEWISE),
-    row(GET, "/v1/connect/ca/", Immediate(unsupported::refuse), LIKEWISE),
-    row(PUT, "/v1/connect/ca/", Immediate(unsupported::refuse), LIKEWISE),
-    row(GET, "/v1/discovery-chain/", Immediate(unsupported::refuse), LIKEWISE),
-    row(POST, "/v1/discovery-chain/", Immediate(unsupported::refuse), LIKEWISE),
-    row(
+    open(DELETE, "/v1/connect/intentions/", Immediate(unsupported::refuse), LIKEWISE),
+    open(GET, "/v1/connect/ca/", Immediate(unsupported::refuse), LIKEWISE),
+    open(PUT, "/v1/connect/ca/", Immediate(unsupported::refuse), LIKEWISE),
+    open(GET, "/v1/discovery-chain/", Immediate(unsupported::refuse), LIKEWISE),
+    open(POST, "/v1/discovery-chain/", Immediate(unsupported::refuse), LIKEWISE),
+    open(
         GET,
         "/v1/internal/ui/",
         Immediate(unsupported::no_page),
         "says that there is no bundled page",
     ),
-    row(GET, "/v1/snapshot", Async(|call| Box::pin(snapshot::save(call))), "saves everything"),
-    row(
+    open(GET, "/v1/snapshot", Async(|call| Box::pin(snapshot::save(call))), "saves everything"),
+    open(
         PUT,
         "/v1/snapshot",
         Async(|call| Box::pin(snapshot::restore(call))),
         "restores everything",
     ),
-    row(
+    open(
         GET,
         "/v1/internal/state",
         Async(|call| Box::pin(status::state(call))),
         "a hash of this server's state",
     ),
-    row(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
+    fleet(GET, "/v1/internal/nodes", Async(|call| Box::pin(nodes::list(call))), "all hosts"),
+    fleet(
+        PUT,
+        "/v1/internal/node-approve/",
+        Async(|call| Box::pin(nodes::approve(call))),
+        "gives a host its identity",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/node-promote/",
+        Async(|call| Box::pin(nodes::promote(call))),
+        "makes a host a server",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/node-demote/",
+        Async(|call| Box::pin(nodes::demote(call))),
+        "makes a server an agent",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/node/",
+        Async(|call| Box::pin(nodes::remove(call))),
+        "removes a host",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/secure",
+        Async(|call| Box::pin(nodes::secure(call))),
+        "makes the cluster secure",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/join-line",
+        Async(|call| Box::pin(nodes::join_line(call, false))),
+        "the parts of the join line",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/join-line",
+        Async(|call| Box::pin(nodes::join_line(call, true))),
+        "replaces the join secret",
+    ),
+    open(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
 ];
 
 /// Every route in the order of the table, for the documentation.
@@ -645,10 +707,10 @@ pub(super) fn find(path: &str) -> Found {
     }
 }
 
-/// The handler for a path of the table and a method.
-pub(super) fn handler(path: &'static str, method: &Method) -> Option<Handler> {
+/// The handler for a path of the table and a method, and the right that it needs.
+pub(super) fn handler(path: &'static str, method: &Method) -> Option<(Handler, Right)> {
     let found = ROUTES.iter().find(|route| route.path == path && route.method == method);
-    found.map(|route| route.run)
+    found.map(|route| (route.run, route.right))
 }
 
 /// The value of the header `Allow` for a path of the table.

@@ -220,8 +220,9 @@ pub(super) fn parse_id(text: &str) -> Result<SessionId, String> {
     if text.len() != 36 {
         return Err(lookup("UUID must be 36 characters".to_owned()));
     }
-    if let Ok(id) = Uuid::try_parse(text) {
-        return Ok(SessionId(id));
+    if let Ok(id) = Uuid::try_parse(text).map(SessionId) {
+        // To this API, the lease of a host is a session that does not exist.
+        return Ok(if id.is_lease() { SessionId(Uuid::max()) } else { id });
     }
     match text.chars().find(|c| *c != '-' && !c.is_ascii_hexdigit()) {
         Some(c) => Err(lookup(format!("Invalid UUID: {}", invalid_byte(c)))),

@@ -1,8 +1,10 @@
 //! `/v1/snapshot`: saves the whole state of the cluster as an archive, and restores it.
+//! In a secure cluster, only the admin socket of a server saves and restores more than Consul's data.
 //! Source: Consul HTTP API, "Snapshots".
 
 use std::sync::Arc;
 
+use access::Stage;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
@@ -11,12 +13,16 @@ use super::load::offload;
 use super::params::ReadPlan;
 use crate::gossip::Gossip;
 use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
-use crate::model::{Answer, Query, Unavailable};
+use crate::model::{ACCESS_PREFIX, Answer, Query, Read, Unavailable};
 use crate::snapshot::{self, Peers};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
 /// extension of Consul's API.
 const NOT_IMPORTED: &str = "x-portolan-not-imported";
+
+/// The warning for a caller who is no administrator of a secure cluster.
+const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks and the identities \
+    of hosts. For all data, run the command with sudo on a server";
 
 /// Waits until this request may hold an archive in memory. The number of archives is limited, and
 /// after [`ARCHIVE_WAIT_MAX`] the client gets a 429.
@@ -33,7 +39,16 @@ pub(super) async fn save(call: Call) -> Outcome {
     let _permit = archive_permit(&call.common.archives).await?;
     let options = plan.options.without_wait();
     offload::costly().await; // copies and compresses the whole state
-    let read = call.read(Query::Backup, &ReadPlan { options, ..plan }).await?;
+    let plan = ReadPlan { options, ..plan };
+    let replica = call.common.guards.fleet().ok().filter(|replica| replica.is_secure());
+    let read = if let Some(replica) = replica {
+        // Any read waits until this server is as fresh as the client wants.
+        let fresh = call.read(Query::Autopilot, &plan).await?;
+        let (backup, index) = replica.full_backup();
+        Read { answer: Arc::new(Answer::Backup(Box::new(backup))), index, ..fresh }
+    } else {
+        call.read(Query::Backup, &plan).await?
+    };
     let status = call.client().status().await?;
     let peers = Peers {
         servers: status.servers,
@@ -45,7 +60,14 @@ pub(super) async fn save(call: Call) -> Outcome {
     let body = snapshot::pack(backup, &peers, offload::pause).into();
     let (kind, memory) =
         (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
-    Ok(Output { kind, body, memory, ..Output::empty() }.about(&read))
+    let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
+    Ok(if is_limited(&call) { output.warning(ONLY_CONSULS_DATA) } else { output })
+}
+
+/// Whether the cluster is secure, and the caller is no administrator of it.
+fn is_limited(call: &Call) -> bool {
+    let guards = &call.common.guards;
+    guards.fleet().is_err() && guards.identity.as_ref().is_some_and(|it| it.stage() != Stage::Open)
 }
 
 /// `PUT /v1/snapshot`: replaces the whole state with the state in an archive that Portolan or
@@ -57,15 +79,27 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     call.check_datacenter()?;
     let body = call.body(ARCHIVE_BYTES_MAX, "limits").await?;
     let _permit = archive_permit(&call.common.archives).await?;
+    let (replica, is_limited) = (call.common.guards.fleet().ok().cloned(), is_limited(&call));
     let read = offload::run(&call.quota, move || {
-        snapshot::unpack(&body, offload::pause)
-            .map(|(backup, left_out)| (backup.parts(BACKUP_PART_BYTES), left_out))
+        let (mut backup, left_out) = snapshot::unpack(&body, offload::pause)
+            .map_err(|why| Failure::internal(why.to_string()))?;
+        let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
+        let is_all = replica.as_ref().map(|it| it.prepare_restore(&mut backup)).transpose()?;
+        if is_limited || is_cut {
+            backup.remove_reserved();
+        } else if is_all.is_none() {
+            backup.remove_identities();
+        }
+        Ok::<_, Failure>((backup.parts(BACKUP_PART_BYTES), left_out, is_all == Some(true), is_cut))
     });
-    let (parts, left_out) = read.await?.map_err(|why| Failure::internal(why.to_string()))?;
+    let (parts, left_out, is_all, is_cut) = read.await??;
     let sync_agents = SyncAgentsOnDrop(&call.backends.gossip);
-    let written = call.client().restore(parts).await?;
+    let client = call.client();
+    let written =
+        if is_all { client.restore_all(parts).await } else { client.restore(parts).await }?;
     drop(sync_agents);
     let output = Output::empty().written(written.index);
+    let output = if is_limited || is_cut { output.warning(ONLY_CONSULS_DATA) } else { output };
     if left_out.is_empty() {
         return Ok(output);
     }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use socket2::{Socket, Type};
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket, UnixListener};
 
 use super::NodeError;
 use super::kept_ports::{KeptPorts, keep};
@@ -94,6 +94,18 @@ impl std::fmt::Display for Endpoint {
 }
 
 impl Servers {
+    /// Answers administrators until the shutdown of `tasks`. Watches never learn of this socket.
+    pub(super) fn serve_admin(&self, (listener, file): (UnixListener, SocketFile), tasks: &Tasks) {
+        let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
+        let guards = http::Guards { is_admin_socket: true, ..self.guards.clone() };
+        let serving = tasks.clone();
+        tasks.spawn(async move {
+            http::serve_guarded(Listener::Unix(listener), options, guards, backends, &serving)
+                .await;
+            drop(file);
+        });
+    }
+
     /// Answers at these sockets until the shutdown of `tasks`.
     pub(super) fn serve(&self, sockets: Sockets, tasks: &Tasks) {
         match sockets {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
+use access::manage::IDENTITY_TAG;
 use uuid::Uuid;
 
 use super::NodeError;
@@ -27,7 +28,7 @@ const NETWORKS_FORMAT: &str = "2";
 const NODE_ID_FILE: &str = "node-id";
 
 /// The file of this server's id in Raft.
-const RAFT_ID_FILE: &str = "raft-id";
+pub(super) const RAFT_ID_FILE: &str = "raft-id";
 
 /// The file that stores the generation of the last start.
 const GENERATION_FILE: &str = "generation";
@@ -160,6 +161,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         ("build", format!("{CONSUL_VERSION}:portolan")),
         ("portolan", env!("CARGO_PKG_VERSION").to_owned()),
         (NETWORKS_TAG, NETWORKS_FORMAT.to_owned()),
+        (IDENTITY_TAG, "1".to_owned()),
         ("vsn", "2".to_owned()),
         ("vsn_min", "2".to_owned()),
         ("vsn_max", "3".to_owned()),

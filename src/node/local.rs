@@ -3,10 +3,11 @@
 use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
+use access::Identity;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use super::{NodeError, identity, keyring};
+use super::{NodeError, identity, keyring, secure};
 use crate::config::Config;
 use crate::seal::Keyring;
 
@@ -29,6 +30,8 @@ pub(super) struct LocalNode {
     pub(super) raft_runtime: Handle,
     /// The gossip keys that all agents share.
     pub(super) keyring: Keyring,
+    /// This node's key and certificate, if its cluster is secure.
+    pub(super) identity: Identity,
 }
 
 impl LocalNode {
@@ -41,11 +44,23 @@ impl LocalNode {
     ) -> Result<Self, NodeError> {
         let id = identity::node_id(config.node_id, data_dir)?;
         let keyring = keyring::load(&config, data_dir)?;
+        secure::delete_old_replica(data_dir)?;
+        let own = secure::load(&config, id, data_dir, &keyring)?;
         let raft_id = if config.server { identity::raft_id(id, data_dir)? } else { 0 };
         let address = advertised(&config)?;
         let generation = identity::generation(data_dir);
         let data_dir = data_dir.to_owned();
-        Ok(Self { config, id, raft_id, generation, data_dir, address, raft_runtime, keyring })
+        Ok(Self {
+            config,
+            id,
+            raft_id,
+            generation,
+            data_dir,
+            address,
+            raft_runtime,
+            keyring,
+            identity: own,
+        })
     }
 }
 

@@ -13,6 +13,7 @@
 //! Every port is opened before anything starts, and the data folder is locked before anything in it
 //! is read, so that a second agent on the same host fails with one clear line.
 
+mod admin_socket;
 mod data_dir;
 mod debug_config;
 mod definitions;
@@ -37,12 +38,14 @@ mod reload;
 mod remove_networks;
 mod role;
 mod run;
+mod secure;
 mod serve;
 mod signals;
 mod start;
 mod systemd;
 mod unix_socket;
 
+pub use admin_socket::find_admin_socket;
 pub use error::NodeError;
 pub use kept_ports::close_kept_ports;
 pub use keyring::primary_gossip_key;

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Wire;
 use serde_json::Value;
 use tokio::net::lookup_host;
 use tokio::sync::mpsc;
@@ -54,6 +55,7 @@ pub(super) fn replica(
 ) -> replica::Options {
     let config = &local.config;
     let scale = config.performance.raft_multiplier;
+    let streams = Streams::new(local.keyring.clone(), PEERS);
     replica::Options {
         dir: local.data_dir.clone(),
         number: local.raft_id,
@@ -76,7 +78,7 @@ pub(super) fn replica(
         dismiss: expired,
         runtime: local.raft_runtime.clone(),
         sync: replica::Sync::Always,
-        wire: Some(Arc::new(Streams::new(local.keyring.clone(), PEERS))),
+        wire: Some(Arc::new(Wire::new(local.identity.clone(), streams))),
         metrics,
     }
 }
@@ -382,11 +384,14 @@ pub(super) fn http(local: &LocalNode) -> http::Options {
 }
 
 /// The settings for requests that not every client may send.
-pub(super) fn guards(config: &Config) -> http::Guards {
+pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guards {
     let engine = environment().docker_host;
     let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
     http::Guards {
-        allowed_hosts: config.http_allowed_hosts.clone(),
+        is_admin_socket: false,
+        replica: replica.cloned(),
+        identity: Some(local.identity.clone()),
+        allowed_hosts: local.config.http_allowed_hosts.clone(),
         engine_socket: engine.strip_prefix("unix://").map(PathBuf::from),
     }
 }
@@ -421,14 +426,19 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::node::secure;
     use crate::seal::Keyring;
 
     /// The expected addresses are those that Consul 1.8.7 returns at `/v1/catalog/nodes` for the
     /// same configuration.
     #[tokio::test]
     async fn own_addresses_replace_configured_ones_of_the_same_tag() {
+        let config = |text: &str| Config::load(&["-dev", "-hcl", text].map(str::to_owned)).unwrap();
+        let empty = tempfile::tempdir().unwrap();
+        let own = secure::load(&config(""), Uuid::nil(), empty.path(), &Keyring::off()).unwrap();
         let local = |fragment: &str| LocalNode {
-            config: Config::load(&["-dev", "-hcl", fragment].map(str::to_owned)).unwrap(),
+            config: config(fragment),
+            identity: own.clone(),
             id: Uuid::nil(),
             raft_id: 1,
             generation: 1,

@@ -1,8 +1,10 @@
 //! Tasks that carry messages between modules that must not import each other.
 
-use tokio::sync::{mpsc, watch};
+use std::sync::Arc;
 
-use crate::agent::{Agent, restore_event};
+use tokio::sync::{Notify, mpsc, watch};
+
+use crate::agent::{Agent, is_secure_event, restore_event};
 use crate::gossip::Gossip;
 use crate::lifecycle::Shutdown;
 use crate::model::{Event, MemberList};
@@ -11,10 +13,13 @@ use crate::model::{Event, MemberList};
 /// catalog when this member's generation rises while the node runs. A higher generation means that
 /// this agent may not have responded for a while. In this time, another agent with the same node id
 /// may have replaced the services in the catalog.
+///
+/// `enrol` is notified when the cluster becomes secure.
 pub(super) async fn events(
     mut events: mpsc::Receiver<Event>,
     mut members: watch::Receiver<MemberList>,
     agent: Agent,
+    enrol: Arc<Notify>,
     mut shutdown: Shutdown,
 ) {
     let id = agent.node().id.clone();
@@ -23,6 +28,7 @@ pub(super) async fn events(
         // Every branch is safe to cancel: an event that was not received stays in the channel.
         tokio::select! {
             event = events.recv() => match event {
+                Some(event) if is_secure_event(&event) => enrol.notify_one(),
                 Some(event) => agent.receive_event(event),
                 None => return,
             },

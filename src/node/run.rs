@@ -13,8 +13,9 @@ use super::lock::FolderLock;
 use super::new_address::wait_for_new_address;
 use super::pid_file::PidFile;
 use super::reload::Reloading;
+use super::serve::Afterwards;
 use super::start::Node;
-use super::{NodeError, identity, keyring, options, systemd};
+use super::{NodeError, identity, keyring, options, secure, systemd};
 use crate::agent::{Scripts, raise_open_files_limit};
 use crate::config::Config;
 use crate::gossip;
@@ -38,7 +39,9 @@ pub fn validate(config: &Config) -> Result<(), String> {
 ///
 /// Returns 0 after an orderly stop. After a failure it returns 1 and prints the reason on standard
 /// error.
-pub fn run(config: Config, args: &[String]) -> ExitCode {
+pub fn run(mut config: Config, args: &[String]) -> ExitCode {
+    let is_configured_server = config.server;
+    secure::apply_role(&mut config);
     let logs = LogOptions {
         level: config.log_level.clone(),
         json: config.log_json,
@@ -61,7 +64,12 @@ pub fn run(config: Config, args: &[String]) -> ExitCode {
         .and_then(|((logs, monitor), (main, raft))| {
             // Raft's runtime is dropped after the main one has finished its work.
             let raft = raft.as_ref().unwrap_or(&main).handle().clone();
-            main.block_on(run_until_stopped(config, args, logs, monitor, raft))
+            let start = Start { args, is_configured_server, logs, monitor, raft_runtime: raft };
+            main.block_on(run_until_stopped(config, start))
+        })
+        .and_then(|afterwards| match afterwards {
+            Afterwards::Exit => Ok(()),
+            Afterwards::StartAgain => Err(secure::start_again()),
         });
     match ran {
         Ok(()) => ExitCode::SUCCESS,
@@ -86,13 +94,18 @@ fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
     Ok((Runtime::new()?, server.then(raft).transpose()?))
 }
 
-async fn run_until_stopped(
-    config: Config,
-    args: &[String],
+/// What a node gets from its process besides the configuration.
+struct Start<'a> {
+    args: &'a [String],
+    /// The option `server`, which the role in a certificate overrules.
+    is_configured_server: bool,
     logs: LogHandle,
     monitor: LogMonitor,
     raft_runtime: Handle,
-) -> Result<(), NodeError> {
+}
+
+async fn run_until_stopped(config: Config, start: Start<'_>) -> Result<Afterwards, NodeError> {
+    let Start { args, is_configured_server, logs, monitor, raft_runtime } = start;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
@@ -108,7 +121,8 @@ async fn run_until_stopped(
     let pid_file = PidFile::write(local.config.pid_file.as_deref())?;
     systemd::report_ready();
     let new_address = Box::pin(wait_for_new_address(local.config.bind_addr, args));
-    let outcome = node.serve(&reloading, new_address).await;
+    let new_role = local.identity.role_changed(is_configured_server);
+    let outcome = node.serve(&reloading, new_address, new_role).await;
     drop(pid_file);
     outcome
 }

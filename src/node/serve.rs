@@ -21,12 +21,21 @@ pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);
 /// How long all other tasks may take to stop.
 const CORE_STOP_MAX: Duration = Duration::from_secs(5);
 
+/// What follows after the node has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Afterwards {
+    Exit,
+    StartAgain,
+}
+
 /// Why the node stops.
 enum End {
     /// A signal was received.
     Signal(Received),
     /// A caller of the HTTP API wants this node to leave the cluster.
     Leave(LeaveRequest),
+    /// An administrator has given the node another role.
+    NewRole,
     /// The node cannot continue.
     Failed(NodeError),
 }
@@ -39,20 +48,25 @@ impl Node {
         mut self,
         reloading: &Reloading<'_>,
         new_address: impl Future<Output = IpAddr>,
-    ) -> Result<(), NodeError> {
+        new_role: impl Future<Output = ()>,
+    ) -> Result<Afterwards, NodeError> {
         let mut signals = Signals::new().map_err(|error| NodeError::Fault(error.to_string()))?;
         // The node stops after either branch, so a reload that is dropped doesn't matter.
         let end = tokio::select! {
             end = self.wait_for_end(&mut signals, reloading) => end,
+            () = new_role => End::NewRole,
             address = new_address => {
                 let why = format!("this host's address is now {address}, which needs a restart");
                 End::Failed(NodeError::Fault(why))
             }
         };
         let (leave, request, outcome) = match end {
-            End::Signal(Received::Interrupt) => (self.leave_on_interrupt, None, Ok(())),
-            End::Signal(_) => (self.leave_on_terminate, None, Ok(())),
-            End::Leave(request) => (true, Some(request), Ok(())),
+            End::Signal(Received::Interrupt) => {
+                (self.leave_on_interrupt, None, Ok(Afterwards::Exit))
+            }
+            End::Signal(_) => (self.leave_on_terminate, None, Ok(Afterwards::Exit)),
+            End::Leave(request) => (true, Some(request), Ok(Afterwards::Exit)),
+            End::NewRole => (false, None, Ok(Afterwards::StartAgain)),
             End::Failed(error) => (false, None, Err(error)),
         };
         systemd::report_stopping();

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use access::Follower;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use super::definitions::Definitions;
 use super::endpoints::{Endpoint, Servers, Sockets};
@@ -16,9 +17,11 @@ use super::identity::NETWORKS_TAG;
 use super::local::LocalNode;
 use super::own_api::OwnAddresses;
 use super::role::Role;
-use super::{NodeError, gauges, late_endpoints, listen, names, options, relay, systemd};
+use super::{
+    NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, systemd,
+};
 use crate::agent::{Agent, Watches, publish_coordinates};
-use crate::client::Remote;
+use crate::client::{Client, Remote};
 use crate::dns::DnsServer;
 use crate::docker;
 use crate::gossip::{self, Gossip};
@@ -31,12 +34,13 @@ use crate::limits::{
 use crate::memory::release_after_bursts;
 use crate::model::{MemberList, MemberStatus};
 use crate::overlay::{self, Directory, Overlay};
-use crate::replica;
+use crate::replica::{self, ServerClient};
 use crate::telemetry::{LogMonitor, Metrics};
 
 /// The modules that the HTTP API and the DNS server depend on.
 pub(super) struct Core {
     pub(super) role: Role,
+    pub(super) client: Client,
     pub(super) gossip: Gossip,
     pub(super) agent: Agent,
     pub(super) metrics: Metrics,
@@ -80,12 +84,18 @@ impl Core {
         let (members_sender, members) = watch::channel(Arc::from([]));
 
         let (expired_sender, expired) = mpsc::channel(REMOVALS_WAITING_MAX);
+        let identity = &local.identity;
+        let remote = Remote::connecting(options::remote(local), members.clone(), |options| {
+            ServerClient::with_identity(options, identity)
+        });
         let role = if let Some(peers) = peers {
             let options = options::replica(local, expired_sender, metrics.clone());
-            Role::Server(replica::start(options, peers.into(), members.clone(), &tasks).await?)
+            let (own, members) = (Some(identity.clone()), members.clone());
+            Role::Server(replica::start_as(own, options, peers.into(), members, &tasks).await?)
         } else {
-            Role::Client(Remote::new(options::remote(local), members.clone()))
+            Role::Client(remote.clone())
         };
+        let client = role.client().with_identity(identity.flag());
 
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let options = options::gossip(local, role.replica().cloned(), event_sender);
@@ -93,18 +103,29 @@ impl Core {
             .map_err(NodeError::Config)?;
         tasks.spawn(relay::expired_members(expired, gossip.clone(), tasks.shutdown()));
 
-        let (client, options) = (role.client(), options::agent(local));
+        let (wake, own) = (Arc::new(Notify::new()), role.replica().map(|_| client.clone()));
+        let follower =
+            Follower { identity: identity.clone(), local: own, remote, wake: Arc::clone(&wake) };
+        tasks.spawn_until_shutdown(follower.run());
+
+        let options = options::agent(local);
         let agent = Agent::start(options, client.clone(), size(members.clone()), &tasks)
             .map_err(|error| NodeError::Config(error.to_string()))?;
         if !config.disable_coordinates {
             let (name, size, source) =
                 (config.node_name.clone(), size(members.clone()), gossip.clone());
             let coordinate = move || source.coordinate();
-            tasks.spawn(publish_coordinates(client, name, size, coordinate, tasks.shutdown()));
+            tasks.spawn(publish_coordinates(
+                client.clone(),
+                name,
+                size,
+                coordinate,
+                tasks.shutdown(),
+            ));
         }
-        tasks.spawn(relay::events(events, members, agent.clone(), tasks.shutdown()));
+        tasks.spawn(relay::events(events, members, agent.clone(), wake, tasks.shutdown()));
         gauges::register(&metrics, role.replica(), gossip.clone());
-        Ok(Self { role, gossip, agent, metrics, tasks })
+        Ok(Self { role, client, gossip, agent, metrics, tasks })
     }
 }
 
@@ -123,10 +144,11 @@ impl Node {
         let config = &local.config;
         let recursors = options::recursors(config).await?;
         let ports = listen::open(config)?;
+        let admin = admin_socket::open(config, &local.data_dir)?;
         let core = Core::start(local, ports.peers, ports.gossip).await?;
         definitions.register(&core.agent, &local.data_dir).await?;
 
-        let (client, api_tasks) = (core.role.client(), Tasks::new());
+        let (client, api_tasks) = (core.client.clone(), Tasks::new());
         let networks = Directory::new(client.clone(), members(core.gossip.clone()))
             .with_outdated(outdated(core.gossip.clone()));
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
@@ -148,9 +170,13 @@ impl Node {
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
-        let (guards, own_api) = (options::guards(config), OwnAddresses::default());
+        let (guards, own_api) =
+            (options::guards(local, core.role.replica()), OwnAddresses::default());
         let servers = Servers { http, guards, backends, dns: dns.clone(), own_api };
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
+        if let Some(admin) = admin {
+            servers.serve_admin(admin, &api_tasks);
+        }
         serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
         let answering = names::Answering {

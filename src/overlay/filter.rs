@@ -50,9 +50,8 @@ impl Overlay {
                 tokio::pin!(changed);
                 let mut is_kept = self.compare_filter(&mut last_problem).await;
                 while timeout(COMPARE_INTERVAL, &mut changed).await.is_err() {
-                    if !(is_kept && self.inner.kernel.is_filter_untouched()) {
-                        is_kept = self.compare_filter(&mut last_problem).await;
-                    }
+                    is_kept = (is_kept && self.inner.kernel.is_filter_untouched())
+                        || self.compare_filter(&mut last_problem).await;
                 }
             };
             // Dropping a comparison is safe: the kernel gets all of a table or nothing.

@@ -102,6 +102,9 @@ impl Overlay {
                         }
                         return Err(error.to_string());
                     }
+                    if lease.is_outdated() {
+                        return Err("this host has got an identity, and takes a new lease".to_owned());
+                    }
                     self.give_back_idle(&mut idle).await?;
                     if self.revision().await? != revision {
                         return Err(RESTORED.to_owned());
@@ -183,7 +186,8 @@ impl Overlay {
         let is_unchanged = directory.revisions().expect(self.host(), last);
         let new = directory.revisions().set(self.host(), &revision);
         let operations: Vec<_> = operations.chain([new]).collect();
-        for part in operations.chunks(OPERATIONS_MAX - 1) {
+        // With an even number, a record that moves to a new lease is not missing in between.
+        for part in operations.chunks(OPERATIONS_MAX - 2) {
             if !directory.transact([std::slice::from_ref(&is_unchanged), part].concat()).await? {
                 return Err(refused("the store refuses this host's records"));
             }

@@ -197,7 +197,7 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let accept = async move {
             let (stream, _): (TcpStream, _) = listener.accept().await.unwrap();
-            Connection::accept(None, Incoming::Tcp(stream), |_| Ok(())).await.unwrap()
+            Connection::accept(None, Incoming::Tcp(stream), |_, _| Ok(())).await.unwrap()
         };
         let cluster = "test".to_owned();
         let hello = Hello { protocol: PROTOCOL, cluster, from: 9, to: 1, purpose: Purpose::Agent };

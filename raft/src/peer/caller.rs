@@ -73,7 +73,8 @@ impl Caller {
     }
 
     /// Sends a request of at most 8 MiB to the [`crate::Inbound`] of node `to`, which listens at
-    /// `address`. Waits for the answer, which has at most 256 MiB.
+    /// `address`. Waits for the answer, which has at most 256 MiB. With the number 0, any node at this
+    /// address answers.
     ///
     /// If the future is dropped, the request is cancelled on the node too.
     ///

@@ -164,6 +164,11 @@ impl Peers {
         }
     }
 
+    /// Forgets the control connections. Each one closes when its last request is answered.
+    pub(crate) fn reconnect(&self) {
+        self.inner.state.lock().controls.clear();
+    }
+
     /// Opens a connection to a peer.
     pub(super) async fn connect(&self, to: NodeId, purpose: Purpose) -> io::Result<Connection> {
         let address = {

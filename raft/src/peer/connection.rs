@@ -51,13 +51,15 @@ impl Connection {
     }
 
     /// Accepts a connection: reads the first frame and lets `check` decide whether to refuse it.
+    /// `check` also gets the peer's credentials.
     pub(super) async fn accept(
         wire: Option<&dyn Encryption>,
         incoming: Incoming,
-        check: impl FnOnce(&Hello) -> Result<(), String>,
+        check: impl FnOnce(&Hello, &[u8]) -> Result<(), String>,
     ) -> io::Result<(Connection, Hello)> {
         let work = async {
-            let mut connection = Connection::new(incoming.ready(wire).await?);
+            let (halves, credentials) = incoming.ready(wire).await?;
+            let mut connection = Connection::new(halves);
             let first = connection.reader.next().await?;
             if first.kind != Kind::Hello {
                 return Err(malformed("the first frame is not a hello".to_owned()));
@@ -66,7 +68,7 @@ impl Connection {
             // without an answer. If it can, the peer receives the reason for the refusal below.
             let hello: Hello = super::messages::decode(&first.body)?;
             let accepted = match hello.protocol {
-                PROTOCOL => check(&hello),
+                PROTOCOL => check(&hello, &credentials),
                 other => Err(format!("this node uses protocol version {PROTOCOL}, not {other}")),
             };
             match &accepted {

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
 use support::transport::{Encryption, Halves};
 use tokio::net::{TcpListener, TcpStream};
@@ -65,18 +66,18 @@ pub(super) enum Incoming {
 }
 
 impl Incoming {
-    /// Sets up the connection and its encryption.
-    pub(super) async fn ready(self, wire: Option<&dyn Encryption>) -> io::Result<Halves> {
+    /// Sets up the connection and its encryption. Also returns the peer's credentials.
+    pub(super) async fn ready(self, wire: Option<&dyn Encryption>) -> io::Result<(Halves, Bytes)> {
         match self {
             Incoming::Tcp(stream) => {
                 set_tcp_options(&stream)?;
                 match wire {
-                    Some(wire) => wire.accept(stream).await,
-                    None => Ok(Halves::plain(stream)),
+                    Some(wire) => wire.identify(stream).await,
+                    None => Ok((Halves::plain(stream), Bytes::new())),
                 }
             }
             #[cfg(feature = "sim")]
-            Incoming::Simulated(halves) => Ok(halves),
+            Incoming::Simulated(halves) => Ok((halves, Bytes::new())),
         }
     }
 }

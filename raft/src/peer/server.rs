@@ -23,7 +23,7 @@ use super::messages::{
 };
 use super::pre_vote::PreVote;
 use crate::codec;
-use crate::handle::Inbound;
+use crate::handle::{Admitted, Inbound};
 use crate::limits::{
     CONNECTIONS_MAX, CONTROL_PENDING, ENTRY_BYTES_MAX, SNAPSHOT_STALL, STREAM_PENDING,
 };
@@ -82,9 +82,10 @@ impl Server {
     /// Accepts one connection and serves it until it ends.
     async fn connection(self, incoming: Incoming, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let wire = self.wire.as_deref();
-        let mut agent_permit = None;
-        let check = |hello: &Hello| {
+        let (mut agent_permit, mut admitted) = (None, None);
+        let check = |hello: &Hello, credentials: &[u8]| {
             self.check(hello)?;
+            admitted = self.inbound.admit(credentials, hello.purpose != Purpose::Agent)?;
             if hello.purpose == Purpose::Agent {
                 agent_permit = Some(self.agents.admit()?);
             }
@@ -92,6 +93,24 @@ impl Server {
         };
         let (connection, hello) = Connection::accept(wire, incoming, check).await?;
         let _agent_permit = agent_permit;
+        let Some(Admitted { inbound, revoked }) = admitted else {
+            return self.serve(connection, hello, permit).await;
+        };
+        let served = Self { inbound, ..self }.serve(connection, hello, permit);
+        // Dropping the work closes the connection, as a failure of the network would.
+        tokio::select! {
+            biased;
+            () = revoked => Err(io::ErrorKind::PermissionDenied.into()),
+            ended = served => ended,
+        }
+    }
+
+    async fn serve(
+        self,
+        connection: Connection,
+        hello: Hello,
+        permit: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
         match hello.purpose {
             Purpose::Agent => {
                 drop(permit); // from here on, `agent_permit` counts the connection
@@ -108,7 +127,7 @@ impl Server {
         if hello.cluster != *self.cluster {
             return Err(format!("this is cluster {:?}, not {:?}", self.cluster, hello.cluster));
         }
-        if hello.to != self.node {
+        if hello.to != self.node && (hello.purpose, hello.to) != (Purpose::Agent, 0) {
             return Err(format!("this is node {}, not {}", self.node, hello.to));
         }
         if hello.from == 0 || hello.from == self.node {

@@ -63,3 +63,10 @@ pub const REMOVALS_WAITING_MAX: usize = 256;
 /// A server that agreed to bootstrap the cluster with one set of servers refuses all other sets for
 /// this time.
 pub const BOOTSTRAP_AGREEMENT_TIME: Duration = Duration::from_secs(5);
+
+/// Maximum number of hosts that wait for approval. Whoever has the gossip key can add one.
+pub const HOSTS_WAITING_MAX: usize = 256;
+/// How long a server holds a host's question about its standing if nothing changes.
+pub const ENROLMENT_WAIT: Duration = Duration::from_secs(45);
+/// Maximum number of such questions at one server. Each agent asks one at a time.
+pub const ENROLMENTS_MAX: usize = 16_384;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::autopilot::Autopilot;
 use super::catalog::{Check, Node, Service};
 use super::coordinate::NodeCoordinate;
-use super::kv::KvEntry;
+use super::kv::{ACCESS_PREFIX, KvEntry, RESERVED_PREFIX};
 use super::prepared::PreparedQuery;
 use super::session::Session;
 
@@ -75,6 +75,23 @@ impl Backup {
             splitter.add(0, |part| part.autopilot = Some(autopilot.clone()));
         }
         splitter.finish()
+    }
+
+    /// Removes the reserved keys and the leases of hosts, which leaves Consul's data.
+    pub fn remove_reserved(&mut self) {
+        self.remove_identities();
+        self.kv.retain(|entry| !entry.key.starts_with(RESERVED_PREFIX));
+    }
+
+    /// Removes what only a secure cluster has: its authority, and the identities and leases of its hosts.
+    pub fn remove_identities(&mut self) {
+        self.kv.retain(|entry| !entry.key.starts_with(ACCESS_PREFIX));
+        self.sessions.retain(|session| !session.spec.id.is_lease());
+    }
+
+    /// Whether any key begins with `prefix`.
+    pub fn has_keys_under(&self, prefix: &str) -> bool {
+        self.kv.iter().any(|entry| entry.key.starts_with(prefix))
     }
 
     /// Adds the records of `part` after the records of this backup.

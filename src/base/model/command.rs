@@ -15,7 +15,7 @@ use super::txn::TxnOp;
 
 /// The number of commands that this program can read. Each server announces it in the tag
 /// [`COMMANDS_TAG`](super::COMMANDS_TAG), which servers of version 1 compare with their own number.
-pub const COMMANDS: usize = 19;
+pub const COMMANDS: usize = 20;
 
 /// A write, as the protocol modules build it.
 ///
@@ -94,6 +94,14 @@ pub enum Command {
     /// Stores the id of the cluster. If the cluster has an id, it keeps it. No index changes.
     /// Always returns `Reply::Done`.
     ClusterId(Uuid),
+    /// Like [`Command::RestoreParts`], but also replaces the reserved keys of a secure cluster, which
+    /// the other restores keep. Its identities stay unless the backup has an authority.
+    RestoreAll {
+        /// The number that the parts share.
+        id: u64,
+        /// The number of parts.
+        parts: u32,
+    },
 }
 
 /// One operation on a key: a write, a read or a condition.
@@ -245,7 +253,7 @@ mod tests {
 
     #[test]
     fn the_last_command_is_counted() {
-        let bytes = codec::encode(&Command::ClusterId(Uuid::nil()));
+        let bytes = codec::encode(&Command::RestoreAll { id: 0, parts: 0 });
         assert_eq!(
             usize::from(bytes[1]) + 1,
             COMMANDS,

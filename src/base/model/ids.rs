@@ -39,6 +39,22 @@ impl ClusterTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub Uuid);
 
+/// How the id of a host's lease begins. No random UUID does, because of its version.
+const LEASE_MARK: &[u8; 8] = b"\0lease\x80\0";
+
+impl SessionId {
+    /// A new id for the lease of a host in a secure cluster. Such a session does not depend on the
+    /// catalog, survives a restore, and is hidden from Consul's API.
+    pub fn new_lease() -> Self {
+        Self(Uuid::from_u64_pair(u64::from_be_bytes(*LEASE_MARK), Uuid::new_v4().as_u64_pair().1))
+    }
+
+    /// Whether [`Self::new_lease`] has made this id.
+    pub fn is_lease(self) -> bool {
+        self.0.as_bytes().starts_with(LEASE_MARK)
+    }
+}
+
 impl std::fmt::Display for SessionId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(f)

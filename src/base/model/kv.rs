@@ -10,6 +10,11 @@ use super::ids::{Index, SessionId};
 /// Keys with this prefix belong to the program itself, such as those of its networks. Clients can
 /// neither read nor write them, and an empty prefix leaves them out.
 pub const RESERVED_PREFIX: &str = "\0";
+/// The reserved keys with the authority of a secure cluster and the identities of its hosts. They never
+/// leave the servers, except in the backup of an administrator.
+pub const ACCESS_PREFIX: &str = "\0access/";
+/// The key that makes a cluster secure.
+pub const AUTHORITY_KEY: &str = "\0access/cluster";
 
 /// One key with its value. Source: Consul HTTP API, "KV Store".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -57,7 +57,8 @@ pub enum Query {
     ConnectService(String),
     /// A transaction that only reads. Returns `Answer::Txn`. Does not block.
     Txn(Vec<TxnOp>),
-    /// The whole store, for a backup. Returns `Answer::Backup`. Does not block.
+    /// The whole store, for a backup; in a secure cluster only Consul's data. Returns `Answer::Backup`.
+    /// Does not block.
     Backup,
     /// One prepared query. Returns `Answer::Prepared` with at most one query.
     Prepared(PreparedId),

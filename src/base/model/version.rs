@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 2;
+pub const SERVER_VERSION: u32 = 3;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -24,6 +24,9 @@ pub enum Feature {
     ReservedKeys,
     /// [`Query::KvChanges`](super::Query::KvChanges).
     KvChanges,
+    /// Identities of hosts, with [`Command::RestoreAll`] and
+    /// [`SessionId::new_lease`](super::SessionId::new_lease).
+    Identities,
 }
 
 impl Feature {
@@ -32,6 +35,7 @@ impl Feature {
         match self {
             Self::ClusterId | Self::ReservedKeys => 1,
             Self::KvChanges => 2,
+            Self::Identities => 3,
         }
     }
 
@@ -58,6 +62,8 @@ impl Command {
     pub fn needs(&self) -> Option<Feature> {
         match self {
             Self::ClusterId(_) => Some(Feature::ClusterId),
+            Self::RestoreAll { .. } => Some(Feature::Identities),
+            Self::SessionCreate(spec) if spec.id.is_lease() => Some(Feature::Identities),
             Self::Tick
             | Self::Kv(_)
             | Self::Txn(_)

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use ring::digest::{Context, SHA256};
+use ring::hmac;
 
 use super::error::KeyringError;
 
@@ -23,6 +24,8 @@ pub(super) struct Key {
     pub(super) cipher: LessSafeKey,
     /// The pre-shared key of the handshake of connections.
     pub(super) handshake: [u8; 32],
+    /// Signs requests about the keyring.
+    signing: hmac::Key,
 }
 
 impl Key {
@@ -44,7 +47,13 @@ impl Key {
             id: [a, b, c, d],
             cipher: LessSafeKey::new(cipher),
             handshake: derive("streams", &bytes),
+            signing: hmac::Key::new(hmac::HMAC_SHA256, &derive("requests", &bytes)),
         })
+    }
+
+    pub(super) fn sign(&self, message: &[u8]) -> u32 {
+        let tag = hmac::sign(&self.signing, message);
+        u32::from_be_bytes(*tag.as_ref().first_chunk().expect("SHA-256 gives 32 bytes"))
     }
 }
 

@@ -44,12 +44,25 @@ impl Verify {
     pub const ALL: Verify = Verify { incoming: true, outgoing: true };
 }
 
+/// Who may send requests about the keyring.
+#[derive(Default)]
+enum Signers {
+    /// Every member. Those of earlier versions don't sign.
+    #[default]
+    Unchecked,
+    /// The holders of any key of the keyring.
+    AnyKey,
+    /// The holders of this key, which replaces all others.
+    Only(Box<Key>),
+}
+
 struct Inner {
     /// The keys, beginning with the primary one. Empty if encryption is off.
     keys: RwLock<Arc<[Key]>>,
     file: Option<PathBuf>,
     /// Locked while the keys are changed and written to the file.
     changing: Mutex<()>,
+    signers: Mutex<Signers>,
     verify: Verify,
     refusals: RefusalLog<UnsealError>,
 }
@@ -95,12 +108,18 @@ impl Keyring {
     fn of(keys: impl Into<Arc<[Key]>>, file: Option<PathBuf>, verify: Verify) -> Keyring {
         let (changing, refusals) = (Mutex::new(()), RefusalLog::default());
         let keys = RwLock::new(keys.into());
-        Keyring { inner: Arc::new(Inner { keys, file, changing, verify, refusals }) }
+        let signers = Mutex::default();
+        Keyring { inner: Arc::new(Inner { keys, file, changing, signers, verify, refusals }) }
     }
 
     /// Whether encryption is on.
     pub fn is_on(&self) -> bool {
         !self.inner.keys.read().is_empty()
+    }
+
+    /// Whether this agent neither sends nor accepts plain text.
+    pub fn is_required(&self) -> bool {
+        self.is_on() && self.inner.verify == Verify::ALL
     }
 
     /// The keys in base64, beginning with the primary one. They are secret, so show them only to an
@@ -161,6 +180,66 @@ impl Keyring {
             keys.retain(|text| *text != key.text);
             Ok(())
         })
+    }
+
+    /// Begins to shut out a holder of the present keys: adds `key`, and from now on accepts only
+    /// requests that are signed with it. [`Self::use_key`] and [`Self::finish_replacement`] follow.
+    ///
+    /// # Errors
+    ///
+    /// If the key is invalid, encryption is off, or the file can't be written.
+    pub fn begin_replacement(&self, key: &str) -> Result<(), KeyringError> {
+        let key = Key::parse(key)?;
+        let text = key.text.clone();
+        *self.inner.signers.lock() = Signers::Only(Box::new(key));
+        self.change(|keys| {
+            keys.truncate(1);
+            if !keys.contains(&text) {
+                keys.push(text);
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes all keys but `key`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::begin_replacement`].
+    pub fn finish_replacement(&self, key: &str) -> Result<(), KeyringError> {
+        let key = Key::parse(key)?;
+        self.change(|keys| {
+            *keys = vec![key.text];
+            Ok(())
+        })?;
+        *self.inner.signers.lock() = Signers::AnyKey;
+        Ok(())
+    }
+
+    /// From now on, [`Self::is_signed`] checks signatures.
+    pub fn require_signatures(&self) {
+        let mut signers = self.inner.signers.lock();
+        if matches!(*signers, Signers::Unchecked) {
+            *signers = Signers::AnyKey;
+        }
+    }
+
+    /// Signs a request about the keyring. Members pass such requests on under their own key, so the
+    /// encryption doesn't show which key the sender had.
+    pub fn sign(&self, request: &[u8]) -> u32 {
+        match &*self.inner.signers.lock() {
+            Signers::Only(key) => key.sign(request),
+            _ => self.snapshot().first().map_or(0, |key| key.sign(request)),
+        }
+    }
+
+    /// Whether this agent may carry out a request with this signature.
+    pub fn is_signed(&self, request: &[u8], signature: u32) -> bool {
+        match &*self.inner.signers.lock() {
+            Signers::Unchecked => true,
+            Signers::AnyKey => self.snapshot().iter().any(|key| key.sign(request) == signature),
+            Signers::Only(key) => key.sign(request) == signature,
+        }
     }
 
     /// Applies `change` to the keys in base64, and saves the changed keys in the keyring file.

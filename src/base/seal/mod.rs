@@ -18,12 +18,8 @@
 //! This module doesn't interpret the data that it encrypts, and never writes a key to a log or an
 //! error.
 //!
-//! # Why not TLS
-//!
-//! TLS needs certificates on each agent, while `encrypt` is already configured there. A shared key
-//! doesn't prove *which* agent connects, but a certificate does. Access control needs that proof,
-//! so TLS should be added together with access control. The Noise library `snow` uses the ciphers
-//! of `ring`, which `rustls` needs anyway.
+//! A shared key doesn't prove *which* agent connects. So the hosts of a secure cluster reach the servers
+//! with TLS (the crate `access`), and use this module for gossip and until they have a certificate.
 
 mod error;
 mod file;

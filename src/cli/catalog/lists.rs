@@ -32,7 +32,7 @@ pub(in crate::cli) struct Datacenters {
 }
 
 /// Lists the nodes of a datacenter.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(in crate::cli) struct Nodes {
     #[command(flatten)]
     target: Servers,
@@ -132,6 +132,11 @@ impl Datacenters {
         }
         Ok(DONE)
     }
+}
+
+/// Does what `catalog nodes` does without further flags.
+pub(in crate::cli) async fn list_nodes(target: Servers, console: &mut Console<'_>) -> Result<u8> {
+    Nodes { target, ..Nodes::default() }.run(console).await
 }
 
 impl Nodes {

@@ -3,4 +3,4 @@
 mod instances;
 mod lists;
 
-pub(super) use lists::{Catalog, NoPair};
+pub(super) use lists::{Catalog, NoPair, list_nodes};

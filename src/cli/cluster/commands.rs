@@ -1,27 +1,19 @@
-//! The commands `cluster create`, `join` and `token`, and the file `cluster.hcl` that they write.
+//! The commands `cluster create` and `cluster join`.
 
-use std::io::Write as _;
-use std::net::IpAddr;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use access::{Authority, random_secret};
+use anyhow::{Context as _, Result, anyhow};
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use serde_json::Value;
-use tokio::time::{Instant, sleep};
-
-use super::servers::{ANSWER_MAX, PAUSE, SERVERS, release, take_lock, wait_until_server};
-use super::token::ClusterToken;
+use super::enrolment::{Admission, WrongLine, await_admission};
+use super::line::Token;
+use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
+use super::servers::{SERVERS, release, take_lock, wait_until_server};
+use super::token::{ClusterToken, Invitation};
 use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE};
 use crate::cli::hints::Cause;
-use crate::cli::target::Target;
 use crate::cli::validate::random_key;
-use crate::config::{
-    CLUSTER_FILE_HEADER, Config, address_towards, found_address_line, own_address,
-};
-use crate::node::primary_gossip_key;
-use crate::time::wall_seconds;
+use crate::client;
+use crate::config::{address_towards, own_address};
 
 /// Makes this host the first of a new cluster, or a member of an existing one.
 #[derive(Debug, clap::Subcommand)]
@@ -31,7 +23,7 @@ pub(in crate::cli) enum Cluster {
     Token(Token),
 }
 
-/// Starts a new cluster on this host, and prints the command for the other hosts.
+/// Starts a new, secure cluster on this host, and prints the command for the other hosts.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Create {
     #[command(flatten)]
@@ -44,8 +36,7 @@ pub(in crate::cli) struct Create {
 }
 
 /// Makes this host a member of the cluster that has printed the token; `-` reads the token from
-/// standard input, which keeps its key out of the list of processes. The host becomes a server if
-/// fewer than three are alive.
+/// standard input, which keeps it out of the shell's history. The first three hosts become servers.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Join {
     #[command(flatten)]
@@ -57,65 +48,12 @@ pub(in crate::cli) struct Join {
     args: Vec<String>,
 }
 
-/// Prints the command with which other hosts join this cluster.
-#[derive(Debug, clap::Args)]
-#[command(mut_arg("bind", |arg| arg.hide(true)), mut_arg("no_start", |arg| arg.hide(true)))]
-pub(in crate::cli) struct Token {
-    #[command(flatten)]
-    place: Place,
-    #[arg(hide = true)]
-    args: Vec<String>,
-}
-
-/// Where the configuration is, and how this host is reached.
-#[derive(Debug, clap::Args)]
-struct Place {
-    #[command(flatten)]
-    target: Target,
-    /// Folder of the agent's configuration files.
-    #[arg(long = "config-dir", value_name = "path", default_value = "/etc/portolan")]
-    config_dir: PathBuf,
-    /// Address at which other hosts reach this one; by default it is found out, and again when the
-    /// host no longer has it.
-    #[arg(long, value_name = "address")]
-    bind: Option<IpAddr>,
-    /// Only write the configuration; do not start the service.
-    #[arg(long = "no-start")]
-    no_start: bool,
-}
-
-/// What `cluster.hcl` holds.
-#[derive(Debug)]
-struct Membership {
-    token: ClusterToken,
-    bind: IpAddr,
-    role: Role,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    /// The server that starts the cluster.
-    First,
-    /// Another server.
-    Server,
-    /// An agent without a server.
-    Agent,
-}
-
-/// The member in the token has ended the handshake.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "The host in the token does not accept the key at the token's end, or it is just stopping. \
-     \"portolan cluster token\" on any host of the cluster prints a line with the present key"
-)]
-struct KeyRefused;
-
 impl Cluster {
     pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
             Self::Create(create) => create.run(console).await,
             Self::Join(join) => join.run(console).await,
-            Self::Token(token) => token.run(console),
+            Self::Token(token) => token.run(console).await,
         }
     }
 }
@@ -132,16 +70,20 @@ impl Create {
             return console.fail("-bind must be an address at which other hosts reach this one");
         }
         let text = format!("{bind},{},{}", self.datacenter, random_key()?);
-        let token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
-        let mut membership = Membership { token, bind, role: Role::First };
+        let mut token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
+        let authority = random_secret();
+        let fingerprint = Authority::new(&authority).fingerprint();
+        token.invitation = Some(Invitation { authority: fingerprint, secret: random_secret() });
+        let (role, authority) = (Role::First, Some(authority));
+        let mut membership = Membership { token, bind, role, authority, is_joining: true };
         self.place.write(&membership)?;
         if self.place.no_start {
             return self.place.print_start(console, &membership.token);
         }
         start_service()?;
-        self.place.wait_for_leader().await?;
+        await_admission(&self.place.wait_for_leader().await?).await?;
         // If this host loses its data later, it must not start a second cluster.
-        membership.role = Role::Server;
+        (membership.role, membership.is_joining) = (Role::Server, false);
         self.place.write(&membership)?;
         console
             .print(format_args!("This host is the first server of a new cluster, at {bind}."))?;
@@ -189,49 +131,91 @@ impl Join {
             return console.fail(format_args!("The token is of this host itself, {bind}"));
         }
         let was_server = earlier == Some(true);
-        let role = if was_server { Role::Server } else { Role::Agent };
-        let membership = Membership { token, bind, role };
+        let is_candidate = token.invitation.is_some() && !self.agent_only && !self.place.no_start;
+        let role = if is_candidate { Role::Candidate } else { Role::Agent };
+        let role = if was_server { Role::Server } else { role };
+        let membership = Membership { token, bind, role, authority: None, is_joining: true };
         self.place.write(&membership)?;
         if self.place.no_start {
             return self.place.print_start(console, &membership.token);
         }
         start_service()?;
-        let api = match self.place.wait_for_leader().await {
-            Err(error) if error.is::<KeyRefused>() && earlier.is_none() => {
+        self.enter(membership, earlier.is_none(), console).await
+    }
+
+    /// Waits until the running agent is a member. A host that `is_new` keeps nothing of a wrong line.
+    async fn enter(
+        &self,
+        mut membership: Membership,
+        is_new: bool,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let admitted = async {
+            let api = self.place.wait_for_leader().await?;
+            let admission = await_admission(&api).await;
+            if is_new && admission.as_ref().is_err_and(anyhow::Error::is::<WrongLine>) {
+                // The others would report this host as failed.
+                drop(api.put("agent/leave", &[], Vec::new()).await);
+            }
+            anyhow::Ok((api, admission?))
+        };
+        let (api, admission) = match admitted.await {
+            Err(error) if is_new && (error.is::<KeyRefused>() || error.is::<WrongLine>()) => {
                 self.place.undo_join()?;
                 return Err(error);
             }
-            api => api?,
+            admitted => admitted?,
         };
-        if was_server {
-            wait_until_server(&api).await?;
-            console
-                .print(format_args!("This host is a server of the cluster again, at {bind}."))?;
-            return Ok(DONE);
+        let (bind, was_server) = (membership.bind, membership.role == Role::Server);
+        membership.is_joining = false;
+        self.place.write(&membership)?;
+        match admission {
+            Admission::Waiting(text) => console.print(text)?,
+            Admission::Open | Admission::Member(client::Role::Server) if was_server => {
+                wait_until_server(&api).await?;
+                console.print(format_args!(
+                    "This host is a server of the cluster again, at {bind}."
+                ))?;
+            }
+            Admission::Open => return self.take_role(&api, membership, console).await,
+            Admission::Member(client::Role::Server) => {
+                self.become_server(membership, console).await?;
+            }
+            Admission::Member(client::Role::Agent) => {
+                console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
+            }
         }
-        self.take_role(&api, membership, console).await
+        Ok(DONE)
     }
 
-    /// Makes this host, which is a member, a server if the cluster needs one.
+    async fn become_server(
+        &self,
+        mut membership: Membership,
+        console: &mut Console<'_>,
+    ) -> Result<Api> {
+        membership.role = Role::Server;
+        self.place.write(&membership)?;
+        start_service()?;
+        let api = self.place.wait_for_leader().await?;
+        let (servers, bind) = (wait_until_server(&api).await?, membership.bind);
+        console.print(format_args!("This host is a server of the cluster, at {bind}."))?;
+        if servers < SERVERS {
+            console.print("With a third server, the cluster survives the loss of any one.")?;
+        }
+        Ok(api)
+    }
+
+    /// Makes this host, which is a member of a cluster that is not secure, a server if that needs one.
     async fn take_role(
         &self,
         api: &Api,
-        mut membership: Membership,
+        membership: Membership,
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let bind = membership.bind;
         let lock = if self.agent_only { None } else { take_lock(api).await? };
         if let Some(session) = lock {
-            membership.role = Role::Server;
-            self.place.write(&membership)?;
-            start_service()?;
-            let api = self.place.wait_for_leader().await?;
-            let servers = wait_until_server(&api).await?;
-            release(&api, &session).await?;
-            console.print(format_args!("This host is a server of the cluster, at {bind}."))?;
-            if servers < SERVERS {
-                console.print("With a third server, the cluster survives the loss of any one.")?;
-            }
+            release(&self.become_server(membership, console).await?, &session).await?;
         } else {
             console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
         }
@@ -239,209 +223,13 @@ impl Join {
     }
 }
 
-impl Token {
-    fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        if !self.args.is_empty() {
-            return console.wrong_number_of_arguments(0, self.args.len());
-        }
-        let config = self.place.load()?;
-        // `portolan keyring` may have replaced the key of the configuration.
-        let key = primary_gossip_key(&config)?;
-        let Some(key) = key.filter(|_| config.encrypt.key.is_some()) else {
-            return console.fail("This host has not joined a cluster with `portolan cluster`");
-        };
-        let address = config.bind_addr;
-        print_join(console, &ClusterToken { address, datacenter: config.datacenter, key })
-    }
-}
-
-impl Place {
-    fn file(&self) -> PathBuf {
-        self.config_dir.join("cluster.hcl")
-    }
-
-    /// Reads the agent's configuration.
-    fn load(&self) -> Result<Config> {
-        let folder = format!("-config-dir={}", self.config_dir.display());
-        Ok(Config::load(&[folder])?)
-    }
-
-    /// Whether this host is a server, if it has joined, or tried to join, the token's cluster.
-    fn is_server_with(&self, token: &ClusterToken) -> Result<Option<bool>> {
-        if !self.file().exists() {
-            return Ok(None);
-        }
-        let config = self.load()?;
-        let is_same = primary_gossip_key(&config)?.as_ref() == Some(&token.key)
-            || config.encrypt.key.as_ref() == Some(&token.key);
-        Ok(is_same.then_some(config.server))
-    }
-
-    /// Whether this host is set up for a cluster with a key that differs from the token's.
-    fn has_other_key(&self, token: &ClusterToken) -> Result<bool> {
-        Ok(self.file().exists() && primary_gossip_key(&self.load()?)?.as_ref() != Some(&token.key))
-    }
-
-    /// Refuses a host that is a member of a cluster, or has the data of one, or can't start the
-    /// service.
-    fn must_be_free(&self) -> Result<()> {
-        if !self.no_start && !Path::new("/run/systemd/system").exists() {
-            bail!("This host does not run systemd. Use -no-start, and start the agent yourself");
-        }
-        let file = self.file();
-        let Config { data_dir: data, server, .. } = self.load()?;
-        if file.exists() {
-            let lost = if server {
-                "This host is a server. If it is the only one, the cluster's data is only in what this moves away."
-            } else {
-                "Services that were registered over HTTP have to be registered again."
-            };
-            bail!(
-                "This host is set up for a cluster already, with the key and the address in {}. To start \
-                 over, run this and then repeat the command:\n\n  {}\n\n\
-                 {lost} Containers register again; those on networks need a restart.",
-                file.display(),
-                self.start_over(&data.unwrap_or_default()),
-            );
-        }
-        let is_used = |data: &PathBuf| data.join("raft").exists() || data.join("serf").exists();
-        if data.as_ref().is_some_and(is_used) {
-            let data = data.unwrap_or_default();
-            bail!("{} has the data of another cluster. Move it away first", data.display());
-        }
-        Ok(())
-    }
-
-    /// The line for a shell that moves `cluster.hcl` and the data folder into a new folder beside the latter.
-    fn start_over(&self, data: &Path) -> String {
-        let quoted = |path: &Path| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
-        let old = quoted(&data.with_file_name(format!("portolan-old-{}", wall_seconds())));
-        let stop = if self.no_start { "" } else { "systemctl stop portolan && " };
-        let data = if data.exists() { quoted(data) + " " } else { String::new() };
-        format!("{stop}mkdir -m 700 {old} && mv {data}{} {old}", quoted(&self.file()))
-    }
-
-    /// Writes `cluster.hcl`. Only its owner and group can read it, because it has the gossip key.
-    fn write(&self, membership: &Membership) -> Result<()> {
-        let file = self.file();
-        let new = file.with_extension("new");
-        let written = || -> std::io::Result<()> {
-            drop(std::fs::remove_file(&new)); // left behind by a crash
-            let mut options = std::fs::OpenOptions::new();
-            let mut open = options.write(true).create_new(true).mode(0o640).open(&new)?;
-            open.write_all(membership.to_hcl(self.bind.is_some()).as_bytes())?;
-            open.sync_all()?;
-            let group = std::fs::metadata(&self.config_dir)?.gid();
-            std::os::unix::fs::chown(&new, None, Some(group))?;
-            std::fs::rename(&new, &file)
-        };
-        written().with_context(|| format!("Error writing {}", file.display()))
-    }
-
-    /// Stops the service of a host that no member has admitted, and removes the key from its files, so
-    /// that the host can join with another token.
-    fn undo_join(&self) -> Result<()> {
-        let (file, data) = (self.file(), self.load()?.data_dir);
-        std::fs::remove_file(&file)
-            .with_context(|| format!("Error removing {}", file.display()))?;
-        systemctl(&["disable", "stop"])?;
-        // `must_be_free` has found no such folder before the start.
-        let Some(keys) = data.map(|data| data.join("serf")).filter(|keys| keys.exists()) else {
-            return Ok(());
-        };
-        std::fs::remove_dir_all(&keys).with_context(|| format!("Error removing {}", keys.display()))
-    }
-
-    /// Whether the agent runs and knows another member.
-    async fn knows_others(&self) -> Result<bool> {
-        let members = self.target.open()?.get_json::<Vec<Value>>("agent/members", &[]).await;
-        Ok(members.is_ok_and(|members| members.len() > 1))
-    }
-
-    /// Waits until the agent answers and its cluster has a leader. Fails at once with [`KeyRefused`].
-    async fn wait_for_leader(&self) -> Result<Api> {
-        let api = self.target.open()?;
-        let until = Instant::now() + ANSWER_MAX;
-        loop {
-            let leader = api.get_json::<String>("status/leader", &[]).await;
-            if leader.is_ok_and(|leader| !leader.is_empty()) {
-                return Ok(api);
-            }
-            let agent = api.get_json::<Value>("agent/self", &[]).await;
-            if agent.as_ref().is_ok_and(|agent| agent["JoinKeyRefused"] == true) {
-                return Err(KeyRefused.into());
-            }
-            if Instant::now() >= until {
-                let agent =
-                    agent.context("The agent does not answer; see journalctl -u portolan")?;
-                let Some(why) = agent["JoinError"].as_str() else {
-                    bail!(
-                        "The agent runs, but reaches no leader. Is port 8300 open? See \"portolan status\""
-                    );
-                };
-                bail!(
-                    "The agent runs, but has not joined: {why}\nIs port 8301 open? If that host is gone, \
-                     use the line that \"portolan cluster token\" prints on another one."
-                );
-            }
-            sleep(PAUSE).await;
-        }
-    }
-
-    fn print_start(&self, console: &mut Console<'_>, token: &ClusterToken) -> Result<u8> {
-        let (file, folder) = (self.file(), self.config_dir.display());
-        console.print(format_args!("Wrote {}. Start the agent:", file.display()))?;
-        console.print(format_args!("  portolan agent -config-dir={folder}"))?;
-        print_join(console, token)
-    }
-}
-
-impl Membership {
-    /// An address that `is_chosen` by the user stays, also when the host no longer has it.
-    fn to_hcl(&self, is_chosen: bool) -> String {
-        let Self { token: ClusterToken { address, datacenter, key }, bind, role } = self;
-        // A server that expects three gets no vote as the second one.
-        let server = format!("server = true\nbootstrap_expect = {SERVERS}\n");
-        let role = match role {
-            Role::First => "server = true\nbootstrap = true\n".to_owned(),
-            Role::Server if address == bind => server,
-            Role::Server => format!("{server}retry_join = [\"{address}\"]\n"),
-            Role::Agent => format!("retry_join = [\"{address}\"]\n"),
-        };
-        let bind = found_address_line(*bind) + if is_chosen { " # chosen with -bind" } else { "" };
-        format!(
-            "{CLUSTER_FILE_HEADER} The key protects the cluster: keep this file secret.\n\
-             datacenter = \"{datacenter}\"\nencrypt = \"{key}\"\n{bind}\n{role}"
-        )
-    }
-}
-
-fn print_join(console: &mut Console<'_>, token: &ClusterToken) -> Result<u8> {
-    console
-        .print("Run this on each other host. Keep it secret, because it lets any host join:\n")?;
-    console.print(format_args!("  portolan cluster join {token}\n"))?;
-    Ok(DONE)
-}
-
-/// Starts the service with its present configuration, also at each boot.
-fn start_service() -> Result<()> {
-    systemctl(&["enable", "restart"])
-}
-
-fn systemctl(verbs: &[&str]) -> Result<()> {
-    for &verb in verbs {
-        let status = Command::new("systemctl").args([verb, "--quiet", "portolan.service"]).status();
-        if !status.context("Error running systemctl")?.success() {
-            bail!("systemctl {verb} portolan.service failed; see journalctl -u portolan");
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::os::unix::fs::MetadataExt as _;
+    use std::process::Command;
+
     use crate::cli::fake_agent::run;
+    use crate::config::Config;
 
     const TOKEN: &str = "10.99.0.1,dc1,WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
 

@@ -1,11 +1,16 @@
 //! `cluster`: makes this host the first of a new cluster, or a member of an existing one.
 //!
-//! The commands write the file `cluster.hcl` beside the other configuration files, and start the
-//! service that the package has installed (`commands`). A new host first joins as an agent, with the
-//! address and the key of a `token`. It becomes a server if fewer than three are alive (`servers`).
+//! The `commands` write the file `cluster.hcl` beside the other configuration files, and start the service
+//! that the package has installed (`place`). A new host joins with the address and the secrets of a `token`.
+//! In a secure cluster the servers choose its role (`enrolment`). In any other it becomes a server if fewer
+//! than three are alive (`servers`).
 
 mod commands;
+mod enrolment;
+mod line;
+mod place;
 mod servers;
 mod token;
 
 pub(super) use commands::Cluster;
+pub(super) use token::hide_token;

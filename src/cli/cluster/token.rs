@@ -1,17 +1,24 @@
-//! The token that a host needs to join a cluster: an address, the datacenter and the gossip key.
+//! The token that a host needs to join a cluster: an address, the datacenter, the gossip key and, in a
+//! secure cluster, the fingerprint of the authority with the join secret.
 
 use std::fmt;
-use std::io::{self, BufRead, IsTerminal as _, Read as _};
+use std::io::{self, BufRead, IsTerminal as _, Read as _, Write as _};
 use std::net::IpAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 use std::str::FromStr;
 
+use access::SECRET_CHARS_MIN;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+
+use crate::client::Secret;
+use crate::config::SecureOptions;
 
 /// Maximum number of bytes that are read in search of a token.
 const INPUT_BYTES_MAX: u64 = 4096;
 
-/// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY`.
+/// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY[,AUTHORITY.SECRET]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClusterToken {
     /// The address of a member.
@@ -19,6 +26,33 @@ pub(super) struct ClusterToken {
     pub(super) datacenter: String,
     /// The gossip key in base64.
     pub(super) key: String,
+    pub(super) invitation: Option<Invitation>,
+}
+
+/// What lets a host into a secure cluster without approval.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Invitation {
+    /// The fingerprint of the authority.
+    pub(super) authority: String,
+    pub(super) secret: Secret,
+}
+
+/// Starts the program anew with the token on standard input if it is among the `words` of `cluster join`,
+/// because every user can read the arguments of a process. Otherwise, and after a failure, this returns.
+pub(in crate::cli) fn hide_token(words: &[String]) {
+    let is_token = |word: &String| !word.starts_with('-') && word.parse::<ClusterToken>().is_ok();
+    let is_join = words.iter().take(2).eq(["cluster", "join"]);
+    let Some(token) = words.iter().find(|word| is_join && is_token(word)) else { return };
+    let start_anew = || -> io::Result<()> {
+        let (input, mut output) = io::pipe()?;
+        output.write_all(token.as_bytes())?;
+        drop(output);
+        let words = words.iter().map(|word| if word == token { "-" } else { word });
+        Err(Command::new(std::env::current_exe()?).args(words).stdin(input).exec())
+    };
+    if token.len() as u64 <= INPUT_BYTES_MAX {
+        drop(start_anew());
+    }
 }
 
 impl ClusterToken {
@@ -45,7 +79,8 @@ impl ClusterToken {
 
 impl fmt::Display for ClusterToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.address, self.datacenter, self.key)
+        write!(f, "{},{},{}", self.address, self.datacenter, self.key)?;
+        self.invitation.iter().try_for_each(|it| write!(f, ",{}.{}", it.authority, it.secret.0))
     }
 }
 
@@ -55,8 +90,10 @@ impl FromStr for ClusterToken {
     fn from_str(text: &str) -> Result<Self, &'static str> {
         let text = text.trim();
         let parts: Vec<_> = text.split(',').collect();
-        let [address, datacenter, key] = parts.as_slice() else {
-            return Err("the token has three parts with commas between them; copy the whole line");
+        let [address, datacenter, key, rest @ ..] = parts.as_slice() else {
+            return Err(
+                "the token has three parts or four, with commas between them; copy the whole line",
+            );
         };
         let Ok(address) = address.parse() else {
             return Err("the token does not begin with an IP address");
@@ -67,9 +104,36 @@ impl FromStr for ClusterToken {
         }
         let bytes = BASE64_STANDARD.decode(key).unwrap_or_default();
         if !matches!(bytes.len(), 16 | 24 | 32) {
-            return Err("the key at the end of the token is not complete; copy the whole line");
+            return Err("the key in the token is not complete; copy the whole line");
         }
-        Ok(Self { address, datacenter: (*datacenter).to_owned(), key: (*key).to_owned() })
+        let invitation = match rest {
+            [] => None,
+            [last] => Some(last.parse()?),
+            _ => return Err("the token has more than four parts; copy only one line"),
+        };
+        Ok(Self {
+            address,
+            datacenter: (*datacenter).to_owned(),
+            key: (*key).to_owned(),
+            invitation,
+        })
+    }
+}
+
+impl FromStr for Invitation {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        let is_secret =
+            |it: &str| it.len() >= SECRET_CHARS_MIN && it.bytes().all(|it| it.is_ascii_graphic());
+        match text.split_once('.') {
+            Some((authority, secret))
+                if SecureOptions::is_fingerprint(authority) && is_secret(secret) =>
+            {
+                Ok(Self { authority: authority.to_owned(), secret: Secret(secret.to_owned()) })
+            }
+            _ => Err("the last part of the token is not complete; copy the whole line"),
+        }
     }
 }
 
@@ -81,8 +145,10 @@ mod tests {
 
     #[test]
     fn a_token_is_read_as_it_was_printed() {
-        for address in ["10.0.0.1", "2001:db8::1"] {
-            let text = format!("{address},dc1,{KEY}");
+        for (address, last) in
+            [("10.0.0.1", ""), ("2001:db8::1", &*format!(",{}.{KEY}", "a".repeat(24)))]
+        {
+            let text = format!("{address},dc1,{KEY}{last}");
             let token: ClusterToken = format!(" {text}\n").parse().unwrap();
             assert_eq!((token.datacenter.as_str(), token.key.as_str()), ("dc1", KEY));
             assert_eq!(token.to_string(), text);
@@ -110,6 +176,9 @@ mod tests {
             ("h1,dc1,x", "IP address"),
             ("10.0.0.1,a\"b,x", "datacenter"),
             ("10.0.0.1,dc1,WbL6oaTPom+7RG7Q", "not complete"),
+            (&format!("10.0.0.1,dc1,{KEY},"), "last part"),
+            (&format!("10.0.0.1,dc1,{KEY},{}.WbL6", "a".repeat(24)), "last part"),
+            (&format!("10.0.0.1,dc1,{KEY},a,b"), "more than four"),
         ] {
             let error = text.parse::<ClusterToken>().unwrap_err();
             assert!(error.contains(why), "{text}: {error}");

@@ -16,6 +16,8 @@ const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
 /// The name of the event that is fired after a restore.
 const RESTORED: &str = "portolan:restored";
+/// The name of the event that is fired when a cluster becomes secure.
+const SECURED: &str = "portolan:secured";
 /// A node filter that matches no name, so that agents of older versions drop the event.
 const NO_NODE: &str = "x^";
 
@@ -25,6 +27,16 @@ const NO_NODE: &str = "x^";
 pub fn restore_event() -> Event {
     let (name, node_filter) = (RESTORED.to_owned(), NO_NODE.to_owned());
     Event { id: Uuid::new_v4(), name, node_filter, ..Event::default() }
+}
+
+/// The event to fire when a cluster becomes secure. It makes every agent ask for its certificate.
+pub fn secure_event() -> Event {
+    Event { name: SECURED.to_owned(), ..restore_event() }
+}
+
+/// Whether [`secure_event`] has created this event.
+pub fn is_secure_event(event: &Event) -> bool {
+    event.name == SECURED && event.node_filter == NO_NODE
 }
 
 /// Whether [`restore_event`] has created this event.

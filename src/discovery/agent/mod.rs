@@ -52,7 +52,7 @@ pub use containers::{ContainerError, RunningContainer};
 pub use coordinates::publish_coordinates;
 pub use engine_error::engine_error;
 pub use error::AgentError;
-pub use events::{EventError, restore_event};
+pub use events::{EventError, is_secure_event, restore_event, secure_event};
 pub use handle::Agent;
 pub use open_files::raise_open_files_limit;
 pub use spec::{CheckRun, CheckSpec, Scripts};

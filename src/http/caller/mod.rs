@@ -1,4 +1,6 @@
-//! Finds out which user of this host has sent a request, and whether this user may use Docker.
+//! Who has sent a request, and what this caller may do.
+//!
+//! Each route names its right, and the listener gives it (`rights`).
 //!
 //! A request that changes containers gives the caller what Docker's socket would give. So it is
 //! accepted from the same users. The kernel names the user at the other end of a connection
@@ -7,5 +9,7 @@
 mod guard;
 mod owner;
 mod permission;
+mod rights;
 
 pub(super) use guard::require_docker_user;
+pub(super) use rights::Right;

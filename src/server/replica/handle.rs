@@ -1,5 +1,6 @@
 //! [`Replica`], the handle that the rest of the program uses.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use raft::{NodeId, Raft};
 use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
 
+use super::access::Access;
 use super::age::StateAge;
 use super::autopilot::{self, BootstrapPromise, FailedSince, Health, Leavers};
 use super::clock::Clock;
@@ -34,6 +36,12 @@ const LEAVE_ROUND: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub struct Replica {
     pub(super) inner: Arc<Inner>,
+}
+
+impl fmt::Debug for Replica {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Replica").field("id", &self.inner.options.id).finish_non_exhaustive()
+    }
 }
 
 /// What the clones of a [`Replica`] and its background tasks share.
@@ -58,12 +66,14 @@ pub(super) struct Inner {
     pub(super) bootstrap_promise: BootstrapPromise,
     pub(super) state_age: StateAge,
     pub(super) unconfirmed: Unconfirmed,
+    pub(super) access: Arc<Access>,
 }
 
 impl Replica {
     pub(super) fn new(
         raft: Raft,
         (view, hub, replaced): (View, Hub, Replaced),
+        access: Arc<Access>,
         options: Options,
         members: watch::Receiver<MemberList>,
     ) -> Self {
@@ -88,6 +98,7 @@ impl Replica {
             bootstrap_promise: BootstrapPromise::default(),
             state_age: StateAge::default(),
             unconfirmed: Unconfirmed::default(),
+            access,
         };
         Self { inner: Arc::new(inner) }
     }
@@ -324,11 +335,13 @@ impl Inner {
         of_id.min_by_key(|node| members.iter().any(|member| member.raft == *node))
     }
 
-    /// The cluster members in this data center.
+    /// The cluster members in this data center, as far as they may be believed.
     pub(super) fn members(&self) -> Vec<Arc<Member>> {
         let all = Arc::clone(&self.members.borrow());
         let own = all.iter().filter(|member| member.datacenter == self.options.datacenter);
-        own.cloned().collect()
+        let mut own: Vec<_> = own.cloned().collect();
+        self.correct(&mut own);
+        own
     }
 
     /// Asks gossip to remove a failed member. If the queue is full, the request is dropped, and the

@@ -2,21 +2,24 @@
 //!
 //! Two kinds of requests arrive over the peer protocol: servers ask the leader
 //! ([`LeaderRequest`]), and agents without a replica ask any server ([`Request`]). This module
-//! decodes them, limits how many of the agents' requests run at once, and encodes the answers.
+//! decodes them, has `access` check the agents' requests, limits how many of these run at once, and
+//! encodes the answers.
 
 use std::sync::{Arc, OnceLock};
 
+use access::Presented;
 use base::model::{Query, Unavailable};
 use base::{codec, limits};
 use bytes::Bytes;
 use client::{Request, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use raft::{Inbound, NodeId};
+use raft::{Admitted, Inbound, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
+use super::access::{Access, admit};
 use super::handle::{Inner, Replica};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::requests::STOPPING;
@@ -24,8 +27,13 @@ use super::requests::STOPPING;
 /// Answers the requests of other servers and of agents. Until the replica has started, other
 /// servers get the answer that this server does not lead. Agents get the answer that they should
 /// try another server.
+///
+/// Each connection gets a copy that knows its caller.
+#[derive(Clone)]
 pub(super) struct RequestHandler {
-    inner: OnceLock<Arc<Inner>>,
+    inner: Arc<OnceLock<Arc<Inner>>>,
+    access: Arc<Access>,
+    presented: Arc<Presented>,
     /// The runtime for the requests of agents. Raft's own tasks have another runtime, so that no
     /// request delays a heartbeat.
     runtime: Handle,
@@ -33,8 +41,9 @@ pub(super) struct RequestHandler {
 
 impl RequestHandler {
     /// Creates a handler that runs the requests of agents on the current runtime.
-    pub(super) fn new() -> Self {
-        Self { inner: OnceLock::new(), runtime: Handle::current() }
+    pub(super) fn new(access: Arc<Access>) -> Self {
+        let presented = Arc::new(Presented::GossipKey { number: 0 });
+        Self { inner: Arc::default(), access, presented, runtime: Handle::current() }
     }
 
     /// From this call on, `inner` answers the requests.
@@ -62,9 +71,9 @@ impl Inbound for RequestHandler {
 
     fn agent(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let inner = self.inner.get().map(Arc::clone);
-        let runtime = self.runtime.clone();
+        let (runtime, presented) = (self.runtime.clone(), Arc::clone(&self.presented));
         async move {
-            let work = runtime.spawn(answer_agent(inner, from, request));
+            let work = runtime.spawn(answer_agent(inner, from, presented, request));
             let _abort = AbortOnDrop(work.abort_handle());
             work.await.unwrap_or_else(|error| {
                 tracing::error!(from, %error, "a request of an agent failed");
@@ -73,6 +82,14 @@ impl Inbound for RequestHandler {
             })
         }
         .boxed()
+    }
+
+    fn admit(&self, credentials: &[u8], as_node: bool) -> Result<Option<Admitted>, String> {
+        // An encryption without identities reports no credentials.
+        let presented = codec::decode(credentials).unwrap_or(Presented::GossipKey { number: 0 });
+        let revoked = admit(&self.access, presented.clone(), as_node)?;
+        let inbound = Arc::new(Self { presented: Arc::new(presented), ..self.clone() });
+        Ok(Some(Admitted { inbound, revoked }))
     }
 }
 
@@ -101,9 +118,14 @@ impl Default for AgentBounds {
 }
 
 /// Decodes an agent's request, carries it out, and encodes the answer.
-async fn answer_agent(inner: Option<Arc<Inner>>, from: NodeId, request: Bytes) -> Bytes {
+async fn answer_agent(
+    inner: Option<Arc<Inner>>,
+    from: NodeId,
+    presented: Arc<Presented>,
+    request: Bytes,
+) -> Bytes {
     let response = match (inner, codec::decode::<Request>(&request)) {
-        (Some(inner), Ok(request)) => match inner.answer_within_bounds(request).await {
+        (Some(inner), Ok(request)) => match inner.answer_within_bounds(&presented, request).await {
             Ok(response) => response,
             Err(Unavailable::NotApplied(why)) if why == STOPPING => Response::Stopping,
             Err(unavailable) => Response::Unavailable(unavailable),
@@ -119,11 +141,17 @@ async fn answer_agent(inner: Option<Arc<Inner>>, from: NodeId, request: Bytes) -
 }
 
 impl Inner {
-    /// Carries out an agent's request if the limits in [`AgentBounds`] allow it.
+    /// Carries out an agent's request if the caller's rights and the limits in [`AgentBounds`] allow it.
     async fn answer_within_bounds(
         self: &Arc<Self>,
+        presented: &Presented,
         request: Request,
     ) -> Result<Response, Unavailable> {
+        self.authorize(presented, &request).await?;
+        if let Request::Enrol(enrolment) = &request {
+            let enrolled = Box::pin(self.enrol(presented, enrolment)).await?;
+            return Ok(Response::Enrolled(Box::new(enrolled)));
+        }
         let too_many = |what: &str| Unavailable::TooMany(what.to_owned());
         // Blocking reads need no permit, because the hub limits them.
         let permit = || {

@@ -11,6 +11,7 @@ use base::lifecycle::Shutdown;
 use base::model::Command;
 use base::{codec, limits};
 
+use super::access::keep_identities;
 use super::autopilot;
 use super::handle::Inner;
 use super::leader_requests::LeaderResponse;
@@ -41,7 +42,7 @@ pub(super) async fn run(inner: Arc<Inner>, mut shutdown: Shutdown) {
 }
 
 /// Performs the duties of the leader for one term.
-async fn lead(inner: &Inner) {
+async fn lead(inner: &Arc<Inner>) {
     let term = inner.raft.now().term;
     // Cluster time continues from the last time stamp in the store, so everything that was
     // committed must be applied first.
@@ -64,6 +65,7 @@ async fn lead(inner: &Inner) {
         () = autopilot::watch_servers(inner) => {}
         () = autopilot::keep_servers(inner) => {}
         () = autopilot::keep_nodes(inner) => {}
+        () = keep_identities(inner) => {}
         // An error means that Raft has stopped.
         _ = lost => {}
     }

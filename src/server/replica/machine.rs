@@ -15,6 +15,7 @@ use base::time;
 use bytes::Bytes;
 use raft::{CheckpointJob, Entry, Fault, StateMachine};
 
+use super::access::Access;
 use crate::store::Store;
 use crate::watch::Hub;
 
@@ -34,15 +35,23 @@ pub(super) struct Machine {
     hub: Hub,
     replaced: Replaced,
     metrics: Metrics,
+    access: Arc<Access>,
 }
 
 impl Machine {
-    pub(super) fn new(store: Store, hub: Hub, replaced: Replaced, metrics: Metrics) -> Self {
-        Self { store, hub, replaced, metrics }
+    pub(super) fn new(
+        store: Store,
+        hub: Hub,
+        replaced: Replaced,
+        metrics: Metrics,
+        access: Arc<Access>,
+    ) -> Self {
+        Self { store, hub, replaced, metrics, access }
     }
 
     /// Notifies the blocking reads of changed topics.
     fn publish(&self, changes: &[Topic]) {
+        self.access.apply(changes);
         if changes.contains(&Topic::All) {
             self.replaced.0.fetch_add(1, Ordering::SeqCst);
         }

@@ -16,6 +16,7 @@
 //! - A command gets into the log only if every server can read it (`gate`).
 //! - This module does not depend on any client protocol or on the configuration.
 
+mod access;
 mod age;
 mod autopilot;
 mod clock;
@@ -40,9 +41,10 @@ mod tests;
 mod toolkit_tests;
 mod write;
 
+pub use self::access::{Invitation, NodeReport, NodesReport};
 pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClientOptions};
 pub use handle::Replica;
 pub use raft::Sync;
 pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
 pub use server_client::ServerClient;
-pub use start::{Options, StartError, open_state_machine, start};
+pub use start::{Options, StartError, open_state_machine, start, start_as};

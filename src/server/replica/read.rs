@@ -60,7 +60,7 @@ impl Inner {
     }
 
     /// Waits until this replica has every write that was acknowledged before the call.
-    async fn barrier(&self) -> Result<(), Unavailable> {
+    pub(super) async fn barrier(&self) -> Result<(), Unavailable> {
         let until = time::now() + self.options.leader_hold;
         loop {
             let asked = time::now();

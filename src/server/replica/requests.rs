@@ -42,6 +42,9 @@ impl Replica {
             }
             Request::Health => Response::Health(Box::pin(self.health()).await?),
             Request::Digest => Response::Digest(self.digest().await),
+            Request::Enrol(own) => {
+                Response::Enrolled(Box::new(Box::pin(self.inner.enrol_itself(&own)).await?))
+            }
         })
     }
 }

@@ -3,24 +3,54 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::{Identity, Wire};
 use base::codec;
 use client::{Request, Response, SendError, ServerClientOptions, Transport};
+use parking_lot::Mutex;
 use raft::{CallError, Caller, CallerOptions};
 use tokio::time::Instant;
 
 /// A client of the servers' replicas. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ServerClient {
-    caller: Caller,
+    options: CallerOptions,
+    identity: Option<Identity>,
+    /// The connections, and the epoch of the identity in which they were opened.
+    caller: Arc<Mutex<(Caller, u64)>>,
 }
 
 impl ServerClient {
     /// Creates a client without connecting to a server. The caller must run within tokio's runtime.
     pub fn new(options: &ServerClientOptions) -> Self {
+        Self::of(options, Arc::new(options.streams.clone()), None)
+    }
+
+    /// The same for a host that presents its certificate, from the moment at which it has one.
+    pub fn with_identity(options: &ServerClientOptions, identity: &Identity) -> Self {
+        let wire = Wire::new(identity.clone(), options.streams.clone());
+        Self::of(options, Arc::new(wire), Some(identity.clone()))
+    }
+
+    fn of(
+        options: &ServerClientOptions,
+        wire: Arc<dyn raft::Encryption>,
+        identity: Option<Identity>,
+    ) -> Self {
         let (cluster, patience) = (options.datacenter.clone(), options.patience);
-        let wire: Arc<dyn raft::Encryption> = Arc::new(options.streams.clone());
         let options = CallerOptions { node: options.number, cluster, patience, wire: Some(wire) };
-        Self { caller: Caller::new(options) }
+        let epoch = identity.as_ref().map_or(0, Identity::epoch);
+        let caller = Arc::new(Mutex::new((Caller::new(options.clone()), epoch)));
+        Self { options, identity, caller }
+    }
+
+    /// The connections with this host's present credentials. Earlier ones close with their last request.
+    fn caller(&self) -> Caller {
+        let epoch = self.identity.as_ref().map_or(0, Identity::epoch);
+        let mut current = self.caller.lock();
+        if current.1 < epoch {
+            *current = (Caller::new(self.options.clone()), epoch);
+        }
+        current.0.clone()
     }
 
     /// Sends a request to the server with this number in Raft, at `address`, and returns its
@@ -36,7 +66,7 @@ impl ServerClient {
         request: &Request,
         limit: Duration,
     ) -> Result<Response, SendError> {
-        match self.caller.call(server, address, codec::to_bytes(request), limit).await {
+        match self.caller().call(server, address, codec::to_bytes(request), limit).await {
             Ok(answer) => {
                 codec::decode_answer(&answer).map_err(|error| SendError::Unknown(error.to_string()))
             }
@@ -47,12 +77,12 @@ impl ServerClient {
 
     /// When this client last received anything from a server; `None` if it never did.
     pub fn last_received(&self, server: u64) -> Option<Instant> {
-        self.caller.last_contact(server)
+        self.caller.lock().0.last_contact(server)
     }
 
     /// Closes all connections.
     pub async fn stop(&self) {
-        self.caller.stop().await;
+        self.caller().stop().await;
     }
 }
 

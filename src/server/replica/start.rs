@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::Identity;
 use base::lifecycle::Tasks;
 use base::model::{Autopilot, MemberList};
 use base::telemetry::Metrics;
 use raft::{Listener, NodeId, Raft};
 use tokio::sync::{mpsc, watch};
 
+use super::access::{Access, follow_identity};
 use super::age;
 use super::autopilot;
 use super::handle::Replica;
@@ -108,14 +110,33 @@ pub async fn start(
     members: watch::Receiver<MemberList>,
     tasks: &Tasks,
 ) -> Result<Replica, StartError> {
+    start_as(None, options, listener, members, tasks).await
+}
+
+/// Like [`start`], for a server that can be a part of a secure cluster. `options.wire` must be the
+/// [`Wire`](::access::Wire) of its identity.
+///
+/// # Errors
+///
+/// As for [`start`].
+pub async fn start_as(
+    identity: Option<Identity>,
+    options: Options,
+    listener: Listener,
+    members: watch::Receiver<MemberList>,
+    tasks: &Tasks,
+) -> Result<Replica, StartError> {
     let (store, view) = Store::open(&options.dir.join("state"))?;
+    let has_identity = identity.is_some();
+    let access = Arc::new(Access::new(view.clone(), identity));
     let hub = Hub::new();
-    let handler = Arc::new(RequestHandler::new());
+    let handler = Arc::new(RequestHandler::new(Arc::clone(&access)));
     let replaced = Replaced::default();
-    let machine = Machine::new(store, hub.clone(), replaced.clone(), options.metrics.clone());
+    let metrics = options.metrics.clone();
+    let machine = Machine::new(store, hub.clone(), replaced.clone(), metrics, Arc::clone(&access));
     let inbound: Arc<dyn raft::Inbound> = Arc::clone(&handler) as Arc<dyn raft::Inbound>;
     let raft = start_raft(&options, listener, machine, inbound).await?;
-    let replica = Replica::new(raft, (view, hub, replaced), options, members);
+    let replica = Replica::new(raft, (view, hub, replaced), access, options, members);
     handler.open(&replica.inner);
     let inner = &replica.inner;
     tasks.spawn(leader::run(Arc::clone(inner), tasks.shutdown()));
@@ -123,6 +144,9 @@ pub async fn start(
     tasks.spawn(autopilot::bootstrap(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(age::run_barriers(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(outages::log_outages(Arc::clone(inner), tasks.shutdown()));
+    if has_identity {
+        tasks.spawn_until_shutdown(follow_identity(Arc::clone(inner)));
+    }
     Ok(replica)
 }
 
@@ -132,8 +156,9 @@ pub async fn start(
 ///
 /// [`StartError::Store`] if the store is in use or damaged.
 pub fn open_state_machine(dir: &Path) -> Result<impl raft::StateMachine + use<>, StartError> {
-    let (store, _view) = Store::open(&dir.join("state"))?;
-    Ok(Machine::new(store, Hub::new(), Replaced::default(), Metrics::new()))
+    let (store, view) = Store::open(&dir.join("state"))?;
+    let access = Arc::new(Access::new(view, None));
+    Ok(Machine::new(store, Hub::new(), Replaced::default(), Metrics::new(), access))
 }
 
 /// Starts Raft and its listener on the runtime for Raft.

@@ -5,6 +5,7 @@
 use base::codec;
 use base::model::{Command, Envelope, Index, Refusal, Reply, Written};
 
+use super::backup::Scope;
 use super::step::Step;
 use super::{autopilot, backup, catalog, checks, coordinates, kv, prepared, sessions, txn};
 
@@ -52,7 +53,10 @@ fn dispatch(step: &mut Step<'_>, command: Command) -> Reply {
         Command::Restore(backup) => backup::restore(step, *backup),
         Command::RestorePart { id, part, records } => backup::stage(step, id, part, *records),
         Command::Autopilot { settings, index } => autopilot::set(step, *settings, index),
-        Command::RestoreParts { id, parts } => backup::restore_staged(step, id, parts),
+        Command::RestoreParts { id, parts } => {
+            backup::restore_staged(step, id, parts, Scope::Consul)
+        }
+        Command::RestoreAll { id, parts } => backup::restore_staged(step, id, parts, Scope::All),
         Command::PreparedCreate(query) => prepared::create(step, *query),
         Command::PreparedUpdate(query) => prepared::update(step, *query),
         Command::PreparedDelete(id) => prepared::delete(step, id),

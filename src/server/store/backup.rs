@@ -2,21 +2,36 @@
 //!
 //! A backup may be too large for one command. Then its parts arrive one by one and are stored in
 //! [`Staged`] until the last command restores them.
+//!
+//! In a secure cluster, only an administrator may read or replace the reserved keys ([`Scope`]), and the
+//! leases of hosts survive every restore.
 
 use std::sync::Arc;
 
 use base::model::{
-    Autopilot, Backup, Check, CheckStatus, Index, KvEntry, Node, NodeCoordinate, PreparedQuery,
-    Reply, Service, Session, Topic,
+    ACCESS_PREFIX, AUTHORITY_KEY, Autopilot, Backup, Check, CheckStatus, Index, KvEntry, Node,
+    NodeCoordinate, PreparedQuery, RESERVED_PREFIX, Reply, Service, Session, Topic,
 };
 
 use super::prepared;
 use super::sessions;
 use super::step::Step;
 use super::tables::{
-    Catalog, Counters, LastIndexes, NodeIndexes, Part, Row, ServiceIndexes, Staged, Tables, clamp,
-    fold,
+    Built, Catalog, Counters, LastIndexes, NodeIndexes, Part, Row, ServiceIndexes, Staged, Tables,
+    clamp, fold,
 };
+
+/// What a backup or a restore includes in a secure cluster. In any other cluster, it includes all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Neither the reserved keys nor the leases of hosts.
+    Consul,
+    All,
+}
+
+pub(crate) fn is_secure(tables: &Tables) -> bool {
+    tables.kv.get(AUTHORITY_KEY).is_some()
+}
 
 /// All records, which are shared with the tables until they are copied. Collecting references
 /// delays the writer much less than copying the records.
@@ -74,7 +89,7 @@ fn copies<T: Clone>(shared: Vec<Arc<T>>) -> Vec<T> {
 pub(crate) fn restore(step: &mut Step<'_>, backup: Backup) -> Reply {
     let mut staged = Staged::default();
     staged.add(Arc::new(Part { id: 0, records: backup }));
-    replace_all(step, staged);
+    replace_all(step, staged, Scope::Consul);
     Reply::Done
 }
 
@@ -103,19 +118,38 @@ fn take_staged(step: &mut Step<'_>) -> Staged {
 }
 
 /// Restores the stored parts, if none is missing.
-pub(crate) fn restore_staged(step: &mut Step<'_>, id: u64, parts: u32) -> Reply {
+pub(crate) fn restore_staged(step: &mut Step<'_>, id: u64, parts: u32, scope: Scope) -> Reply {
     let staged = step.tables.staged.parts();
     let whole = usize::try_from(parts).expect("32 bits fit") == staged.len();
     if !whole || staged.iter().any(|part| part.id != id) {
         return Reply::Flag(false);
     }
     let staged = take_staged(step);
-    replace_all(step, staged);
+    replace_all(step, staged, scope);
     Reply::Flag(true)
 }
 
-fn replace_all(step: &mut Step<'_>, staged: Staged) {
-    let (parts, built) = staged.into_built();
+/// Puts the present keys with this prefix in the place of those of the backup.
+fn keep_keys(built: &mut Built, tables: &Tables, prefix: &str) {
+    let of_backup: Vec<_> = built.kv.under(prefix).map(|entry| Arc::clone(&entry.key)).collect();
+    for key in of_backup {
+        built.kv.remove(&key);
+    }
+    built.entries.retain(|entry| !entry.key.starts_with(prefix));
+    for entry in tables.kv.under(prefix) {
+        built.kv.insert(Arc::clone(entry));
+        built.entries.push(Arc::clone(entry));
+    }
+}
+
+fn replace_all(step: &mut Step<'_>, staged: Staged, scope: Scope) {
+    let (parts, mut built) = staged.into_built();
+    let is_secure = is_secure(step.tables);
+    if is_secure && scope == Scope::Consul {
+        keep_keys(&mut built, step.tables, RESERVED_PREFIX);
+    } else if is_secure && built.kv.get(AUTHORITY_KEY).is_none() {
+        keep_keys(&mut built, step.tables, ACCESS_PREFIX);
+    }
     step.raise_index_above(built.highest);
     let index = step.index;
     let counters = Counters {
@@ -129,7 +163,12 @@ fn replace_all(step: &mut Step<'_>, staged: Staged) {
     touch_catalog(&mut step.tables.catalog, index);
     let records = || parts.iter().map(|part| &part.records);
     for session in records().flat_map(|records| &records.sessions) {
-        put_session(step, session.clone());
+        if scope == Scope::All || !session.spec.id.is_lease() {
+            put_session(step, session.clone());
+        }
+    }
+    for lease in replaced.sessions.all().filter(|session| session.spec.id.is_lease()) {
+        step.tables.sessions.insert(Arc::clone(lease));
     }
     for query in records().flat_map(|records| &records.prepared) {
         let mut query = query.clone();
@@ -215,7 +254,8 @@ fn put_session(step: &mut Step<'_>, mut session: Session) {
         let check = step.tables.catalog.check(&node, id);
         check.is_some_and(|check| check.status != CheckStatus::Critical)
     };
-    if !step.tables.has_node(&node) || !session.bound_checks().all(lives) {
+    let has_node = session.spec.id.is_lease() || step.tables.has_node(&node);
+    if !has_node || !session.bound_checks().all(lives) {
         return;
     }
     clamp(&mut session.create, &mut session.modify);

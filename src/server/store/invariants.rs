@@ -51,7 +51,7 @@ fn sessions(tables: &Tables) {
     for session in tables.sessions.all() {
         let id = session.spec.id;
         let node = fold(&session.spec.node);
-        assert!(tables.has_node(&node), "node {node:?} of session {id} exists");
+        assert!(id.is_lease() || tables.has_node(&node), "node {node:?} of session {id} exists");
         let mut bound: Vec<String> = Session::bound_checks(session).map(fold).collect();
         bound.sort_unstable();
         bound.dedup();

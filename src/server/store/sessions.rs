@@ -39,7 +39,7 @@ pub(crate) fn create(step: &mut Step<'_>, spec: &SessionSpec) -> Reply {
 /// critical.
 fn refusal(tables: &Tables, session: &Session) -> Option<Refusal> {
     let node = fold(&session.spec.node);
-    if tables.catalog.node(&node).is_none() {
+    if tables.catalog.node(&node).is_none() && !session.spec.id.is_lease() {
         return Some(Refusal::SessionNodeMissing(session.spec.node.clone()));
     }
     session.bound_checks().find_map(|id| match tables.catalog.check(&node, id) {
@@ -108,9 +108,9 @@ pub(crate) fn end_bound_to_check(step: &mut Step<'_>, node: &str, check: &str) {
     }
 }
 
-/// Ends the sessions of a node, whose name is in lower case.
+/// Ends the sessions of a node, whose name is in lower case. The leases of its host go on.
 pub(crate) fn end_on_node(step: &mut Step<'_>, node: &str) {
-    for id in step.tables.sessions.of_node(node) {
+    for id in step.tables.sessions.of_node(node).into_iter().filter(|id| !id.is_lease()) {
         end(step, id);
     }
 }

@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::codec;
 use base::model::{
-    Answer, Check, CheckStatus, ClusterTime, Command, Execution, Index, Instance, NodeServices,
-    Query, Service, Session, SessionId, Topic, Unresolved,
+    Answer, Backup, Check, CheckStatus, ClusterTime, Command, Execution, Index, Instance,
+    NodeServices, Query, Service, Session, SessionId, Topic, Unresolved,
 };
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
+use super::backup::Scope;
 use super::encoding::{self, Digest};
 use super::step::ANY_STATE;
 use super::tables::{NodeRecord, OnNode, Tables, fold};
@@ -147,6 +148,17 @@ impl View {
         self.tables.read().sessions.get(id).map(Arc::clone)
     }
 
+    /// The leases of a host. No query returns them.
+    pub(crate) fn leases_of(&self, host: &str) -> Vec<SessionId> {
+        let all = self.tables.read().sessions.of_node(&fold(host));
+        all.into_iter().filter(|id| id.is_lease()).collect()
+    }
+
+    /// All records, also those that [`Query::Backup`] leaves out, and the store's index.
+    pub(crate) fn full_backup(&self) -> (Backup, Index) {
+        copy_all(self.tables.read(), Scope::All)
+    }
+
     /// The index at which the answer to a query last changed. For [`Query::HealthService`], this
     /// does not build the answer.
     pub fn changed(&self, query: &Query) -> Index {
@@ -231,7 +243,8 @@ fn evaluate(tables: RwLockReadGuard<'_, Tables>, query: &Query) -> Evaluation {
             Evaluation::new(sessions_of(&tables, &fold(node)), last.sessions)
         }
         Query::Sessions => {
-            Evaluation::new(Answer::Sessions(shared(tables.sessions.all())), last.sessions)
+            let all = tables.sessions.all().filter(|session| !session.spec.id.is_lease());
+            Evaluation::new(Answer::Sessions(shared(all)), last.sessions)
         }
         Query::Nodes => {
             let nodes = tables.catalog.nodes().values();
@@ -262,10 +275,8 @@ fn evaluate(tables: RwLockReadGuard<'_, Tables>, query: &Query) -> Evaluation {
         }
         Query::Autopilot => autopilot(&tables),
         Query::Backup => {
-            let gathered = backup::gather(&tables);
-            let index = tables.counters.index;
-            drop(tables);
-            Evaluation::new(Answer::Backup(Box::new(gathered.copy())), index)
+            let (backup, index) = copy_all(tables, Scope::Consul);
+            Evaluation::new(Answer::Backup(Box::new(backup)), index)
         }
         Query::Prepared(id) => Evaluation::new(
             Answer::Prepared(shared(tables.prepared.get(*id).into_iter())),
@@ -289,6 +300,18 @@ fn evaluate(tables: RwLockReadGuard<'_, Tables>, query: &Query) -> Evaluation {
             Evaluation::new(coordinates_of(&tables, nodes), last.coordinates)
         }
     }
+}
+
+/// Releases the lock before it copies the records.
+fn copy_all(tables: RwLockReadGuard<'_, Tables>, scope: Scope) -> (Backup, Index) {
+    let (gathered, index) = (backup::gather(&tables), tables.counters.index);
+    let is_limited = scope == Scope::Consul && backup::is_secure(&tables);
+    drop(tables);
+    let mut backup = gathered.copy();
+    if is_limited {
+        backup.remove_reserved();
+    }
+    (backup, index)
 }
 
 fn entries_below(tables: &Tables, prefix: &str) -> Evaluation {
@@ -329,13 +352,14 @@ fn all_coordinates(tables: &Tables) -> Evaluation {
 /// The store does not remember when a session ended. So for a missing session, the last change of
 /// any session counts.
 fn one_session(tables: &Tables, id: SessionId) -> Evaluation {
-    let (found, last) = (tables.sessions.get(id), tables.counters.last.sessions);
+    let found = tables.sessions.get(id).filter(|_| !id.is_lease());
+    let last = tables.counters.last.sessions;
     let changed = found.map_or(last, |session| session.modify);
     Evaluation::new(Answer::Sessions(shared(found.into_iter())), last).changed_at(changed)
 }
 
 fn sessions_of(tables: &Tables, node: &str) -> Answer {
-    let ids = tables.sessions.of_node(node).into_iter();
+    let ids = tables.sessions.of_node(node).into_iter().filter(|id| !id.is_lease());
     Answer::Sessions(ids.filter_map(|id| tables.sessions.get(id).map(Arc::clone)).collect())
 }
 

@@ -23,4 +23,4 @@ pub(crate) use indexes::{Counters, LastIndexes, NodeIndexes, ServiceIndexes};
 pub(crate) use kv::Tombstone;
 pub(crate) use removal::{Progress, RemovalId, Removed};
 pub(crate) use rows::{Part, Record, Row, Tables};
-pub(crate) use staged::{Staged, clamp};
+pub(crate) use staged::{Built, Staged, clamp};

@@ -1,0 +1,52 @@
+//! The identities of hosts, and what each caller may do.
+//!
+//! A secure cluster has one authority, whose key is in the store. Each host makes a key of its own and
+//! gets a certificate with its node id and its role. With it, the host reaches the servers over mutual
+//! TLS. The servers keep a record of each host, and that record decides at each connection and request.
+//! So certificates never expire, and there are no lists of revoked ones.
+//!
+//! | where | module | what it does |
+//! |---|---|---|
+//! | both | `keys`, `certificate` | keys, the join secret's proofs; issuing and reading certificates |
+//! | each host | `identity`, `stored`, `follow` | this host's key and certificate, and keeping them current |
+//! | | `wire` | TLS on the servers' port, beside the encryption with the gossip key |
+//! | servers | `registry` | the records, and who the caller of a connection is |
+//! | | `policy` | [`decide`]: whether a caller may send a request |
+//! | | `enrol`, `manage` | plans: the answer to a new host, and what an administrator changes |
+//!
+//! Start reading at [`Registry`], then [`decide`].
+//!
+//! # Decisions
+//!
+//! - **The join secret never travels.** A new host proves it with an HMAC over its id and key, on a
+//!   connection under the gossip key. So TLS is always mutual, with the ordinary checks of rustls.
+//! - **A certificate has a generation**, which grows with each change of the host's role or key. One that
+//!   is newer than a server's record counts by itself. So a server that has slept accepts a leader that
+//!   was promoted meanwhile, and hosts that joined after a backup come back after its restore.
+//! - **No clock decides.** A host whose clock is years off works, and `status` reports the clock.
+//! - **Keys are Ed25519**, because any random text is such a key: a Helm chart can make the authority.
+
+mod certificate;
+mod enrol;
+mod follow;
+mod identity;
+mod keys;
+pub mod manage;
+mod policy;
+mod registry;
+mod report;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use certificate::{Authority, Claim};
+pub use enrol::{Step, enrol};
+pub use follow::Follower;
+pub use identity::{Identity, IdentityError, Options};
+pub use keys::{PrivateKey, fingerprint, random_secret};
+pub use policy::{Denied, Facts, decide};
+pub use registry::{Caller, ClusterRecord, Edit, HostRecord, Presented, Registry, Stage, State};
+pub use report::{Problem, Report};
+pub use stored::{IDENTITY_FILE, SECRET_CHARS_MIN, StoredRole, stored_role};
+pub use wire::Wire;

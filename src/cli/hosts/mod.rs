@@ -1,0 +1,8 @@
+//! `node` and `secure`: the commands with which an administrator manages the hosts of a cluster.
+
+mod list;
+mod node;
+mod secure;
+
+pub(super) use node::Node;
+pub(super) use secure::Secure;

@@ -1,0 +1,194 @@
+//! `node`: lists, approves, promotes, demotes and removes hosts.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::list::{Host, Hosts};
+use crate::cli::api::Api;
+use crate::cli::catalog::list_nodes;
+use crate::cli::console::{Console, DONE};
+use crate::cli::path::ApiPath;
+use crate::cli::target::Servers;
+
+/// How long a host may take to start again in a new role.
+const ROLE_MAX: Duration = Duration::from_mins(1);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Lists, approves, promotes, demotes and removes the hosts of the cluster.
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::cli) enum Node {
+    /// Gives an identity to a host that has joined without the join secret.
+    ///
+    /// First compare its key: "node inspect" shows it here, and "status" on that host.
+    Approve(OfHost),
+    /// Makes a server an agent. It starts again by itself, and deletes its copy of the data.
+    Demote(OfHost),
+    /// Shows all that is known of a host, as JSON.
+    Inspect(OfHost),
+    Ls(Ls),
+    /// Makes a host a server. It starts again by itself, and gets all secrets of the cluster.
+    Promote(OfHost),
+    /// Throws a host out, also one that still runs.
+    ///
+    /// This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
+    Rm(OfHost),
+}
+
+/// Lists the hosts with their roles and identities.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Ls {
+    #[command(flatten)]
+    target: Servers,
+    /// Print everything as JSON.
+    #[arg(long)]
+    json: bool,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct OfHost {
+    #[command(flatten)]
+    target: Servers,
+    /// The name or the id of the host.
+    #[arg(value_name = "HOST")]
+    args: Vec<String>,
+}
+
+impl Node {
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let OfHost { target, args } = match &self {
+            Self::Ls(ls) => return ls.run(console).await,
+            Self::Approve(it)
+            | Self::Demote(it)
+            | Self::Inspect(it)
+            | Self::Promote(it)
+            | Self::Rm(it) => it,
+        };
+        let [name] = args.as_slice() else {
+            return console.wrong_number_of_arguments(1, args.len());
+        };
+        let api = target.open()?;
+        let put = async |route| {
+            api.put(ApiPath::named(route, name), &[], Vec::new()).await?.json::<Host>()
+        };
+        match self {
+            Self::Approve(_) => {
+                let host =
+                    put("internal/node-approve/").await.context("Error approving the host")?;
+                console.print(format_args!("{} has an identity.", host.shown())).map(|()| DONE)
+            }
+            Self::Promote(_) => {
+                let host =
+                    put("internal/node-promote/").await.context("Error promoting the host")?;
+                await_role(&api, &host, true, console).await
+            }
+            Self::Demote(_) => {
+                let host = put("internal/node-demote/").await.context("Error demoting the host")?;
+                await_role(&api, &host, false, console).await
+            }
+            Self::Rm(_) => remove(&api, name, console).await,
+            Self::Inspect(_) | Self::Ls(_) => inspect(&api, name, console).await,
+        }
+    }
+}
+
+impl Ls {
+    async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        if !self.args.is_empty() {
+            return console.wrong_number_of_arguments(0, self.args.len());
+        }
+        let api = self.target.open()?;
+        let answer = api.send(reqwest::Method::GET, "internal/nodes", &[], Vec::new()).await;
+        let answer = answer.context("Error listing the hosts")?;
+        // In a cluster that is not secure, everybody may use this as another name of `catalog nodes`.
+        if matches!(answer.status, 403 | 404)
+            && !self.json
+            && api.get_json::<Value>("agent/self", &[]).await?["Identity"].is_null()
+        {
+            return list_nodes(self.target.clone(), console).await;
+        }
+        let hosts: Hosts = answer.expect_ok().context("Error listing the hosts")?.json()?;
+        if self.json {
+            return console.print(serde_json::to_string_pretty(&hosts.nodes)?).map(|()| DONE);
+        }
+        console.print(hosts.table())?;
+        match hosts.stage.as_str() {
+            "open" => console
+                .print_error("Hosts have no identities here; see \"portolan secure -help\".")?,
+            "converting" => {
+                console.print_error("The conversion is not complete; run \"portolan secure\".")?;
+            }
+            _ => {}
+        }
+        Ok(DONE)
+    }
+}
+
+async fn inspect(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
+    let mut hosts = Hosts::read(api).await.context("Error reading the host")?.nodes;
+    hosts.retain(|host| host.id == name || host.name.eq_ignore_ascii_case(name));
+    if hosts.is_empty() {
+        return console
+            .fail(format_args!("There is no host {name}; \"portolan node ls\" lists them"));
+    }
+    for host in hosts {
+        console.print(serde_json::to_string_pretty(&host)?)?;
+    }
+    Ok(DONE)
+}
+
+async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
+    let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
+    let host: Host = answer.context("Error removing the host")?.json()?;
+    console.print(format_args!(
+        "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
+        host.shown()
+    ))?;
+    if host.runs_server || host.raft.is_some() {
+        console.print(
+            "It was a server, and its disk has all secrets of the cluster. Erase that disk.",
+        )?;
+    }
+    // The removal has succeeded, whatever this request does.
+    for other in Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default() {
+        if matches!(other.identity.as_str(), "none" | "waiting") {
+            console
+                .print(format_args!("{} has no identity, and has to join again.", other.shown()))?;
+        }
+    }
+    Ok(DONE)
+}
+
+/// Waits until a host runs in the role that it has been given.
+async fn await_role(
+    api: &Api,
+    host: &Host,
+    is_server: bool,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let (name, role) = (host.shown(), if is_server { "a server" } else { "an agent" });
+    let has_role = |it: &Host| {
+        it.id == host.id
+            && it.status == "alive"
+            && (it.runs_server, it.raft.is_some()) == (is_server, is_server)
+    };
+    let until = Instant::now() + ROLE_MAX;
+    while !Hosts::read(api).await?.nodes.iter().any(has_role) {
+        if host.status != "alive" {
+            let text = format!("{name} does not answer. It becomes {role} when it is back.");
+            return console.print(text).map(|()| DONE);
+        }
+        if Instant::now() > until {
+            return console.fail(format_args!(
+                "{name} has its new role, but is not {role} yet. \"portolan status\" there says why; a \
+                 server needs port 8300"
+            ));
+        }
+        sleep(PAUSE).await;
+    }
+    console.print(format_args!("{name} is {role}.")).map(|()| DONE)
+}

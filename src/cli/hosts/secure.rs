@@ -1,0 +1,113 @@
+//! `secure`: gives the hosts of a running cluster their identities.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::list::Hosts;
+use crate::cli::api::Api;
+use crate::cli::columns::printable;
+use crate::cli::console::{Console, DONE, FAILED};
+use crate::cli::hints::Cause;
+use crate::cli::target::Target;
+
+/// How long the command waits for all hosts, also through an election.
+const CONVERSION_MAX: Duration = Duration::from_mins(1);
+/// How often the hosts are asked to fetch their certificates.
+const REMINDER: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(200);
+
+const CHANGES: &str = "\
+Each of these hosts gets a key and a certificate, and reaches the servers with TLS. Afterwards:
+  - A host that joins with the present line has no networks until \"portolan node approve\".
+  - The HTTP port saves and restores only Consul's data. For all data, use sudo on a server.
+  - Only \"portolan node promote\" adds servers once the cluster has had three.
+  - No host can go back to an earlier version, and the conversion can't be undone.";
+
+/// Makes a running cluster secure: each host gets an identity, and can be removed with "node rm".
+///
+/// The command shows the hosts and what changes, and asks before it begins. Requests and containers are
+/// not disturbed. After an interruption, run it again.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Secure {
+    #[command(flatten)]
+    target: Target,
+    /// Only show what would change.
+    #[arg(long = "dry-run")]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, alias = "y")]
+    yes: bool,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+impl Secure {
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        if !self.args.is_empty() {
+            return console.wrong_number_of_arguments(0, self.args.len());
+        }
+        let api = self.target.open()?;
+        let hosts = Hosts::read(&api).await.context("Error listing the hosts")?;
+        if hosts.stage == "secure" {
+            return console.print("This cluster is secure already.").map(|()| DONE);
+        }
+        console.print(format_args!("{}\n", hosts.table()))?;
+        for obstacle in &hosts.obstacles {
+            let obstacle: String = printable(obstacle).collect();
+            console.print_error(format_args!("The cluster can't become secure: {obstacle}."))?;
+        }
+        if !hosts.obstacles.is_empty() {
+            return Ok(FAILED);
+        }
+        let is_new = hosts.stage == "open";
+        console.print(if is_new { CHANGES } else { "The conversion has begun earlier." })?;
+        if self.dry_run {
+            return Ok(DONE);
+        }
+        if is_new && !self.yes && !confirm(console)? {
+            return console.fail("Nothing has changed. -yes confirms without a question.");
+        }
+        convert(&api, hosts, console).await
+    }
+}
+
+fn confirm(console: &mut Console<'_>) -> Result<bool> {
+    console.print("\nDo you know all these hosts, and want to go on? [y/N]")?;
+    console.flush()?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+async fn convert(api: &Api, mut hosts: Hosts, console: &mut Console<'_>) -> Result<u8> {
+    let ids: Vec<_> = hosts.nodes.iter().map(|host| &host.id).collect();
+    let body = json!({"Nodes": ids}).to_string().into_bytes();
+    let (until, mut reminder) = (Instant::now() + CONVERSION_MAX, Instant::now());
+    while hosts.stage != "secure" && Instant::now() < until {
+        if Instant::now() >= reminder {
+            reminder += REMINDER;
+            // Status 500 means that the servers can't write at the moment.
+            if let Err(error) = api.put("internal/secure", &[], body.clone()).await
+                && !matches!(Cause::of(&error), Some(Cause::NoLeader | Cause::Refused(500)))
+            {
+                return Err(error.context("Error converting the cluster"));
+            }
+        }
+        sleep(PAUSE).await;
+        hosts = Hosts::read(api).await.context("Error following the conversion")?;
+    }
+    if hosts.stage == "secure" {
+        let text = "The cluster is secure. \"portolan cluster token\" prints its new join line.";
+        return console.print(text).map(|()| DONE);
+    }
+    for host in hosts.nodes.iter().filter(|host| host.identity == "enrolling") {
+        let name = host.shown();
+        console.print_error(format_args!(
+            "{name} has not fetched its certificate. Start it, or run \"portolan node rm {name}\"."
+        ))?;
+    }
+    console.fail("The cluster is not secure yet. \"portolan status\" says what is wrong; then run this again.")
+}

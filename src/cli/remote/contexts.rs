@@ -1,0 +1,89 @@
+//! The file with a user's contexts, and which of them a command uses.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use base::environment::context_environment;
+use serde::{Deserialize, Serialize};
+
+use super::ssh::Destination;
+use crate::config::decode_text;
+
+/// The context that stands for the agent of this machine.
+pub(super) const DEFAULT: &str = "default";
+
+/// The content of the file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Contexts {
+    /// `None` for [`DEFAULT`].
+    pub(super) current: Option<String>,
+    /// The addresses by name.
+    pub(super) addresses: BTreeMap<String, String>,
+    /// What a later version has added.
+    #[serde(flatten)]
+    later: serde_json::Map<String, serde_json::Value>,
+}
+
+fn file() -> Option<PathBuf> {
+    Some(context_environment().config_home?.join("portolan/contexts.json"))
+}
+
+impl Contexts {
+    /// A user whose settings can't be reached has no contexts, as a service that runs with the `HOME` of
+    /// another user.
+    pub(super) fn load() -> Result<Self> {
+        let Some(file) = file().filter(|file| file.exists()) else { return Ok(Self::default()) };
+        let read = || -> Result<Self> {
+            let text = decode_text(std::fs::read(&file)?).map_err(anyhow::Error::msg)?;
+            Ok(serde_json::from_str(&text)?)
+        };
+        read().with_context(|| format!("Error reading {}", file.display()))
+    }
+
+    pub(super) fn save(&self) -> Result<()> {
+        let file = file().context("There is no place for contexts, because HOME is not set")?;
+        let new = file.with_extension(format!("new{}", std::process::id()));
+        let write = || {
+            std::fs::create_dir_all(file.parent().ok_or(ErrorKind::NotFound)?)?;
+            std::fs::write(&new, serde_json::to_vec_pretty(self)?)?;
+            std::fs::File::open(&new)?.sync_all()?;
+            std::fs::rename(&new, &file)
+        };
+        write().with_context(|| format!("Error writing {}", file.display()))
+    }
+
+    /// The name of the context in use.
+    pub(super) fn chosen(&self) -> String {
+        let named = context_environment().context.or_else(|| self.current.clone());
+        named.unwrap_or_else(|| DEFAULT.to_owned())
+    }
+
+    /// The address of a context; `None` for [`DEFAULT`].
+    pub(super) fn address(&self, name: &str) -> Result<Option<&String>> {
+        let missing =
+            || anyhow!("There is no context {name:?}; \"portolan context ls\" lists them");
+        (name != DEFAULT).then(|| self.addresses.get(name).ok_or_else(missing)).transpose()
+    }
+}
+
+/// The address of the context in use; `None` for the agent of this machine.
+pub(in crate::cli) fn chosen_address() -> Result<Option<String>> {
+    let contexts = Contexts::load()?;
+    Ok(contexts.address(&contexts.chosen())?.cloned())
+}
+
+/// Fails unless a context can have this address.
+pub(super) fn check_address(address: &str) -> Result<()> {
+    match address.split_once("://") {
+        Some(("ssh", destination)) => Destination::parse(destination).map(drop),
+        Some(("unix" | "http" | "https", rest)) if !rest.is_empty() && !rest.contains('@') => {
+            Ok(())
+        }
+        _ => bail!(
+            "The address must be ssh://[USER@]HOST[:PORT], unix:///PATH, or a URL without a password"
+        ),
+    }
+}

@@ -1,0 +1,93 @@
+//! This node's identity in a secure cluster, and the change of its role.
+//!
+//! An administrator can make an agent a server and a server an agent. The role is then in the node's
+//! certificate and overrules the option `server`, and the process starts again.
+
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use access::{Identity, Options, stored_role};
+use uuid::Uuid;
+
+use super::{NodeError, identity, systemd};
+use crate::client::Role;
+use crate::config::Config;
+use crate::seal::Keyring;
+
+/// A promoted server expects so many, so that the second one gets its vote together with the third.
+const SERVERS: u32 = 3;
+
+/// Reads the files of this node's identity.
+pub(super) fn load(
+    config: &Config,
+    id: Uuid,
+    data_dir: &Path,
+    keyring: &Keyring,
+) -> Result<Identity, NodeError> {
+    let secure = config.secure.clone();
+    let loaded = Identity::load(Options {
+        id: id.to_string(),
+        name: config.node_name.clone(),
+        data_dir: data_dir.to_owned(),
+        keyring: keyring.clone(),
+        keeps_keys: !config.dev && !config.encrypt.disable_keyring_file,
+        is_server: config.server,
+        may_be_server: secure.server_if_needed,
+        has_log: identity::has_log(data_dir),
+        authority: secure.authority,
+        join_file: secure.join_file,
+        authority_file: secure.authority_file,
+    });
+    loaded.map_err(|error| NodeError::File(error.path, error.why))
+}
+
+/// Gives the configuration the role of the node's certificate.
+pub(super) fn apply_role(config: &mut Config) {
+    let Some(stored) = config.data_dir.as_deref().and_then(stored_role) else { return };
+    let is_server = stored.runs_server(config.server);
+    // A server that was demoted has lost its log, and must not start a second cluster.
+    if is_server != config.server || stored.was_server {
+        config.bootstrap = false;
+        config.bootstrap_expect = if is_server { SERVERS } else { 0 };
+    }
+    if is_server && !config.server {
+        (config.leave_on_terminate, config.skip_leave_on_interrupt) = (false, true);
+    }
+    config.server = is_server;
+}
+
+/// Deletes the replica of a server that was demoted, because it has the secrets of the cluster. The folder
+/// must be locked.
+pub(super) fn delete_old_replica(data_dir: &Path) -> Result<(), NodeError> {
+    if !stored_role(data_dir).is_some_and(|it| it.was_server && it.role == Role::Agent) {
+        return Ok(());
+    }
+    for name in ["raft", "state", identity::RAFT_ID_FILE] {
+        let path = data_dir.join(name);
+        let removed = if path.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
+        };
+        match removed {
+            Ok(()) => tracing::info!(?path, "deleted, because this host is no server any more"),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(NodeError::file(path, &error)),
+        }
+    }
+    Ok(())
+}
+
+/// Starts this process again, after the node has stopped. systemd does that itself after the returned
+/// error, and passes on the ports that it keeps open.
+pub(super) fn start_again() -> NodeError {
+    let why = "this host has a new role, which needs a restart";
+    if systemd::is_watched() {
+        return NodeError::Fault(why.to_owned());
+    }
+    let error = std::env::current_exe()
+        .map_or_else(|error| error, |it| Command::new(it).args(std::env::args_os().skip(1)).exec());
+    NodeError::Fault(format!("{why}: {error}"))
+}

@@ -1,0 +1,256 @@
+//! What an administrator does on a server. Each change can be repeated after an interruption.
+
+use std::sync::Arc;
+
+use access::manage::{self, ManageError, Restorer};
+use access::{HostRecord, Registry, Stage, State};
+use base::model::{
+    Backup, Command, Deregistration, Index, Member, MemberStatus, Server, Unavailable,
+};
+use base::time;
+use client::{Role, Secret};
+
+use crate::replica::handle::Replica;
+
+type Result<T> = std::result::Result<T, ManageError>;
+
+/// The hosts of a cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodesReport {
+    /// How far the cluster is secure.
+    pub stage: Stage,
+    /// The hosts that have not been removed, by name.
+    pub nodes: Vec<NodeReport>,
+    /// What keeps an open cluster from becoming secure.
+    pub obstacles: Vec<String>,
+}
+
+/// All that is known of one host.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// Its node id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Its record, if it has asked for an identity.
+    pub record: Option<HostRecord>,
+    /// What gossip reports.
+    pub member: Option<Arc<Member>>,
+    /// Its place in Raft.
+    pub server: Option<Server>,
+}
+
+/// What a join line needs besides the address and the datacenter.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Invitation {
+    /// The gossip key.
+    pub gossip_key: Secret,
+    /// The fingerprint of the authority.
+    pub authority: String,
+    /// The join secret.
+    pub secret: Secret,
+}
+
+impl Replica {
+    /// Whether the cluster has an authority, as far as this server has applied the log.
+    pub fn is_secure(&self) -> bool {
+        self.inner.access.registry.borrow().cluster().is_some()
+    }
+
+    /// The hosts. This works without a leader too, with what this server knows.
+    pub async fn nodes(&self) -> NodesReport {
+        if self.inner.has_leader() {
+            drop(self.inner.barrier().await);
+        }
+        let (members, servers) = (self.announced(), self.status().servers);
+        let registry = self.inner.access.registry.borrow();
+        let report = |id: &str, name: &str| NodeReport {
+            id: id.to_owned(),
+            name: name.to_owned(),
+            record: registry.host(id).cloned(),
+            member: members.iter().find(|member| member.id == id).cloned(),
+            server: servers.iter().find(|server| server.id == id).cloned(),
+        };
+        let listed = registry.hosts().filter(|(_, host)| host.state != State::Removed);
+        let others = members.iter().filter(|member| {
+            member.status != MemberStatus::Left && registry.host(&member.id).is_none()
+        });
+        let mut nodes: Vec<_> = listed.map(|(id, host)| report(id, &host.name)).collect();
+        nodes.extend(others.map(|member| report(&member.id, &member.name)));
+        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        let stage = registry.stage().unwrap_or(Stage::Open);
+        let obstacles = match stage {
+            Stage::Open => manage::obstacles(&members, self.gossip_key().is_some()),
+            Stage::Converting | Stage::Secure => Vec::new(),
+        };
+        NodesReport { stage, nodes, obstacles }
+    }
+
+    /// Begins to make the cluster secure, with the members that have the `confirmed` node ids. The leader
+    /// ends the conversion when all have their certificates.
+    ///
+    /// # Errors
+    ///
+    /// If there are obstacles, if the members are others, or if the store can't be reached.
+    pub async fn secure(&self, confirmed: &[String]) -> Result<()> {
+        let NodesReport { obstacles, nodes, stage } = self.nodes().await;
+        if stage != Stage::Open {
+            return Ok(());
+        }
+        if let Some(why) = obstacles.into_iter().next() {
+            return Err(ManageError::Refused(why));
+        }
+        let servers = self.status().servers;
+        if let Some(lost) = servers.iter().find(|it| !nodes.iter().any(|node| node.id == it.id)) {
+            return Err(ManageError::Refused(format!(
+                "server {} is no member. Start it, or see \"portolan operator raft remove-peer -help\"",
+                lost.name
+            )));
+        }
+        let members = self.announced();
+        self.inner.edit(|registry| manage::begin(registry, &members, confirmed)).await
+    }
+
+    /// The parts of the join line. With `rotate`, the join secret is replaced first.
+    ///
+    /// # Errors
+    ///
+    /// If the cluster is not secure, or if the store can't be reached.
+    pub async fn invitation(&self, rotate: bool) -> Result<Invitation> {
+        self.inner.edit(|all| if rotate { manage::rotate_secret(all) } else { Ok(None) }).await?;
+        let cluster = self.inner.access.registry.borrow().cluster().cloned();
+        let (cluster, identity) =
+            cluster.zip(self.inner.access.identity.as_ref()).ok_or(ManageError::NotSecure)?;
+        let gossip_key = if identity.gossip_number() < cluster.gossip.number {
+            cluster.gossip.key.clone()
+        } else {
+            Secret(self.gossip_key().unwrap_or_default())
+        };
+        let authority = cluster.authority().fingerprint();
+        Ok(Invitation { gossip_key, authority, secret: cluster.join_secret })
+    }
+
+    /// Gives a waiting host its identity. `host` is its name or its node id. Returns the host as it was.
+    ///
+    /// # Errors
+    ///
+    /// If it doesn't wait, or if the store can't be reached.
+    pub async fn approve(&self, host: &str) -> Result<NodeReport> {
+        let node = self.find(host).await?;
+        let is_alive = |id: &str| self.inner.is_alive(id);
+        self.inner.edit(|registry| manage::approve(registry, &node.id, &is_alive)).await?;
+        Ok(node)
+    }
+
+    /// Makes a host a server or an agent. It then starts again in this role by itself.
+    ///
+    /// # Errors
+    ///
+    /// If the other servers would lose their quorum, or if the store can't be reached.
+    pub async fn set_role(&self, host: &str, role: Role) -> Result<NodeReport> {
+        let node = self.find(host).await?;
+        if role == Role::Agent {
+            self.drain(&node).await?;
+        }
+        self.inner.edit(|registry| manage::set_role(registry, &node.id, role)).await?;
+        tracing::info!(host = node.name, id = node.id, %role, "an administrator has set a role");
+        Ok(node)
+    }
+
+    /// Takes all rights from a host, and removes it from the networks and from the catalog.
+    ///
+    /// # Errors
+    ///
+    /// If the other servers would lose their quorum, or if the store can't be reached.
+    pub async fn remove_host(&self, host: &str) -> Result<NodeReport> {
+        let node = self.find(host).await?;
+        self.drain(&node).await?;
+        let remove =
+            |all: &Registry| manage::remove(all, &node.id, &node.name, time::wall_millis());
+        self.inner.edit(remove).await?;
+        tracing::info!(host = node.name, id = node.id, "an administrator has removed a host");
+        // A host without an identity may only claim to have the name. After a failure here, the leases end
+        // by themselves, and the leader removes the node from the catalog.
+        if node.record.as_ref().is_some_and(HostRecord::is_admitted) {
+            for lease in self.inner.view.leases_of(&node.name) {
+                self.write(&Command::SessionDestroy(lease)).await?;
+            }
+            self.write(&Command::Kv(manage::leave_networks(&node.name))).await?;
+            let node = Deregistration { node: node.name.clone(), ..Deregistration::default() };
+            self.write(&Command::Deregister(node)).await?;
+        }
+        Ok(node)
+    }
+
+    /// All records, with the secrets of the cluster, and the store's index. The caller has waited for the
+    /// consistency that it needs.
+    pub fn full_backup(&self) -> (Backup, Index) {
+        let (mut backup, index) = self.inner.view.full_backup();
+        manage::add_gossip_key(&mut backup, &self.gossip_key().unwrap_or_default());
+        (backup, index)
+    }
+
+    /// Prepares an administrator's backup. Returns whether it needs [`Command::RestoreAll`].
+    ///
+    /// # Errors
+    ///
+    /// If it is of another secure cluster, and this one has other members.
+    pub fn prepare_restore(&self, backup: &mut Backup) -> Result<bool> {
+        let options = &self.inner.options;
+        let is_alone = self.announced().iter().all(|member| {
+            // The hosts of a cluster that is rebuilt can't join before the restore.
+            member.id == options.id || member.status == MemberStatus::Left
+        });
+        let own = Restorer {
+            id: &options.id,
+            name: &options.name,
+            can_rebuild: is_alone && self.gossip_key().is_some(),
+            now: time::wall_millis(),
+        };
+        manage::prepare_restore(backup, &self.inner.access.registry.borrow(), own)
+    }
+
+    /// The members as they announce themselves.
+    fn announced(&self) -> Vec<Arc<Member>> {
+        self.inner.members.borrow().to_vec()
+    }
+
+    /// The key in use, if this server accepts nothing without one.
+    fn gossip_key(&self) -> Option<String> {
+        let keyring = self.inner.access.identity.as_ref()?.keyring();
+        keyring.keys().into_iter().next().filter(|_| keyring.is_required())
+    }
+
+    async fn find(&self, host: &str) -> Result<NodeReport> {
+        let NodesReport { stage, mut nodes, .. } = self.nodes().await;
+        if stage == Stage::Open {
+            return Err(ManageError::NotSecure);
+        }
+        nodes.retain(|node| node.id == host || node.name.eq_ignore_ascii_case(host));
+        if nodes.len() > 1 {
+            let ids: Vec<_> = nodes.iter().map(|node| node.id.as_str()).collect();
+            let ids = ids.join(", ");
+            return Err(ManageError::Refused(format!("{host} is ambiguous; name one of {ids}")));
+        }
+        nodes.pop().ok_or_else(|| ManageError::NoSuchHost(host.to_owned()))
+    }
+
+    /// Removes a host from Raft while it may still vote: the change may need that vote.
+    async fn drain(&self, node: &NodeReport) -> Result<()> {
+        if node.id == self.inner.options.id {
+            let why = "a server can't do this to itself; run the command on another server";
+            return Err(ManageError::Refused(why.to_owned()));
+        }
+        self.inner.edit(|registry| manage::set_draining(registry, &node.id, true)).await?;
+        match self.remove_server(&node.id).await {
+            Err(Unavailable::NotApplied(why)) => {
+                self.inner.edit(|registry| manage::set_draining(registry, &node.id, false)).await?;
+                Err(ManageError::Refused(why))
+            }
+            removed => Ok(removed.map(drop)?),
+        }
+    }
+}

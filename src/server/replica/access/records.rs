@@ -1,0 +1,136 @@
+//! This server's copy of the identities, and how it changes them in the store.
+
+use std::sync::Arc;
+
+use access::{Edit, Facts, Identity, Registry, Stage, State};
+use base::limits::ENROLMENTS_MAX;
+use base::model::{
+    ACCESS_PREFIX, Answer, Index, KvEntry, Member, MemberStatus, Query, SessionId, Topic,
+    Unavailable,
+};
+use client::Client;
+use tokio::sync::{Mutex, Semaphore, watch};
+
+use crate::replica::handle::{Inner, Replica};
+use crate::store::View;
+
+/// How often a change begins anew if other servers change the identities at the same moment.
+const ATTEMPTS_MAX: usize = 50;
+
+/// What a server knows about identities.
+pub(in crate::replica) struct Access {
+    /// The state machine updates it before it answers a write.
+    pub(super) registry: watch::Sender<Registry>,
+    /// The identity of this server; `None` if the program has none, as in a simulation.
+    pub(super) identity: Option<Identity>,
+    /// This server makes one change at a time, because each one would make the others begin anew.
+    turn: Mutex<()>,
+    /// One permit for each host that asks for its standing.
+    pub(super) enrolments: Semaphore,
+    view: View,
+}
+
+impl Access {
+    pub(in crate::replica) fn new(view: View, identity: Option<Identity>) -> Self {
+        let registry = watch::Sender::new(Registry::of(view.entries(ACCESS_PREFIX)));
+        let enrolments = Semaphore::new(ENROLMENTS_MAX);
+        Self { registry, identity, turn: Mutex::default(), enrolments, view }
+    }
+
+    /// Follows a batch of commands.
+    pub(in crate::replica) fn apply(&self, changes: &[Topic]) {
+        if changes.contains(&Topic::All) {
+            self.registry.send_replace(Registry::of(self.view.entries(ACCESS_PREFIX)));
+            return;
+        }
+        let changed = changes.iter().filter_map(|topic| match topic {
+            Topic::Key(key) if key.starts_with(ACCESS_PREFIX) => self.view.entry(key),
+            _ => None,
+        });
+        let changed: Vec<_> = changed.collect();
+        if !changed.is_empty() {
+            let update = |all: &mut Registry| changed.into_iter().for_each(|it| all.update(it));
+            self.registry.send_modify(update);
+        }
+    }
+
+    /// The stage of the cluster as this server knows it without its store.
+    pub(super) fn own_stage(&self) -> Stage {
+        self.identity.as_ref().map_or(Stage::Open, Identity::stage)
+    }
+}
+
+impl Inner {
+    /// Carries out what `plan` makes of the latest identities. Afterwards this server's copy has the change.
+    pub(super) async fn edit<E: From<Unavailable>>(
+        self: &Arc<Self>,
+        plan: impl Fn(&Registry) -> Result<Option<Edit>, E>,
+    ) -> Result<(), E> {
+        let client = Client::local(Replica { inner: Arc::clone(self) });
+        let _turn = self.access.turn.lock().await;
+        for _ in 0..ATTEMPTS_MAX {
+            self.barrier().await?;
+            let operations = {
+                let registry = self.access.registry.borrow();
+                let Some(edit) = plan(&registry)? else { return Ok(()) };
+                registry.operations(&client, &edit)
+            };
+            if client.transact(operations).await?.is_applied() {
+                return Ok(self.barrier().await?);
+            }
+        }
+        Err(Unavailable::TooMany("changes of identities at the same time".to_owned()).into())
+    }
+
+    /// Whether gossip reports the member with this node id as alive. Does not lock the registry.
+    pub(super) fn is_alive(&self, id: &str) -> bool {
+        self.members.borrow().iter().any(|it| it.id == id && it.status == MemberStatus::Alive)
+    }
+
+    /// Corrects what members of a secure cluster say about themselves: a removed one has left, and only
+    /// its record makes one a new server.
+    pub(in crate::replica) fn correct(&self, members: &mut [Arc<Member>]) {
+        let registry = self.access.registry.borrow();
+        if registry.cluster().is_none() {
+            return;
+        }
+        let peers = self.raft.now().peers;
+        for member in members {
+            let record = registry.host(&member.id);
+            if record.is_some_and(|record| record.state == State::Removed) {
+                Arc::make_mut(member).status = MemberStatus::Left;
+            } else if member.server_port != 0
+                && peers.get(&member.raft).is_none_or(|peer| peer.id != member.id)
+                && !record.is_some_and(|record| record.is_server() && !record.is_draining)
+            {
+                let member = Arc::make_mut(member);
+                (member.server_port, member.raft) = (0, 0);
+            }
+        }
+    }
+}
+
+impl Facts for View {
+    fn index(&self) -> Index {
+        View::index(self)
+    }
+
+    fn entry(&self, key: &str) -> Option<Arc<KvEntry>> {
+        keys(self, &Query::Kv(key.to_owned())).pop()
+    }
+
+    fn entries(&self, prefix: &str) -> Vec<Arc<KvEntry>> {
+        keys(self, &Query::KvTree(prefix.to_owned()))
+    }
+
+    fn lease_owner(&self, id: SessionId) -> Option<String> {
+        self.session(id).map(|lease| lease.spec.node.clone())
+    }
+}
+
+fn keys(view: &View, query: &Query) -> Vec<Arc<KvEntry>> {
+    match Arc::unwrap_or_clone(view.query(query).answer) {
+        Answer::Kv(entries) => entries,
+        _ => Vec::new(),
+    }
+}
