@@ -2,7 +2,7 @@
 
 Helm lints and renders the chart for each file in portolan/ci. The manifests must match the schemas of Kubernetes,
 PROGRAM must accept the configuration in them, and wrong values must be refused with a text that helps. FOLDER receives
-the manifests, and the queries of the dashboard as rules that promtool can check.
+the queries of the dashboard as rules that promtool can check.
 """
 
 import json
@@ -10,19 +10,22 @@ import re
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import helm_python as helm
 import kubernetes_validate
 import yaml
 
+from fake_kubernetes import CHART, Json
+
 HERE = Path(__file__).parent
-CHART = HERE / "portolan"
 KUBERNETES = ["1.25", "1.37"]  # the oldest version that the chart allows, and the newest one that has schemas
 KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+OPEN: Json = {"secure": {"enabled": False}}
 
 # Values that must be refused, each with a part of the message.
-WRONG = [
+WRONG: list[tuple[Json, str]] = [
     ({"replicas": 5}, "additional properties 'replicas' not allowed"),
     ({"server": {"replicas": 0}}, "/server/replicas': minimum: got 0, want 1"),
     ({"agent": {"enabled": "yes"}}, "/agent/enabled': got string, want boolean"),
@@ -32,19 +35,28 @@ WRONG = [
     ({"agent": {"config": {"verify_incoming": True}}}, "verify_incoming': value must be one of false"),
     ({"config": {"encrypt": KEY}}, "use gossip.key or gossip.existingSecret"),
     ({"server": {"config": {"ports": {"http": 80}}}}, "services and probes need the default ports"),
-    ({"gossip": {"key": "c2hvcnQ="}}, "must be 16, 24 or 32 bytes in base64"),
-    ({"gossip": {"key": KEY, "existingSecret": "x"}}, "set only one of gossip.key and gossip.existingSecret"),
+    ({"gossip": {"key": "c2hvcnQ="}} | OPEN, "must be 16, 24 or 32 bytes in base64"),
+    ({"gossip": {"key": KEY, "existingSecret": "x"}} | OPEN, "set only one of gossip.key and"),
+    ({"gossip": {"key": KEY}}, "can't tell whether this cluster is new"),
+    ({"gossip": {"key": KEY}, "secure": {"authority": {"key": KEY}}}, "can't tell whether this cluster is new"),
+    ({"secure": {"join": {"key": KEY, "existingSecret": "x"}}}, "set only one of secure.join.key and"),
+    ({"secure": {"authority": {"key": "short"}}}, "one word of at least 32 ASCII characters"),
+    ({"secure": {"join": {"key": f"10.0.0.1,dc1,{KEY}"}}}, "without a comma"),
+    ({"secure": {"enabled": False, "join": {"key": KEY}}}, "secure.join has no effect"),
+    ({"config": {"secure": {"join_file": "/x"}}}, "use the values secure.authority and secure.join"),
+    ({"config": {"admin_socket": "/x"}}, "look for it in /run/portolan"),
+    ({"server": {"config": {"encrypt_verify_outgoing": False}}}, "a secure cluster needs encrypt_verify_outgoing"),
 ]
 
 
-def render(chart, values):
+def render(chart: helm.Chart, values: Json) -> list[Json]:
     """Returns the manifests for these values."""
     files = chart.render(values, name="portolan", namespace="default")
     manifests = [text for name, text in files.items() if name.endswith(".yaml")]
     return [manifest for text in manifests for manifest in yaml.safe_load_all(text) if manifest]
 
 
-def schema_errors(manifests):
+def schema_errors(manifests: list[Json]) -> Iterator[str]:
     """Compares the manifests with the schemas of Kubernetes. These contain no types of the Prometheus Operator."""
     for manifest in manifests:
         if manifest["apiVersion"].startswith("monitoring.coreos.com/"):
@@ -57,7 +69,7 @@ def schema_errors(manifests):
                 yield f"{manifest['kind']} {name}, Kubernetes {version}: {path}: {error.message}"
 
 
-def reference_errors(manifests):
+def reference_errors(manifests: list[Json]) -> Iterator[str]:
     """Finds names that no manifest defines: pods and ports of services, ConfigMaps and secrets of pods."""
     names = {(manifest["kind"], manifest["metadata"]["name"]) for manifest in manifests}
     if len(names) < len(manifests):
@@ -76,11 +88,24 @@ def reference_errors(manifests):
         config, secret = volume.get("configMap", {}).get("name"), volume.get("secret", {}).get("secretName")
         if config and ("ConfigMap", config) not in names:
             yield f"there is no ConfigMap {config}"
-        if secret and ("Secret", secret) not in names and secret != "my-gossip":
+        if secret and ("Secret", secret) not in names and not secret.startswith("my-") and is_used(volume, manifests):
             yield f"there is no secret {secret}"
 
 
-def config_errors(manifests, program):
+def is_used(volume: Json, manifests: list[Json]) -> bool:
+    """Whether pods need the secret of this volume."""
+    configs = [manifest["data"] for manifest in manifests if manifest["kind"] == "ConfigMap"]
+    return not volume["secret"].get("optional") or f"/etc/portolan/{volume['name']}/" in json.dumps(configs)
+
+
+def authority_errors(manifests: list[Json]) -> Iterator[str]:
+    """Finds objects of the agents that name the authority."""
+    for manifest in manifests:
+        if manifest["metadata"]["name"] == "portolan-agent" and "authority" in json.dumps(manifest):
+            yield f"the {manifest['kind']} of the agents names the authority"
+
+
+def config_errors(manifests: list[Json], program: str) -> Iterator[str]:
     """Has the program validate the configuration files of each role."""
     for manifest in manifests:
         if "1-chart.json" not in manifest.get("data", {}):
@@ -88,12 +113,13 @@ def config_errors(manifests, program):
         with tempfile.TemporaryDirectory() as folder:
             for name, text in manifest["data"].items():
                 Path(folder, name).write_text(text)
-            result = subprocess.run([program, "validate", folder], capture_output=True, text=True)
+            Path(folder, "encrypt.json").write_text(json.dumps({"encrypt": KEY}))
+            result = subprocess.run([program, "validate", folder], capture_output=True, text=True, check=False)
         if result.returncode != 0:
             yield f"ConfigMap {manifest['metadata']['name']}: {result.stdout}{result.stderr}"
 
 
-def accepted_values(chart):
+def accepted_values(chart: helm.Chart) -> Iterator[str]:
     """Finds values that are accepted although they are wrong, or refused with another text."""
     for values, text in WRONG:
         try:
@@ -104,14 +130,14 @@ def accepted_values(chart):
                 yield f"{values}: expected {text!r} in: {error}"
 
 
-def dashboard_queries():
+def dashboard_queries() -> list[str]:
     """Returns the queries of the dashboard, with example values for its variables."""
     panels = json.loads((CHART / "files/dashboard.json").read_text())["panels"]
     queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
     return [query.replace("$__rate_interval", "5m").replace("$", "") for query in queries]
 
 
-def unknown_metrics(texts):
+def unknown_metrics(texts: list[str]) -> Iterator[str]:
     """Finds metrics that the table in docs/operations.md doesn't have."""
     table = (HERE.parent / "docs/operations.md").read_text()
     known = set(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE))
@@ -120,17 +146,16 @@ def unknown_metrics(texts):
             yield f"no such metric: {name}"
 
 
-def main(folder, program=None):
-    errors = []
+def main(folder: str, program: str | None = None) -> None:
+    errors: list[str] = []
     with helm.Chart.load(CHART) as chart:
         for file in sorted((CHART / "ci").glob("*.yaml")):
             values = yaml.safe_load(file.read_text())
             found = [note["error"] for note in helm.lint(CHART, values)["messages"] if note["severity"] > 1]
             manifests = render(chart, values)
-            found += [*schema_errors(manifests), *reference_errors(manifests)]
+            found += [*schema_errors(manifests), *reference_errors(manifests), *authority_errors(manifests)]
             found += config_errors(manifests, program) if program else []
             errors += [f"{file.name}: {error}" for error in found]
-            Path(folder, file.name).write_text(yaml.safe_dump_all(manifests))
             print(f"{file.name}: {len(manifests)} manifests for Kubernetes {' and '.join(KUBERNETES)}")
         errors += accepted_values(chart)
         print(f"{len(WRONG)} wrong values")

@@ -1,115 +1,204 @@
-"""Starts the servers of a rendered chart on loopback addresses: `cluster.py MANIFESTS PROGRAM`.
+"""Runs the pods of the chart as processes on loopback addresses: `cluster.py PROGRAM`.
 
-The arguments, the configuration files and the paths of the probes are those of the manifests. Only addresses, ports and
-folders are replaced. The servers elect a leader, store a key, and have it after they came back with other addresses, as
-pods do.
+The arguments, the mounted files and the paths of the probes are those of the manifests. Only addresses, ports and
+folders are replaced. The steps are those of its README: a new cluster loses pods and volumes, grows, and removes
+a host; one that is not secure is converted.
 """
 
 import base64
+import json
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
-import yaml
+from fake_kubernetes import Json, Kubernetes
 
 HTTP = 26500
 PORTS = [f"-http-port={HTTP}", "-dns-port=26600", "-server-port=26300", "-serf-lan-port=26301"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # asks no proxy
-
-
-def request(address, path, data=None):
-    """Returns the answer, or None if there is none or if it reports an error."""
-    call = urllib.request.Request(f"http://{address}:{HTTP}{path}", data, method="PUT" if data else "GET")
-    try:
-        with OPENER.open(call, timeout=10) as answer:
-            return answer.read()
-    except (urllib.error.URLError, OSError):
-        return None
-
-
-def read(address):
-    return request(address, "/v1/kv/color?raw")
+FIRST, SECOND, THIRD, FOURTH = (f"portolan-server-{number}" for number in range(4))
+AGENT = "node-1"
 
 
 class Cluster:
-    def __init__(self, manifests, program, folder):
-        objects = {(manifest["kind"], manifest["metadata"]["name"]): manifest for manifest in manifests}
-        servers = objects["StatefulSet", "portolan-server"]
-        pod = servers["spec"]["template"]["spec"]
-        container = pod["containers"][0]
-        self.program, self.folder, self.running = program, Path(folder), {}
-        self.arguments = container["args"]
-        self.alive = container["livenessProbe"]["httpGet"]["path"]
-        self.ready = container["readinessProbe"]["httpGet"]["path"]
-        self.names = [f"portolan-server-{at}" for at in range(servers["spec"]["replicas"])]
-        self.service = servers["spec"]["serviceName"]
-        self.files = {f"config/{name}": text for name, text in objects["ConfigMap", "portolan-server"]["data"].items()}
-        for name, text in objects["Secret", "portolan-gossip"]["data"].items():
-            self.files[f"gossip/{name}"] = base64.b64decode(text).decode()
+    def __init__(self, program: str, folder: Path) -> None:
+        self.program, self.folder, self.kubernetes = program, folder, Kubernetes()
+        self.addresses = {name: f"127.0.0.{at}" for at, name in enumerate([FIRST, SECOND, THIRD, FOURTH, AGENT], 1)}
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, addresses):
-        """Starts the server of each name at its address."""
-        for name, address in addresses.items():
-            home = self.folder / name
-            for file, text in self.files.items():
-                for other in self.names:
-                    at = addresses.get(other, "127.0.0.1")
-                    text = text.replace(f'"{other}.{self.service}"', f'"{at}"')
-                (home / file).parent.mkdir(parents=True, exist_ok=True)
-                (home / file).write_text(text)
-            values = {"/etc/portolan": str(home), "$(POD_IP)": address, "$(NODE)": name}
-            arguments = list(self.arguments)
-            for old, new in values.items():
-                arguments = [argument.replace(old, new) for argument in arguments]
-            arguments += [f"-client={address}", f"-data-dir={home}/data", *PORTS]
-            with open(home / "log", "a") as log:
+    def helm(self, servers: int, **values: Json) -> None:
+        """Installs or upgrades the release. Pods that run stay as they are."""
+        server = {"replicas": servers, "upgradeWhileDown": True}
+        self.kubernetes.apply({"server": server, "agent": {"enabled": True}, **values})
+
+    def pod(self, name: str) -> Json:
+        key = ("DaemonSet", "portolan-agent") if name == AGENT else ("StatefulSet", "portolan-server")
+        pod: Json = self.kubernetes.objects[key]["spec"]["template"]["spec"]
+        return pod
+
+    def files(self, volume: Json) -> dict[str, str]:
+        """Returns the files that Kubernetes puts into a volume."""
+        if "configMap" in volume:
+            return dict(self.kubernetes.objects["ConfigMap", volume["configMap"]["name"]]["data"])
+        source = volume.get("secret")
+        if not source or (source.get("optional") and ("Secret", source["secretName"]) not in self.kubernetes.objects):
+            return {}
+        data = self.kubernetes.objects["Secret", source["secretName"]]["data"]
+        return {item["path"]: base64.b64decode(data[item["key"]]).decode() for item in source["items"]}
+
+    def start(self, *names: str) -> None:
+        for name in names:
+            home, pod = self.folder / name, self.pod(name)
+            container = pod["containers"][0]
+            places = {f'"{other}.portolan-server"': f'"{at}"' for other, at in self.addresses.items()}
+            places |= {folder: f"{home}{folder}" for folder in ("/etc/portolan", "/var/lib/portolan")}
+            places |= {"$(POD_IP)": self.addresses[name], "$(NODE)": name}
+            volumes = {volume["name"]: volume for volume in pod["volumes"]}
+            for mount in container["volumeMounts"]:
+                folder = home / mount["mountPath"].lstrip("/")
+                folder.mkdir(parents=True, exist_ok=True)
+                for file, text in self.files(volumes.get(mount["name"], {})).items():
+                    (folder / file).write_text(replaced(text, places))
+            (home / "etc/portolan/0-image.hcl").write_text(f'data_dir = "{home}/var/lib/portolan"')
+            arguments = [replaced(argument, places) for argument in container["args"]]
+            arguments += [f"-client={self.addresses[name]}", f"-admin-socket={home}/run/portolan/admin.sock", *PORTS]
+            with open(self.folder / f"{name}.log", "a") as log:
                 self.running[name] = subprocess.Popen([self.program, *arguments], stdout=log, stderr=log)
 
-    def wait(self, what, condition, seconds=60):
-        end = time.monotonic() + seconds
-        while not condition():
-            stopped = [name for name, process in self.running.items() if process.poll() is not None]
-            if stopped or time.monotonic() > end:
-                logs = "\n".join((self.folder / name / "log").read_text()[-3000:] for name in stopped or self.running)
-                sys.exit(f"{logs}\nstopped: {stopped}; waited for: {what}")
-            time.sleep(0.2)
-        print(what)
-
-    def stop(self):
-        for process in self.running.values():
+    def stop(self, *names: str) -> None:
+        processes = [self.running.pop(name) for name in names]
+        for process in processes:
             process.terminate()
-        for process in self.running.values():
+        for process in processes:
             try:
                 process.wait(30)
             except subprocess.TimeoutExpired:
                 process.kill()
-        self.running = {}
 
+    def replace(self, name: str) -> None:
+        """Replaces a pod by one without its data."""
+        self.stop(name)
+        shutil.rmtree(self.folder / name)
+        self.start(name)
 
-def main(manifests, program):
-    manifests = list(yaml.safe_load_all(Path(manifests).read_text()))
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(manifests, program, folder)
-        first, second, third = cluster.names
-        one, two, three = everywhere = "127.0.0.1", "127.0.0.2", "127.0.0.3"
+    def request(self, name: str, path: str, data: bytes | None = None) -> bytes | None:
+        """Returns the answer of the open port, or None if there is none or if it reports an error."""
+        url = f"http://{self.addresses[name]}:{HTTP}{path}"
         try:
-            cluster.start({first: one})
-            cluster.wait("A server without a leader is alive.", lambda: request(one, cluster.alive))
-            if request(one, cluster.ready):
-                sys.exit("a server without a leader is ready")
-            cluster.start({second: two, third: three})
-            cluster.wait("Three servers are ready.", lambda: all(request(at, cluster.ready) for at in everywhere))
-            cluster.wait("A server stored a key.", lambda: request(one, "/v1/kv/color", b"blue") == b"true")
-            cluster.wait("Another one has it.", lambda: read(two) == b"blue")
-            cluster.stop()
-            cluster.start({first: two, second: three, third: one})
-            cluster.wait("All have it at other addresses.", lambda: all(read(at) == b"blue" for at in everywhere))
-        finally:
-            cluster.stop()
+            with OPENER.open(urllib.request.Request(url, data, method="PUT" if data else "GET"), timeout=10) as answer:
+                return bytes(answer.read())
+        except OSError:
+            return None
+
+    def probe(self, name: str, kind: str) -> bool:
+        return self.request(name, self.pod(name)["containers"][0][f"{kind}Probe"]["httpGet"]["path"]) is not None
+
+    def has_key(self, *names: str) -> bool:
+        return all(self.request(name, "/v1/kv/color?raw") == b"blue" for name in names)
+
+    def command(self, *words: str) -> str:
+        """Runs a command as `kubectl exec` does in the first server."""
+        socket = f"-http-addr=unix://{self.folder / FIRST}/run/portolan/admin.sock"
+        result = subprocess.run([self.program, *words, socket], capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            self.fail(f"portolan {' '.join(words)}: {result.stdout}{result.stderr}")
+        return result.stdout
+
+    def join_values(self) -> Json:
+        """Returns the values with the present gossip key and join secret."""
+        token = self.command("cluster", "token", f"-config-dir={self.folder / FIRST}/etc/portolan").split()[-1]
+        return {"gossip": {"key": token.split(",")[2] + "\n"}, "secure": {"join": {"key": token.split(".")[-1] + "\n"}}}
+
+    def is_certified(self, *names: str) -> bool:
+        """Whether the servers have confirmed each pod in its role, and have added the servers to Raft."""
+        for name in names:
+            own = json.loads(self.request(name, "/v1/agent/self") or "{}").get("Identity") or {}
+            if not own.get("Confirmed") or own["Problems"] or own["Role"] != ("agent" if name == AGENT else "server"):
+                return False
+        if not all(self.probe(name, "readiness") for name in names):
+            return False
+        hosts = json.loads(self.command("node", "ls", "-json"))
+        return set(names) - {AGENT} <= {host["Name"] for host in hosts if host["Raft"] and host["Status"] == "alive"}
+
+    def wait(self, what: str, condition: Callable[[], object]) -> None:
+        began = time.monotonic()
+        while not condition():
+            stopped = [name for name, process in self.running.items() if process.poll() is not None]
+            if stopped or time.monotonic() > began + 60:
+                self.fail(f"stopped: {stopped}; waited for: {what}")
+            time.sleep(0.1)
+        print(f"{time.monotonic() - began:4.1f} s  {what}")
+
+    def fail(self, why: str) -> None:
+        logs = [f"--- {name}\n{(self.folder / f'{name}.log').read_text()[-3000:]}" for name in self.running]
+        sys.exit("\n".join([*logs, why]))
 
 
-main(*sys.argv[1:])
+def replaced(text: str, replacements: dict[str, str]) -> str:
+    for old, new in replacements.items():
+        text = text.replace(old, new)
+    return text
+
+
+def new_cluster(cluster: Cluster) -> None:
+    cluster.helm(3)
+    cluster.start(FIRST, AGENT)
+    cluster.wait("A server without a leader is alive.", lambda: cluster.probe(FIRST, "liveness"))
+    if cluster.probe(FIRST, "readiness"):
+        sys.exit("a server without a leader is ready")
+    cluster.start(SECOND, THIRD)
+    pods = [FIRST, SECOND, THIRD, AGENT]
+    cluster.wait("Three servers and an agent have certificates.", lambda: cluster.is_certified(*pods))
+    cluster.wait("The agent stored a key.", lambda: cluster.request(AGENT, "/v1/kv/color", b"blue") == b"true")
+    cluster.wait("All have it.", lambda: cluster.has_key(*pods))
+
+    cluster.stop(*pods)
+    cluster.addresses |= {FIRST: "127.0.0.2", SECOND: "127.0.0.3", THIRD: "127.0.0.1"}
+    cluster.start(*pods)
+    cluster.wait("All have it at other addresses.", lambda: cluster.has_key(*pods) and cluster.is_certified(*pods))
+
+    cluster.replace(AGENT)
+    cluster.wait("An agent without its data is back.", lambda: cluster.is_certified(AGENT))
+    cluster.replace(THIRD)
+    cluster.wait("A server without its volume is back.", lambda: cluster.is_certified(THIRD) and cluster.has_key(THIRD))
+
+    cluster.command("node", "rm", AGENT)
+    cluster.helm(4, **cluster.join_values())
+    cluster.replace(AGENT)
+    cluster.start(FOURTH)
+    cluster.wait("After node rm, an agent and a fourth server join.", lambda: cluster.is_certified(AGENT, FOURTH))
+
+
+def converted_cluster(cluster: Cluster) -> None:
+    cluster.helm(1, secure={"enabled": False})
+    cluster.helm(1)
+    cluster.start(FIRST, AGENT)
+    cluster.wait("An upgraded cluster works.", lambda: cluster.request(AGENT, "/v1/kv/color", b"blue") == b"true")
+    if {host["Identity"] for host in json.loads(cluster.command("node", "ls", "-json"))} != {"none"}:
+        sys.exit("an upgrade has given identities to the hosts")
+    cluster.command("secure", "-yes")
+    cluster.helm(2, **cluster.join_values())
+    cluster.replace(AGENT)
+    cluster.start(SECOND)
+    cluster.wait("After its conversion, an agent and a server join.", lambda: cluster.is_certified(AGENT, SECOND))
+
+
+def main(program: str) -> None:
+    for steps in (new_cluster, converted_cluster):
+        with tempfile.TemporaryDirectory() as folder:
+            cluster = Cluster(program, Path(folder))
+            try:
+                steps(cluster)
+            finally:
+                for process in cluster.running.values():
+                    process.kill()
+                    process.wait()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

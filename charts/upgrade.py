@@ -1,25 +1,20 @@
-"""Checks what the chart does with an earlier installation: it keeps the gossip key, and a quorum of the servers.
+"""Checks what the chart does with an earlier installation.
 
-Helm looks the objects up in the cluster. This API server on loopback answers as much as Helm asks for before it would
-create objects: which types there are, and whether an object exists.
+It keeps the secrets and a quorum of the servers, and adds no secret to a cluster that is not secure.
 """
 
 import json
 import sys
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-import helm_python as helm
-import yaml
+from fake_kubernetes import Json, Kubernetes, Objects
 
-ADDRESS = "127.0.0.1", 26900
-SECRET = "/api/v1/namespaces/default/secrets/portolan-gossip"
-SERVERS = "/apis/apps/v1/namespaces/default/statefulsets/portolan-server"
-PODS = "/api/v1/namespaces/default/pods"
-NEW_IMAGE = {"image": {"tag": "new"}}
+KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+SERVERS = "StatefulSet", "portolan-server"
+VOLUME = "PersistentVolumeClaim", "data-portolan-server-0"
+NOT_SECURE: Json = {"secure": {"enabled": False}}
+NEW_IMAGE: Json = {"image": {"tag": "new"}}
 # The states of the pods, the values of an upgrade, and the number of the pod because of which it is refused.
-UPGRADES = [
+UPGRADES: list[tuple[str, Json, int | None]] = [
     ("up up up", NEW_IMAGE, None),
     ("down up up", NEW_IMAGE, 0),
     ("up missing up", NEW_IMAGE, 1),
@@ -28,121 +23,97 @@ UPGRADES = [
     ("down up up", NEW_IMAGE | {"server": {"upgradeWhileDown": True}}, None),
     # These stop no server that runs, or only after those that are down have come back.
     ("down up up", {"server": {"replicas": 5}}, None),
+    ("down up up", {"gossip": {"key": KEY}, "secure": {"join": {"key": KEY}}}, None),
     ("up up down", NEW_IMAGE, None),
     ("down down down", NEW_IMAGE, None),
 ]
-KINDS = {
-    "/api/v1": ["Secret", "Service", "ConfigMap", "Pod"],
-    "/apis/apps/v1": ["StatefulSet"],
-    "/apis/policy/v1": ["PodDisruptionBudget"],
-}
 
 
-def specification(path):
-    """The part of OpenAPI that tells Helm that the server validates objects itself."""
-    group = path.split("/")[2] if path.startswith("/apis") else ""
-    parameters = [{"name": "fieldValidation", "in": "query"}]
-    kinds = {kind: {"group": group, "version": "v1", "kind": kind} for kind in KINDS[path]}
-    patches = {kind: {"x-kubernetes-group-version-kind": of, "parameters": parameters} for kind, of in kinds.items()}
-    return {"openapi": "3.0.0", "paths": {f"/{kind}": {"patch": patch} for kind, patch in patches.items()}}
+def expect(condition: bool, failure: str) -> None:
+    if not condition:
+        sys.exit(failure)
 
 
-def answers():
-    """Returns the answers by path."""
-    groups = [path.removeprefix("/apis/") for path in KINDS if path.startswith("/apis")]
-    versions = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": "v1"}]} for name in groups]
-    found = {
-        "/version": {"major": "1", "minor": "30", "gitVersion": "v1.30.0"},
-        "/api": {"kind": "APIVersions", "versions": ["v1"]},
-        "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": versions},
-        "/openapi/v3": {"paths": {path[1:]: {"serverRelativeURL": f"/openapi/v3{path}"} for path in KINDS}},
-    }
-    for path, kinds in KINDS.items():
-        resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get"]} for kind in kinds]
-        version = path.removeprefix("/apis/").removeprefix("/api/")
-        found[path] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
-        found[f"/openapi/v3{path}"] = specification(path)
-    return found
+def expect_refusal(kubernetes: Kubernetes, values: Json, text: str) -> None:
+    why = kubernetes.refusal(values)
+    expect(text in why, f"values {values}: expected {text!r}, got: {why or 'not refused'}")
 
 
-class Api(BaseHTTPRequestHandler):
-    answers = answers()
-
-    def do_GET(self):
-        missing = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404}
-        answer = self.answers.get(self.path.split("?")[0], missing)
-        body = json.dumps(answer).encode()
-        self.send_response(404 if answer is missing else 200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+def secrets(objects: Objects) -> dict[str, Json]:
+    return {name.removeprefix("portolan-"): it["data"] for (kind, name), it in objects.items() if kind == "Secret"}
 
 
-def install(kind, values=None):
-    """Returns the object of this kind that an installation would create."""
-    cluster = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "test", "cluster": {"server": "http://{}:{}".format(*ADDRESS)}}],
-        "contexts": [{"name": "test", "context": {"cluster": "test"}}],
-        "current-context": "test",
-    }
-    with helm.Config(kubeconfig_content=json.dumps(cluster), storage_driver="memory", namespace="default") as config:
-        release = config.install(Path(__file__).parent / "portolan", "portolan", values=values or {}, dry_run="server")
-    return next(manifest for manifest in yaml.safe_load_all(release["manifest"]) if manifest["kind"] == kind)
+def secure_options(objects: Objects) -> set[str]:
+    return set(json.loads(objects["ConfigMap", "portolan-server"]["data"]["1-chart.json"]).get("secure", {}))
 
 
-def store(path, manifest):
-    """Makes the API server return an object that belongs to the release."""
-    owner = {"meta.helm.sh/release-name": "portolan", "meta.helm.sh/release-namespace": "default"}
-    manifest["metadata"]["annotations"] |= owner
-    Api.answers[path] = manifest
+def uninstall(kubernetes: Kubernetes) -> None:
+    """Leaves the secrets and a volume claim, as `helm uninstall` does."""
+    kubernetes.objects = {key: it for key, it in kubernetes.objects.items() if key[0] == "Secret"}
+    kubernetes.objects[VOLUME] = {"apiVersion": "v1", "kind": VOLUME[0], "metadata": {"name": VOLUME[1]}}
 
 
-def check_key():
-    first = install("Secret")
-    if install("Secret")["data"] == first["data"]:
-        sys.exit("two clusters have the same gossip key")
-    store(SECRET, first)
-    if install("Secret")["data"] != first["data"]:
-        sys.exit("the gossip key of an earlier installation is lost")
-    print("The gossip key is kept.")
+def check_secure_cluster() -> None:
+    kubernetes = Kubernetes()
+    with_key = kubernetes.render({"gossip": {"key": KEY}})
+    expect(secure_options(with_key) == {"authority_file", "join_file"}, "a new cluster with a given key is not secure")
+    other, first = secrets(kubernetes.render({})), secrets(kubernetes.apply({}))
+    expect(set(first) == {"gossip", "authority", "join"}, f"a new cluster has the secrets {set(first)}")
+    expect(len({str(it) for it in [*first.values(), *other.values()]}) == 6, "two secrets are the same")
+    expect(secrets(kubernetes.render({})) == first, "an upgrade loses a secret")
+    expect_refusal(kubernetes, NOT_SECURE, "can't undo a secure cluster")
+    expect_refusal(kubernetes, {"secure": {"authority": {"key": KEY}}}, "differs from the authority of this cluster")
+    uninstall(kubernetes)
+    expect(secrets(kubernetes.render({})) == first, "an installation on the old volumes loses a secret")
+    print("A new cluster is secure, and keeps its secrets.")
 
 
-def refusal(states, values):
-    """Returns why Helm refuses these values while the pods are in these states, or an empty text."""
+def check_open_cluster() -> None:
+    kubernetes = Kubernetes()
+    first = kubernetes.apply(NOT_SECURE)
+    # With `--reuse-values`, an earlier version of the chart leaves no section `secure`.
+    upgrades: list[Json] = [{}, {"secure": None}, {"config": {"encrypt_verify_incoming": False}}]
+    for values in upgrades:
+        upgraded = kubernetes.render(values)
+        expect(secrets(upgraded) == secrets(first) and not secure_options(upgraded), f"{values} change the cluster")
+    both = {"secure": {"authority": {"existingSecret": "mine"}, "join": {"key": KEY}}}
+    expect_refusal(kubernetes, both, "can't be added to an existing cluster")
+    converted = kubernetes.render({"secure": {"join": {"key": KEY}}})
+    expect(secure_options(converted) == {"join_file"}, "a converted cluster does not get just the join secret")
+    expect(converted[SERVERS]["spec"] == first[SERVERS]["spec"], "the join secret restarts the servers")
+    uninstall(kubernetes)
+    expect(not secure_options(kubernetes.render({})), "an installation on the old volumes changes the cluster")
+    print("A cluster that is not secure stays as it is.")
+
+
+def set_pods(kubernetes: Kubernetes, states: str) -> None:
     for number, state in enumerate(states.split()):
-        path = f"{PODS}/portolan-server-{number}"
+        key = "Pod", f"portolan-server-{number}"
         metadata = {"deletionTimestamp": "2026-01-01T00:00:00Z"} if state == "stopping" else {}
         conditions = [{"type": "Initialized", "status": "True"}, {"type": "Ready", "status": str(state != "down")}]
         status = {} if state == "pending" else {"conditions": conditions}
-        Api.answers[path] = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status}
+        kubernetes.objects[key] = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": status}
         if state == "missing":
-            del Api.answers[path]
-    try:
-        install("StatefulSet", values)
-    except helm.HelmError as error:
-        return str(error)
-    return ""
+            del kubernetes.objects[key]
 
 
-def check_servers():
-    store(SERVERS, install("StatefulSet"))
+def check_servers() -> None:
+    kubernetes = Kubernetes()
+    kubernetes.apply({})
     for states, values, down in UPGRADES:
-        why = refusal(states, values)
-        if not (f"while portolan-server-{down} is not ready" in why if down is not None else why == ""):
-            sys.exit(f"pods {states}, values {values}: {why or 'not refused'}")
+        set_pods(kubernetes, states)
+        why = kubernetes.refusal(values)
+        is_expected = f"while portolan-server-{down} is not ready" in why if down is not None else why == ""
+        expect(is_expected, f"pods {states}, values {values}: {why or 'not refused'}")
     # Earlier versions of the chart have no checksum.
-    del Api.answers[SERVERS]["metadata"]["annotations"]["checksum/pods"]
-    if "is not ready" not in refusal("down up up", {}) or refusal("up up up", {}):
-        sys.exit("the upgrade of an earlier version of the chart is not checked")
+    del kubernetes.objects[SERVERS]["metadata"]["annotations"]["checksum/pods"]
+    set_pods(kubernetes, "down up up")
+    expect_refusal(kubernetes, {}, "is not ready")
+    set_pods(kubernetes, "up up up")
+    expect(not kubernetes.refusal({}), "the upgrade of an earlier version of the chart is refused")
     print("No upgrade stops a server while another one is down.")
 
 
-threading.Thread(target=ThreadingHTTPServer(ADDRESS, Api).serve_forever, daemon=True).start()
-check_key()
+check_secure_cluster()
+check_open_cluster()
 check_servers()

@@ -61,12 +61,29 @@ gossip:
   # The name of a secret whose entry encrypt.json holds {"encrypt": "KEY"}.
   existingSecret: ""
 
+# In a secure cluster, each pod has a certificate, and only `kubectl exec` into a server manages the hosts. By default, the
+# first installation generates both secrets. An upgrade adds none: README.md says how to convert a cluster.
+secure:
+  # With false, a new cluster is not secure.
+  enabled: true
+  # The secret of the authority that issues the certificates. Only servers get it, and it never changes.
+  authority:
+    # A key from `portolan keygen`.
+    key: ""
+    # The name of a secret whose entry `secret` holds such a key.
+    existingSecret: ""
+  # The secret with which new pods join. After `portolan secure`, `node rm` or `cluster token -rotate`, set it to what
+  # `portolan cluster token` prints after the last dot.
+  join:
+    key: ""
+    existingSecret: ""
+
 # The service through which clients reach the servers, HTTP on port 8500 and DNS on port 8600.
 service:
   type: ClusterIP
   annotations: {}
 
-# There is no access control: whoever reaches the HTTP port may read and write everything.
+# Whoever reaches the HTTP port may read and write all keys, services and sessions, also in a secure cluster.
 networkPolicy:
   enabled: false
   # Who may use HTTP and DNS, as a list of NetworkPolicyPeer. An empty list allows all.

@@ -35,6 +35,11 @@ agent:
     example/team: "1"
 gossip:
   key: AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=
+secure:
+  authority:
+    key: an-authority-for-the-checks-of-the-chart
+  join:
+    key: a-join-secret-for-the-checks-of-the-chart
 service:
   type: LoadBalancer
   annotations:

@@ -1,6 +1,11 @@
-# An existing secret, and options of each kind.
+# Existing secrets, and options of each kind.
 gossip:
   existingSecret: my-gossip
+secure:
+  authority:
+    existingSecret: my-authority
+  join:
+    existingSecret: my-join
 config:
   datacenter: east-1
   recursors: ["10.96.0.10"]

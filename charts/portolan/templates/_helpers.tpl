@@ -41,6 +41,8 @@ ones, and lists are appended. Arguments: root, role.
   "bind_addr" "it is the address of the pod"
   "ports" "services and probes need the default ports"
   "encrypt" "use gossip.key or gossip.existingSecret"
+  "secure" "use the values secure.authority and secure.join"
+  "admin_socket" "commands in the pod look for it in /run/portolan"
 -}}
 {{- range $key, $why := $reserved }}
 {{- if or (hasKey $.root.Values.config $key) (hasKey $own $key) }}
@@ -55,6 +57,18 @@ ones, and lists are appended. Arguments: root, role.
 {{- $chart := dict "data_dir" "/var/lib/portolan" "client_addr" "0.0.0.0" "retry_join" $join -}}
 {{- if eq .role "server" }}
 {{- $chart = merge $chart (dict "server" true "bootstrap_expect" $servers "leave_on_terminate" false) }}
+{{- end }}
+{{- $uses := include "portolan.secure" .root | fromJson -}}
+{{- if $uses.join }}
+{{- range $key := list "encrypt_verify_incoming" "encrypt_verify_outgoing" }}
+{{- if not (dig $key (dig $key true $.root.Values.config) $own) }}
+{{- fail (printf "a secure cluster needs %s: remove that option, or install with secure.enabled=false" $key) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $chart "secure" (dict "join_file" "/etc/portolan/join/secret") }}
+{{- if and $uses.authority (eq .role "server") }}
+{{- $_ := set $chart.secure "authority_file" "/etc/portolan/authority/secret" }}
+{{- end }}
 {{- end -}}
 1-chart.json: {{ toJson $chart | quote }}
 2-values.json: {{ toJson .root.Values.config | quote }}
@@ -66,6 +80,8 @@ ones, and lists are appended. Arguments: root, role.
 {{- $name := include "portolan.name" .root -}}
 {{- $values := index .root.Values .role -}}
 {{- $image := .root.Values.image -}}
+{{- $secure := include "portolan.secureValues" .root | fromJson -}}
+{{- $secrets := eq .role "server" | ternary (list "authority" "join") (list "join") -}}
 metadata:
   labels:
     {{- include "portolan.selector" . | nindent 4 }}
@@ -183,6 +199,10 @@ spec:
       volumeMounts:
         - { name: config, mountPath: /etc/portolan/config, readOnly: true }
         - { name: gossip, mountPath: /etc/portolan/gossip, readOnly: true }
+        {{- range $secrets }}
+        - { name: {{ . }}, mountPath: /etc/portolan/{{ . }}, readOnly: true }
+        {{- end }}
+        - { name: run, mountPath: /run/portolan }
         - { name: data, mountPath: /var/lib/portolan }
   volumes:
     - name: config
@@ -191,8 +211,23 @@ spec:
     - name: gossip
       secret:
         secretName: {{ include "portolan.gossipSecret" .root }}
+        defaultMode: 0440
         items:
           - { key: encrypt.json, path: encrypt.json }
+    # These are optional, so that adding the join secret restarts no pod. A new pod that lacks a file that its
+    # configuration names does not start.
+    {{- range $secrets }}
+    - name: {{ . }}
+      secret:
+        secretName: {{ index $secure . "name" }}
+        optional: true
+        defaultMode: 0440
+        items:
+          - { key: secret, path: secret }
+    {{- end }}
+    # For the admin socket.
+    - name: run
+      emptyDir: {}
     {{- if eq .role "agent" }}
     - name: data
       {{- with $values.hostPath }}

@@ -2,7 +2,7 @@
 {{- fail "set only one of gossip.key and gossip.existingSecret" }}
 {{- end }}
 {{- with .Values.gossip.key }}
-{{- if not (has (len (b64dec .)) (list 16 24 32)) }}
+{{- if not (has (len (b64dec (trim .))) (list 16 24 32)) }}
 {{- fail "gossip.key must be 16, 24 or 32 bytes in base64: use a key from `portolan keygen`" }}
 {{- end }}
 {{- end }}
@@ -20,7 +20,7 @@ metadata:
     helm.sh/resource-policy: keep
 data:
   {{- if .Values.gossip.key }}
-  encrypt.json: {{ dict "encrypt" .Values.gossip.key | toJson | b64enc }}
+  encrypt.json: {{ dict "encrypt" (trim .Values.gossip.key) | toJson | b64enc }}
   {{- else if $stored }}
   encrypt.json: {{ index $stored.data "encrypt.json" }}
   {{- else }}

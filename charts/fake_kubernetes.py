@@ -1,0 +1,113 @@
+"""An API server on loopback in which Helm looks up the objects of an earlier installation.
+
+It answers as much as Helm asks for before it would create objects: which types there are, and whether an object exists.
+"""
+
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import helm_python as helm
+import yaml
+
+Json = dict[str, Any]
+Objects = dict[tuple[str, str], Json]  # by kind and name
+
+CHART = Path(__file__).parent / "portolan"
+KINDS = {
+    "/api/v1": ["Secret", "Service", "ConfigMap", "Pod", "PersistentVolumeClaim"],
+    "/apis/apps/v1": ["StatefulSet", "DaemonSet"],
+    "/apis/policy/v1": ["PodDisruptionBudget"],
+}
+
+
+def specification(path: str) -> Json:
+    """The part of OpenAPI that tells Helm that the server validates objects itself."""
+    group = path.split("/")[2] if path.startswith("/apis") else ""
+    parameters = [{"name": "fieldValidation", "in": "query"}]
+    kinds = {kind: {"group": group, "version": "v1", "kind": kind} for kind in KINDS[path]}
+    patches = {kind: {"x-kubernetes-group-version-kind": of, "parameters": parameters} for kind, of in kinds.items()}
+    return {"openapi": "3.0.0", "paths": {f"/{kind}": {"patch": patch} for kind, patch in patches.items()}}
+
+
+def fixed_answers() -> dict[str, Json]:
+    """Returns the answers by path that don't depend on the objects."""
+    groups = [path.removeprefix("/apis/") for path in KINDS if path.startswith("/apis")]
+    versions = [{"name": name.split("/")[0], "versions": [{"groupVersion": name, "version": "v1"}]} for name in groups]
+    found: dict[str, Json] = {
+        "/version": {"major": "1", "minor": "30", "gitVersion": "v1.30.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": versions},
+        "/openapi/v3": {"paths": {path[1:]: {"serverRelativeURL": f"/openapi/v3{path}"} for path in KINDS}},
+        "/api/v1/namespaces/default/secrets": {"kind": "SecretList", "apiVersion": "v1", "items": []},
+    }
+    for path, kinds in KINDS.items():
+        resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True, "verbs": ["get"]} for kind in kinds]
+        version = path.removeprefix("/apis/").removeprefix("/api/")
+        found[path] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+        found[f"/openapi/v3{path}"] = specification(path)
+    return found
+
+
+class Kubernetes:
+    """A namespace, which is empty at first."""
+
+    def __init__(self) -> None:
+        self.objects: Objects = {}
+        answer = self.answer
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                found = answer(self.path.split("?")[0])
+                missing = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404}
+                body = json.dumps(found or missing).encode()
+                self.send_response(200 if found else 404)
+                self.send_header("Content-Type", "application/json")
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+            def log_message(self, format: str, *args: Any) -> None:
+                pass
+
+        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def answer(self, path: str) -> Json | None:
+        for (kind, name), found in self.objects.items():
+            if path.endswith(f"/namespaces/default/{kind.lower()}s/{name}"):
+                return found
+        return fixed_answers().get(path)
+
+    def render(self, values: Json) -> Objects:
+        """Returns the objects that Helm would create."""
+        cluster = {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server.server_port}"}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+            "current-context": "test",
+        }
+        text = json.dumps(cluster)
+        with helm.Config(kubeconfig_content=text, storage_driver="memory", namespace="default", qps=1000) as config:
+            release = config.install(CHART, "portolan", values=values, dry_run="server")
+        return {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all(release["manifest"]) if it}
+
+    def apply(self, values: Json) -> Objects:
+        """Stores the objects that Helm would create, as a part of the release, and returns them."""
+        objects = self.render(values)
+        owner = {"meta.helm.sh/release-name": "portolan", "meta.helm.sh/release-namespace": "default"}
+        for manifest in objects.values():
+            manifest["metadata"].setdefault("annotations", {}).update(owner)
+        self.objects |= objects
+        return objects
+
+    def refusal(self, values: Json) -> str:
+        """Returns why Helm refuses these values, or an empty text."""
+        try:
+            self.render(values)
+        except helm.HelmError as error:
+            return str(error)
+        return ""
