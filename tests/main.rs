@@ -76,4 +76,6 @@ mod resize;
 #[cfg(test)]
 mod rolling;
 #[cfg(test)]
+mod secure;
+#[cfg(test)]
 mod tidy;

@@ -143,7 +143,7 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
         ("force-leave nosuch", "portolan members"),
         ("health web", "portolan catalog instances NAME"),
         ("services health", "passing"),
-        ("node rm h4", "To remove a host"),
+        ("node rm h4", "needs the admin socket"),
         ("logs", "journalctl"),
         ("agent -dve", "agent -help"),
         ("agent -dev -hcl=bogus=1", "portolan config reference"),

@@ -41,6 +41,8 @@ pub(crate) struct System {
     pub(crate) net: [u8; 3],
     /// How many service instances its configuration has, if it has no API to register them.
     pub(crate) instances: u32,
+    /// Whether its servers have identities and use TLS.
+    pub(crate) is_secure: bool,
 }
 
 /// The protocol and the command line of a system.
@@ -161,6 +163,10 @@ impl System {
 
     fn arguments(&self, ip: Ipv4Addr, data: &Path) -> anyhow::Result<Vec<String>> {
         match self.kind {
+            Kind::Consul if self.is_secure => {
+                Ok([consul::arguments(&self.ips(), ip, data), consul::secure_arguments(data)?]
+                    .concat())
+            }
             Kind::Consul => Ok(consul::arguments(&self.ips(), ip, data)),
             Kind::Etcd => Ok(etcd::arguments(&self.ips(), ip, data)),
             Kind::Unbound => unbound::arguments(ip, data, self.instances),
@@ -367,7 +373,14 @@ mod tests {
     async fn exited_server_is_reported_with_its_log() {
         let dir = std::env::temp_dir().join(format!("portolan-bench-{}", std::process::id()));
         let (kind, program) = (Kind::Consul, "/bin/echo".into());
-        let system = System { name: "broken", kind, program, net: [127, 0, 99], instances: 0 };
+        let system = System {
+            name: "broken",
+            kind,
+            program,
+            net: [127, 0, 99],
+            instances: 0,
+            is_secure: false,
+        };
         let error = Cluster::start(&system, &dir).await.unwrap_err();
         let text = format!("{error:#}");
         assert!(text.starts_with("broken does not start: 127.0.99.1 exited with"), "{text}");

@@ -29,6 +29,14 @@ pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<Stri
     line
 }
 
+/// What makes a server of Portolan start a secure cluster. It listens on loopback, so the secrets are public.
+pub(crate) fn secure_arguments(data: &Path) -> anyhow::Result<Vec<String>> {
+    let file = data.with_extension("secret");
+    std::fs::write(&file, "the-authority-of-the-benchmark-cluster")?;
+    let section = format!("-hcl=secure {{ authority_file = \"{}\" }}", file.display());
+    Ok(vec![format!("-encrypt={}", STANDARD.encode([7; 32])), section])
+}
+
 /// The address of the leader's API. Fails unless all servers report the same leader.
 pub(crate) async fn leader(apis: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
     let mut leader = None;

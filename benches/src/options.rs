@@ -110,6 +110,8 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum SystemName {
     Ours,
+    /// Ours, as a secure cluster.
+    Secure,
     Before,
     Consul,
     Etcd,
@@ -227,7 +229,7 @@ impl Options {
             let path = system.program.display();
             if system.program.is_file() {
                 systems.push(System { program: absolute(&system.program)?, ..system });
-            } else if matches!(only, SystemName::Ours | SystemName::Before) {
+            } else if matches!(only, SystemName::Ours | SystemName::Secure | SystemName::Before) {
                 anyhow::bail!("{path}: no such program; build it first, or measure with --only");
             } else {
                 let name = system.name;
@@ -242,6 +244,7 @@ impl Options {
     fn system(&self, only: SystemName) -> Option<System> {
         let (name, kind, program, net) = match only {
             SystemName::Ours => ("ours", Kind::Consul, self.ours.clone(), [127, 0, 2]),
+            SystemName::Secure => ("secure", Kind::Consul, self.ours.clone(), [127, 0, 6]),
             SystemName::Before => ("before", Kind::Consul, self.before.clone()?, [127, 0, 5]),
             SystemName::Consul => {
                 ("Consul", Kind::Consul, peer(self.consul.as_ref(), "bin/consul"), [127, 0, 3])
@@ -255,7 +258,7 @@ impl Options {
             }
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
-        Some(System { name, kind, program, net, instances })
+        Some(System { name, kind, program, net, instances, is_secure: only == SystemName::Secure })
     }
 }
 

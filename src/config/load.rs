@@ -197,6 +197,9 @@ pub(super) fn read_paths(
     for file in files {
         match format.or_else(|| Format::of(&file)) {
             Some(format) => layers.push((file.clone(), read_file(&file, format, warnings)?)),
+            // `portolan cluster` keeps the secrets beside the configuration.
+            None if file.extension().is_some_and(|it| it == "secret") && !paths.contains(&file) => {
+            }
             None if file.exists() => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
                 file.display()

@@ -81,7 +81,8 @@ impl Admission {
         if let Some(address) = holder {
             self.set_holder(address);
             return Err(format!(
-                "the node id of this agent is in use at {address}, by an agent that answers"
+                "the node id of this agent is in use at {address}, by an agent that answers. If this \
+                 machine is a clone, empty its data folder, give it a name of its own, and join again"
             ));
         }
         let Some(known) = &mut self.holder else { return Ok(false) };

@@ -7,3 +7,5 @@ mod attach;
 mod guards;
 mod harness;
 mod restore;
+mod secure;
+mod ssh;

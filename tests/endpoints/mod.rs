@@ -9,7 +9,7 @@ mod table;
 
 use std::path::{Path, PathBuf};
 
-use portolan::http::routes;
+use portolan::http::{RouteText, routes};
 
 pub(crate) use page::endpoints;
 use requests::REQUESTS;
@@ -24,6 +24,16 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-check",
     "/v1/internal/network-problems",
     "/v1/internal/network-attach/",
+];
+/// The routes of administrators, which `docs/security.md` lists.
+pub(crate) const FLEET_ROUTES: [&str; 7] = [
+    "/v1/internal/nodes",
+    "/v1/internal/node/",
+    "/v1/internal/node-approve/",
+    "/v1/internal/node-promote/",
+    "/v1/internal/node-demote/",
+    "/v1/internal/secure",
+    "/v1/internal/join-line",
 ];
 /// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists
 /// only the important endpoints of each group.
@@ -49,22 +59,21 @@ fn route_matches(route: &str, path: &str) -> bool {
     if fixed { route == sample } else { route == sample || route == path }
 }
 
+/// Whether the table or one of the lists says that the open port answers this route.
+pub(crate) fn is_open(route: &RouteText) -> bool {
+    let has = |row: &Endpoint| {
+        route_matches(route.path, row.path) && row.methods.split(' ').any(|one| one == route.method)
+    };
+    let is_own = OWN_ROUTES.contains(&route.path) || NETWORK_ROUTES.contains(&route.path);
+    let is_grouped = GROUPS.iter().any(|group| route.path.starts_with(group));
+    // Every path responds to OPTIONS. A separate route for it only adds details.
+    is_own || is_grouped || route.method == "OPTIONS" || all().any(has)
+}
+
 #[test]
 fn every_route_has_a_row() {
-    let mut missing = Vec::new();
-    let is_own = |path| OWN_ROUTES.contains(&path) || NETWORK_ROUTES.contains(&path);
-    for route in routes().filter(|route| !is_own(route.path)) {
-        let has = |row: &Endpoint| {
-            route_matches(route.path, row.path)
-                && row.methods.split(' ').any(|one| one == route.method)
-        };
-        // Every path responds to OPTIONS. A separate route for it only adds details.
-        let group = GROUPS.iter().any(|group| route.path.starts_with(group));
-        let grouped = group || route.method == "OPTIONS";
-        if !grouped && !all().any(has) {
-            missing.push(format!("{} {}", route.method, route.path));
-        }
-    }
+    let missing = routes().filter(|route| !is_open(route) && !FLEET_ROUTES.contains(&route.path));
+    let missing: Vec<_> = missing.map(|route| format!("{} {}", route.method, route.path)).collect();
     assert!(missing.is_empty(), "routes without a row: {missing:#?}");
 }
 

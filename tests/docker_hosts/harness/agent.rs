@@ -36,12 +36,17 @@ impl Host {
     /// Starts `portolan agent -docker` with the host's name, address and data folder, and these
     /// options, which bash splits. Does not wait until the agent answers.
     pub(crate) fn start_agent(&self, options: &str) {
+        self.start_program("portolan", options);
+    }
+
+    /// The same with another program, such as an earlier release.
+    pub(crate) fn start_program(&self, program: &str, options: &str) {
         let mut agent = self.agent.lock();
         assert!(agent.process.is_none(), "the agent of {} is running", self.name);
         let pid_file = self.file("agent.pid");
         fs::write(&pid_file, "").expect("the file can be emptied");
         let line = format!(
-            "echo $$ >'{}'; exec portolan agent -docker -node={} -client=127.0.0.1 -bind={} \
+            "echo $$ >'{}'; exec {program} agent -docker -node={} -client=127.0.0.1 -bind={} \
              -data-dir='{}' {options}",
             pid_file.display(),
             self.name,
@@ -59,7 +64,7 @@ impl Host {
         wait_until("the agent has a process", seconds(30), pid, |pid| pid.ends_with('\n'));
     }
 
-    /// Starts an agent that has ended again, with the same options and data.
+    /// Starts an agent that has ended again, with the same options and data, and the program under test.
     pub(crate) fn restart_agent(&self) {
         let options = self.agent.lock().options.clone();
         self.start_agent(&options);
@@ -73,6 +78,11 @@ impl Host {
     /// Sends SIGKILL to the agent, and waits until it has ended.
     pub(crate) fn kill_agent(&self) {
         self.end_agent("KILL");
+    }
+
+    /// Waits until an agent has ended that something else has stopped.
+    pub(crate) fn wait_for_agent(&self) {
+        self.agent.lock().wait_for_exit();
     }
 
     /// The log of the agent, over all its starts.

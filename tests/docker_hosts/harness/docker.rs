@@ -15,6 +15,8 @@ pub(crate) enum Engine {
     V26,
     /// The Engine of Debian 12. It also needs `tests/peers/get`.
     V20,
+    /// A host without Docker.
+    Absent,
 }
 
 impl Engine {
@@ -24,6 +26,7 @@ impl Engine {
             Self::V28 => "28",
             Self::V26 => "26",
             Self::V20 => "20",
+            Self::Absent => "none",
         }
     }
 }

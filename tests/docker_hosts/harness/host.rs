@@ -89,7 +89,7 @@ impl Host {
     }
 
     /// A path in the folder that `engines` keeps for this host.
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.test_folder.join("hosts").join(&self.name).join(name)
     }
 

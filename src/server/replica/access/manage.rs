@@ -230,6 +230,10 @@ impl Replica {
             return Err(ManageError::NotSecure);
         }
         nodes.retain(|node| node.id == host || node.name.eq_ignore_ascii_case(host));
+        // Any member can claim a name.
+        if nodes.iter().any(|node| node.record.is_some()) {
+            nodes.retain(|node| node.record.is_some());
+        }
         if nodes.len() > 1 {
             let ids: Vec<_> = nodes.iter().map(|node| node.id.as_str()).collect();
             let ids = ids.join(", ");

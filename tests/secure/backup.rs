@@ -1,0 +1,45 @@
+//! Backups through the admin socket and through the open port.
+
+use super::fleet::{Member, permit};
+
+#[tokio::test]
+async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
+    let Some(_permit) = permit().await else { return };
+    let mut server = Member::create("s1").await;
+    let line = server.line().await;
+    let (kept, removed) =
+        tokio::join!(Member::join("kept", &line, &[]), Member::join("removed", &line, &[]));
+    server.run(&["kv", "put", "color", "blue"]).await;
+    server.run(&["network", "create", "shop"]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let [all, open] = ["all", "open"].map(|name| folder.path().join(name).display().to_string());
+    assert!(!server.run(&["snapshot", "save", &all]).await.contains("only Consul's data"));
+    let (code, text) = server.open(&["snapshot", "save", &open]).await;
+    assert_eq!((code, text.contains("only Consul's data")), (0, true), "{text}");
+
+    server.run(&["node", "rm", "removed"]).await;
+    server.run(&["network", "rm", "shop"]).await;
+    server.run(&["kv", "delete", "color"]).await;
+    let (code, text) = kept.open(&["snapshot", "restore", &all]).await;
+    assert_eq!((code, text.contains("only Consul's data")), (0, true), "{text}");
+    assert_eq!(server.run(&["kv", "get", "color"]).await, "blue\n");
+    assert!(!server.run(&["network", "ls"]).await.contains("shop"));
+    server.run(&["snapshot", "restore", &all]).await;
+    server.run(&["snapshot", "restore", &open]).await;
+    assert!(server.run(&["network", "ls"]).await.contains("shop"));
+    assert_ne!(removed.open(&["kv", "put", "a", "b"]).await.0, 0, "a restore undoes a removal");
+
+    let late = Member::join("late", &server.line().await, &[]).await;
+    server.agent.kill().await;
+    let mut new = Member::prepare("s2", &["create"], &[]).await;
+    new.agent.move_to(server.agent.address(), &[]);
+    let new = new.started();
+    new.wait_for(&["node", "ls"], "certified").await;
+    drop(removed);
+    new.run(&["snapshot", "restore", &all]).await;
+    for member in [&kept, &late] {
+        member.wait_for(&["kv", "get", "color"], "blue").await;
+        member.wait_for(&["network", "ls"], "shop").await;
+    }
+    let _newcomer = Member::join("newcomer", &new.line().await, &[]).await;
+}

@@ -1,0 +1,12 @@
+//! Secure clusters of real processes, set up with the commands of the README. `fleet` is their harness.
+//! What needs containers or `sshd` is in `docker_hosts`.
+
+mod backup;
+mod fleet;
+mod mistakes;
+mod peer;
+mod removal;
+mod requests;
+mod roles;
+mod routes;
+mod secrets;

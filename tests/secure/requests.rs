@@ -1,0 +1,289 @@
+//! Every request between nodes, with every kind of certificate.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use access::Denied;
+use base::codec;
+use base::model::{
+    Answer, Backup, Behavior, Command, Consistency, Deregistration, Index, KvEntry, KvOp, KvVerb,
+    PreparedId, PreparedQuery, PreparedService, PreparedTemplate, Query, ReadOptions, SessionId,
+    SessionSpec, TxnOp,
+};
+use bytes::Bytes;
+use client::{Request, Response};
+use serde::de::DeserializeOwned;
+use uuid::Uuid;
+
+use super::fleet::{Member, gossip_key, permit};
+use super::peer::Peer;
+use crate::harness::command;
+
+/// Who has sent a request. Each one may do all that those before it may.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// It has no key of this cluster.
+    Stranger,
+    Removed,
+    /// It has the gossip key.
+    Guest,
+    Host,
+    /// The host `a1`, whose records the requests name.
+    Owner,
+    /// No caller over the network.
+    Nobody,
+}
+use Rank::{Guest, Host, Nobody, Owner, Removed, Stranger};
+
+/// The purposes of connections are replication, control, snapshot, and that of agents.
+const RAFT_PURPOSES: u32 = 3;
+const AUTHORITY: &str = "\0access/cluster";
+
+#[tokio::test]
+async fn each_certificate_gives_only_its_rights() {
+    let Some(_permit) = permit().await else { return };
+    let (server, foreign) = tokio::join!(Member::create("s1"), Member::create("s1"));
+    let line = server.line().await;
+    let (owner, other, gone) = tokio::join!(
+        Member::join("a1", &line, &[]),
+        Member::join("a2", &line, &[]),
+        Member::join("a3", &line, &[])
+    );
+    server.run(&["node", "rm", "a3"]).await;
+    let new_line = server.line().await;
+    let key = Some(gossip_key(&new_line));
+    let peer = |key, host| Peer::new(&server, key, host);
+    let guest = peer(key, None).await;
+    let is_admitted = || async { guest.send(&Request::Status).await.ok() };
+    crate::harness::until("the new key counts", super::fleet::LIMIT, is_admitted).await;
+    let wrong_key = command(&["keygen"], &[]).await.1;
+    let callers = [
+        ("no key", Stranger, peer(None, None).await),
+        ("a wrong key", Stranger, peer(Some(wrong_key.trim()), None).await),
+        ("the replaced key", Stranger, peer(Some(gossip_key(&line)), None).await),
+        ("another cluster's server", Stranger, peer(key, Some(&foreign)).await),
+        ("a removed host", Removed, peer(key, Some(&gone)).await),
+        ("the gossip key", Guest, guest),
+        ("another agent", Host, peer(key, Some(&other)).await),
+        ("the agent", Owner, peer(key, Some(&owner)).await),
+        ("a server", Host, peer(key, Some(&server)).await),
+    ];
+
+    let lease = SessionId::new_lease();
+    callers[7].2.send(&write(&Command::SessionCreate(session(lease)))).await.unwrap();
+    let mut wrong = Vec::new();
+    for (needed, request) in requests(lease) {
+        // The owner comes last, because it may end the lease.
+        for (name, rank, peer) in callers.iter().filter(|it| it.1 != Owner).chain([&callers[7]]) {
+            let answer = peer.send(&request).await;
+            if answer.as_ref().is_err_and(|why| is_refusal(why)) != (*rank < needed) {
+                wrong.push(format!("{name}: {request:?}: {answer:?}"));
+            }
+            assert!(!format!("{answer:?}").contains("\\0access"), "{name} reads: {answer:?}");
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+
+    for (name, _, peer) in &callers {
+        for purpose in 0..RAFT_PURPOSES {
+            let opened = peer.open(purpose).await.map(drop);
+            assert_eq!(opened.is_ok(), *name == "a server", "{name}, {purpose}: {opened:?}");
+        }
+    }
+    assert!(callers[7].2.open(RAFT_PURPOSES).await.is_ok());
+    assert!(callers[8].2.open(RAFT_PURPOSES + 1).await.is_err(), "a purpose is unknown here");
+}
+
+#[tokio::test]
+async fn consuls_routes_neither_show_nor_end_a_lease() {
+    let Some(_permit) = permit().await else { return };
+    let server = Member::create("a1").await;
+    let host = Peer::new(&server, None, Some(&server)).await;
+    let lease = SessionId::new_lease();
+    host.send(&write(&Command::SessionCreate(session(lease)))).await.unwrap();
+    let lock = KvVerb::Lock { value: Bytes::from("{}"), flags: 0, session: lease };
+    host.send(&write(&Command::Kv(operation("\0host/a1", lock)))).await.unwrap();
+
+    let http = server.agent.http();
+    for path in ["list", "node/a1", &format!("info/{lease}")] {
+        assert_eq!(http.get(&format!("/v1/session/{path}")).await.text(), "[]", "{path}");
+    }
+    let saved = http.get("/v1/snapshot").await;
+    assert!(saved.header("x-portolan-warning").unwrap().contains("only Consul's data"));
+    http.put(&format!("/v1/session/destroy/{lease}"), "").await;
+    http.put_ok("/v1/catalog/deregister", r#"{"Node": "a1"}"#).await;
+    assert_eq!(http.send_bytes("PUT", "/v1/snapshot", saved.body).await.status, 200);
+
+    let record = Request::Read(Query::Kv("\0host/a1".to_owned()), ReadOptions::default());
+    let Ok(Response::Read(read)) = host.send(&record).await else { panic!("no answer") };
+    let Answer::Kv(entries) = &*read.answer else { panic!("{read:?}") };
+    assert_eq!(entries.first().and_then(|entry| entry.session), Some(lease));
+    let renewed = host.send(&Request::Renew(lease)).await;
+    assert!(matches!(renewed, Ok(Response::Renewed(Some(_)))), "{renewed:?}");
+}
+
+fn is_refusal(why: &str) -> bool {
+    let all = [Denied::Removed, Denied::NoIdentity, Denied::OfAnotherHost, Denied::OfServers];
+    why.starts_with("no connection") || all.iter().any(|denied| denied.to_string() == why)
+}
+
+/// Each request, with the lowest rank that may send it.
+fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
+    let mut all = vec![
+        (Removed, Request::Enrol(Box::default())),
+        (Guest, Request::Status),
+        (Guest, Request::Health),
+        (Guest, Request::Digest),
+        (Guest, Request::RemoveServer(Uuid::nil().to_string())),
+        (Guest, Request::Transfer(Some(Uuid::nil().to_string()))),
+        (Guest, Request::Renew(SessionId(Uuid::new_v4()))),
+        (Owner, Request::Renew(lease)),
+    ];
+    for (rank, query) in complete(queries()) {
+        all.push((rank, Request::Changed(query.clone(), Consistency::default())));
+        all.push((rank, Request::Read(query, ReadOptions::default())));
+    }
+    all.extend(complete(commands(lease)).iter().map(|(rank, command)| (*rank, write(command))));
+    complete(all)
+}
+
+fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
+    let set = |key| operation(key, KvVerb::Set { value: Bytes::from("{}"), flags: 0 });
+    let take = KvVerb::Cas { value: Bytes::from("a1"), flags: 0, index: Index(0) };
+    let planted = Box::new(Backup { kv: vec![entry(AUTHORITY)], ..Backup::default() });
+    let ordinary = SessionId(Uuid::new_v4());
+    vec![
+        (Guest, Command::Kv(set("color"))),
+        (Guest, Command::Kv(operation("", KvVerb::DeleteTree))),
+        (Host, Command::Kv(set("\0request/a"))),
+        (Owner, Command::Kv(set("\0host/a1"))),
+        (Owner, Command::Kv(set("\0name/1/web/a1/x"))),
+        (Owner, Command::Kv(operation("\0block/1/1", take))),
+        (Owner, Command::Kv(operation("\0host/a1", KvVerb::Delete))),
+        (Nobody, Command::Kv(operation("\0host/", KvVerb::DeleteTree))),
+        (Nobody, Command::Kv(operation("\0", KvVerb::DeleteTree))),
+        (Nobody, Command::Kv(set("\0access/host/x"))),
+        (Nobody, Command::Kv(set("\0of-a-later-version"))),
+        (Owner, Command::Txn(vec![TxnOp::Kv(set("color")), TxnOp::Kv(set("\0host/a1"))])),
+        (Nobody, Command::Txn(vec![TxnOp::Kv(operation(AUTHORITY, KvVerb::Get))])),
+        (Guest, Command::SessionCreate(session(ordinary))),
+        (Guest, Command::SessionDestroy(ordinary)),
+        (Owner, Command::SessionCreate(session(SessionId::new_lease()))),
+        (Owner, Command::SessionDestroy(lease)),
+        (Guest, Command::Register(Box::default())),
+        (Guest, Command::Deregister(Deregistration::default())),
+        (Guest, Command::CheckUpdate(Vec::new())),
+        (Guest, Command::PreparedCreate(prepared())),
+        (Guest, Command::PreparedUpdate(prepared())),
+        (Guest, Command::PreparedDelete(prepared().id)),
+        (Guest, Command::CoordinateUpdate(Vec::new())),
+        (Guest, Command::Autopilot { settings: Box::default(), index: None }),
+        (Guest, Command::Restore(Box::default())),
+        (Guest, Command::RestorePart { id: 1, part: 0, records: Box::default() }),
+        (Guest, Command::RestoreParts { id: 1, parts: 1 }),
+        (Nobody, Command::Restore(planted.clone())),
+        (Nobody, Command::RestorePart { id: 2, part: 0, records: planted }),
+        (Nobody, Command::RestoreAll { id: 2, parts: 1 }),
+        (Nobody, Command::Tick),
+        (Nobody, Command::SessionExpire { id: lease, sequence: 0 }),
+        (Nobody, Command::TombstoneReap(Index(1))),
+        (Nobody, Command::ClusterId(Uuid::nil())),
+    ]
+}
+
+fn queries() -> Vec<(Rank, Query)> {
+    let mut all = Vec::new();
+    let keys = [(Guest, "a"), (Host, "\0host/"), (Nobody, "\0"), (Nobody, AUTHORITY)];
+    for (rank, key) in keys.into_iter().chain([(Guest, "")]) {
+        let prefix = || key.to_owned();
+        all.push((rank, Query::Kv(prefix())));
+        all.push((rank, Query::KvTree(prefix())));
+        all.push((rank, Query::KvKeys { prefix: prefix(), separator: String::new() }));
+        all.push((rank, Query::Txn(vec![TxnOp::Kv(operation(key, KvVerb::GetTree))])));
+        let rank = if key.is_empty() { Nobody } else { rank };
+        all.push((rank, Query::KvChanges { prefix: prefix(), since: Index(0) }));
+    }
+    let by_name = [
+        Query::NodeSessions,
+        Query::CatalogService,
+        Query::HealthService,
+        Query::NodeServices,
+        Query::NodeChecks,
+        Query::ServiceChecks,
+        Query::ChecksInState,
+        Query::NodesByAddress,
+        Query::InstancesByAddress,
+        Query::ConnectService,
+        Query::Resolve,
+        Query::NodeCoordinates,
+    ];
+    let others = [
+        Query::Session(SessionId(Uuid::nil())),
+        Query::Sessions,
+        Query::Nodes,
+        Query::Services,
+        Query::Backup,
+        Query::Prepared(prepared().id),
+        Query::AllPrepared,
+        Query::Execute { name: "a".to_owned(), connect: false },
+        Query::Coordinates,
+        Query::CoordinatesOf(Vec::new()),
+        Query::Autopilot,
+    ];
+    let open = by_name.map(|query| query("a1".to_owned())).into_iter().chain(others);
+    all.extend(open.map(|query| (Guest, query)));
+    all
+}
+
+/// Panics unless the samples have every variant. The error for an unknown variant lists the known ones.
+fn complete<T: Debug + DeserializeOwned>(samples: Vec<(Rank, T)>) -> Vec<(Rank, T)> {
+    let error = serde_json::from_str::<T>("\"?\"").unwrap_err().to_string();
+    let known: BTreeSet<_> = error.split('`').skip(3).step_by(2).map(str::to_owned).collect();
+    let name =
+        |sample: &T| format!("{sample:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+    assert_eq!(samples.iter().map(|(_, sample)| name(sample)).collect::<BTreeSet<String>>(), known);
+    samples
+}
+
+pub(super) fn write(command: &Command) -> Request {
+    Request::Write(codec::to_bytes(command))
+}
+
+pub(super) fn operation(key: &str, verb: KvVerb) -> KvOp {
+    KvOp { key: key.to_owned(), verb }
+}
+
+fn entry(key: &str) -> KvEntry {
+    let (key, value, index) = (key.into(), Bytes::new(), Index(1));
+    KvEntry { key, value, flags: 0, session: None, lock_index: 0, create: index, modify: index }
+}
+
+fn session(id: SessionId) -> SessionSpec {
+    SessionSpec {
+        id,
+        name: "test".to_owned(),
+        node: "a1".to_owned(),
+        lock_delay_ms: 0,
+        behavior: Behavior::Delete,
+        ttl_ms: Some(600_000),
+        ttl_text: "600s".to_owned(),
+        node_checks: Vec::new(),
+        service_checks: None,
+        checks: None,
+    }
+}
+
+fn prepared() -> Box<PreparedQuery> {
+    Box::new(PreparedQuery {
+        id: PreparedId(Uuid::nil()),
+        name: String::new(),
+        session: None,
+        token: String::new(),
+        template: PreparedTemplate::default(),
+        service: PreparedService::default(),
+        dns_ttl: String::new(),
+        dns_ttl_ms: None,
+        create: Index(0),
+        modify: Index(0),
+    })
+}

@@ -1,0 +1,68 @@
+//! Who becomes a member, and who a server.
+
+use super::fleet::{Member, SERVER, permit, without_secret};
+use crate::harness::{Load, Outcome};
+
+#[tokio::test]
+async fn only_an_administrator_adds_a_fourth_server_or_a_host_without_the_secret() {
+    let Some(_permit) = permit().await else { return };
+    let first = Member::create("h1").await;
+    let line = first.line().await;
+    let (_second, third) =
+        tokio::join!(Member::join("h2", &line, &[SERVER]), Member::join("h3", &line, &[SERVER]));
+    let servers = ["h1 server voter", "h2 server voter", "h3 server voter"];
+    first.wait_for_hosts(&servers).await;
+    let load = Load::start(1, &[first.agent.address()]);
+
+    let eager = Member::join("h4", &line, &[SERVER]).await;
+    let guest = Member::prepare("h5", &["join", without_secret(&line)], &[]).await.started();
+    assert_ne!(eager.wait_for(&["status"], "portolan node promote h4").await, 0);
+    assert_ne!(guest.wait_for(&["status"], "portolan node approve h5").await, 0);
+    guest.wait_for(&["kv", "put", "a", "b"], "Success").await;
+    first.wait_for_hosts(&[&servers[..], &["h4 agent -", "h5 agent -"]].concat()).await;
+    let (code, text) = first.admin(&["node", "promote", "h5"]).await;
+    assert_eq!((code, text.contains("node approve")), (1, true), "{text}");
+
+    first.run(&["node", "approve", "h5"]).await;
+    guest.wait_until_confirmed().await;
+    for host in ["h4", "h5"] {
+        first.run(&["node", "promote", host]).await;
+    }
+    first.run(&["node", "demote", "h3"]).await;
+    let hosts = ["h3 agent -", "h4 server voter", "h5 server voter"];
+    guest.wait_for_hosts(&[&servers[..2], &hosts].concat()).await;
+    assert!(!third.agent.data_dir().join("state").exists(), "an agent keeps the secrets");
+    assert_eq!(third.admin(&["node", "rm", "h1"]).await.0, 1);
+    third.wait_for(&["kv", "put", "a", "c"], "Success").await;
+
+    let report = load.stop().await;
+    assert_eq!(report.count(Outcome::Refused), 0, "{}", report.summary());
+    report.verify(&[guest.agent.address(), eager.agent.address()]).await;
+}
+
+#[tokio::test]
+async fn a_cluster_comes_back_after_all_its_hosts_were_killed() {
+    let Some(_permit) = permit().await else { return };
+    let first = Member::create("h1").await;
+    let line = first.line().await;
+    let (second, third, agent) = tokio::join!(
+        Member::join("h2", &line, &[SERVER]),
+        Member::join("h3", &line, &[SERVER]),
+        Member::join("h4", &line, &[])
+    );
+    let hosts = ["h1 server voter", "h2 server voter", "h3 server voter", "h4 agent -"];
+    first.wait_for_hosts(&hosts).await;
+    agent.run(&["kv", "put", "color", "blue"]).await;
+    let mut all = [first, second, third, agent];
+    for member in &mut all {
+        member.agent.kill().await;
+    }
+    std::fs::remove_file(all[1].agent.data_dir().join("identity.json")).unwrap();
+    // The server that has lost its key is needed for the quorum.
+    for member in &mut all[1..] {
+        member.agent.start();
+    }
+    all[3].wait_for(&["kv", "get", "color"], "blue").await;
+    all[0].agent.start();
+    all[3].wait_for(&["status"], "All is well").await;
+}

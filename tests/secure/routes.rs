@@ -1,0 +1,58 @@
+//! Every route, as every kind of caller.
+
+use portolan::http::{RouteText, routes};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpStream, UnixStream};
+
+use super::fleet::{Member, SERVER, permit, without_secret};
+use crate::endpoints::{FLEET_ROUTES, is_open};
+
+#[tokio::test]
+async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators() {
+    let Some(_permit) = permit().await else { return };
+    let first = Member::create("s1").await;
+    let line = first.line().await;
+    let guest = Member::prepare("g1", &["join", without_secret(&line)], &[]).await.started();
+    let (second, agent, other) = tokio::join!(
+        Member::join("s2", &line, &[SERVER]),
+        Member::join("a1", &line, &[]),
+        Member::join("a2", &line, &[])
+    );
+    guest.wait_for(&["status"], "node approve g1").await;
+
+    let mut all: Vec<_> = routes().collect();
+    // The agent ends after this one, so each caller has its own.
+    all.sort_by_key(|route| route.path == "/v1/agent/leave");
+    let mut wrong = Vec::new();
+    for (member, has_socket) in
+        [(&guest, true), (&agent, false), (&other, true), (&second, false), (&first, true)]
+    {
+        let is_administrator = has_socket && member.agent.name() == "s1";
+        for route in &all {
+            let is_fleet = FLEET_ROUTES.contains(&route.path);
+            assert_ne!(is_fleet, is_open(route), "who may send {} {}?", route.method, route.path);
+            let status = if has_socket {
+                send(UnixStream::connect(member.socket()).await.unwrap(), route).await
+            } else {
+                send(TcpStream::connect(member.agent.http().address()).await.unwrap(), route).await
+            };
+            // The permissions of Docker's socket guard this one.
+            let is_guarded = route.path == "/v1/internal/network-attach/";
+            if !is_guarded && (status == 403) != (is_fleet && !is_administrator) {
+                wrong.push((member.agent.name(), route.method, route.path, status));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Returns the status.
+async fn send(mut stream: impl AsyncRead + AsyncWrite + Unpin, route: &RouteText) -> u16 {
+    let name = if route.path.ends_with('/') { "x" } else { "" };
+    let RouteText { method, path, .. } = route;
+    let request = format!("{method} {path}{name} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).await.unwrap();
+    line.split(' ').nth(1).and_then(|status| status.parse().ok()).expect(path)
+}

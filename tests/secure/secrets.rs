@@ -1,0 +1,83 @@
+//! Looks for keys and secrets wherever another user of a host could read them.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::fleet::{Member, SERVER, gossip_key, permit};
+
+#[tokio::test]
+async fn no_secret_is_where_others_can_read_it() {
+    let Some(_permit) = permit().await else { return };
+    let verbose = r#"log_level = "trace""#;
+    let first = Member::prepare("s1", &["create"], &[verbose]).await;
+    let authority = fs::read_to_string(first.config.path().join("authority.secret")).unwrap();
+    let first = first.started();
+    first.wait_for(&["node", "ls"], "certified").await;
+    let line = first.line().await;
+    let (second, agent, removed) = tokio::join!(
+        async { Member::join("s2", &line, &[SERVER, verbose]).await },
+        async { Member::join("a1", &line, &[verbose]).await },
+        Member::join("a2", &line, &[])
+    );
+    let folder = tempfile::tempdir().unwrap();
+    let archive = format!("-output={}", folder.path().join("debug").display());
+    let debug = ["debug", "-duration=10s", "-interval=5s", "-archive=false", &archive];
+    let (_, lines) = tokio::join!(first.run(&debug), async {
+        let rotated = first.line_with(&["-rotate"]).await;
+        first.run(&["node", "rm", "a2"]).await;
+        [line.clone(), rotated, first.line().await]
+    });
+
+    let members = [&first, &second, &agent, &removed];
+    let mut secrets = vec![authority.trim().to_owned()];
+    for line in &lines {
+        secrets.extend([gossip_key(line), line.rsplit_once('.').unwrap().1].map(str::to_owned));
+    }
+    let mut places = Vec::new();
+    add_files(folder.path(), 0o400, &mut places);
+    assert!(places.len() > 3, "the archive is empty");
+    for Member { agent, config } in members {
+        let identity = fs::read(agent.data_dir().join("identity.json")).unwrap();
+        let identity: Value = serde_json::from_slice(&identity).unwrap();
+        secrets.push(identity["key"].as_str().unwrap().to_owned());
+        places.push((format!("the log of {}", agent.name()), agent.log().into_bytes()));
+        places.push(("ps".to_owned(), fs::read(format!("/proc/{}/cmdline", agent.pid())).unwrap()));
+        for path in [
+            "/metrics",
+            "/v1/agent/metrics",
+            "/v1/agent/self",
+            "/v1/agent/members",
+            "/v1/kv/?recurse",
+        ] {
+            places.push((path.to_owned(), agent.http().get(path).await.body));
+        }
+        let mut snapshot = Vec::new();
+        let saved = agent.http().get("/v1/snapshot").await;
+        let mut unpacked = flate2::read::GzDecoder::new(&saved.body[..]);
+        let is_read = std::io::Read::read_to_end(&mut unpacked, &mut snapshot).is_ok();
+        places.push(("a snapshot".to_owned(), if is_read { snapshot } else { saved.body }));
+        add_files(&agent.data_dir(), 0o004, &mut places);
+        add_files(config.path(), 0o004, &mut places);
+        assert!(!config.path().join("join.secret").exists());
+    }
+    for (place, bytes) in places {
+        let text = String::from_utf8_lossy(&bytes);
+        assert_eq!(secrets.iter().position(|secret| text.contains(secret)), None, "in {place}");
+    }
+}
+
+/// Adds the name and the content of all files below a folder that this permission bit opens.
+fn add_files(folder: &Path, bit: u32, places: &mut Vec<(String, Vec<u8>)>) {
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let (path, metadata) = (entry.path(), entry.metadata().unwrap());
+        let mode = metadata.permissions().mode();
+        if metadata.is_dir() && mode & (bit >> 2) != 0 {
+            add_files(&path, bit, places);
+        } else if metadata.is_file() && mode & bit != 0 {
+            places.push((path.display().to_string(), fs::read(path).unwrap()));
+        }
+    }
+}
