@@ -437,6 +437,25 @@ mod tests {
     }
 
     #[test]
+    fn the_holder_of_a_key_that_is_being_replaced_cannot_change_the_keyring() {
+        let (member, removed, other) = (ring(&key(32, 1)), ring(&key(32, 1)), ring(&key(32, 1)));
+        let accepts = |sender: &Keyring| member.is_signed(b"list", sender.sign(b"list"));
+        assert!(member.is_signed(b"list", 7), "earlier versions don't sign");
+        member.require_signatures();
+        assert!(accepts(&removed) && !member.is_signed(b"list", 7));
+
+        member.install(&key(32, 9)).unwrap();
+        for keyring in [&member, &other] {
+            keyring.begin_replacement(&key(32, 2)).unwrap();
+        }
+        assert_eq!(member.keys(), [key(32, 1), key(32, 2)]);
+        assert!(accepts(&other) && !accepts(&removed));
+        member.finish_replacement(&key(32, 2)).unwrap();
+        assert_eq!(member.keys(), [key(32, 2)]);
+        assert!(accepts(&other) && !accepts(&removed));
+    }
+
+    #[test]
     fn invalid_changes_have_the_errors_of_serf() {
         let ring = ring(&key(16, 1));
         let error = |done: Result<(), KeyringError>| done.unwrap_err().to_string();
