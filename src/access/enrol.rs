@@ -80,6 +80,10 @@ impl Case<'_> {
         if record.key != claim.key {
             return Err(Rejection::OtherKey);
         }
+        // A member could report the other one as failed, to get its records.
+        if record.name != name && self.registry.holder(&name, &claim.id).is_some() {
+            return Err(Rejection::NameTaken);
+        }
         if record.name != name || !record.has_connected {
             return self.admit(HostRecord { name, has_connected: true, ..record.clone() });
         }

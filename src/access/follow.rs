@@ -186,14 +186,23 @@ impl<T: Transport> Follower<T> {
             offered > own.as_ref().map(|claim| claim.generation)
         };
         let certificate = grant.certificate.as_ref().filter(is_newer);
-        // The key comes first: a removed host must not gain time from a slow disk.
-        let number = self.replace_gossip_key(&grant.gossip).await?;
+        // Any holder of the gossip key can send the first answer, which comes without TLS.
+        let number = match (&own, certificate) {
+            (None, None) => return Err(io::Error::other("the answer has no certificate")),
+            (None, Some(_)) => {
+                self.identity.inner.is_number_unproved.store(true, Ordering::Relaxed);
+                grant.gossip.number
+            }
+            // The key comes first: a removed host must not gain time from a slow disk.
+            (Some(_), _) => self.replace_gossip_key(&grant.gossip).await?,
+        };
+        let is_invited = own.is_none() && self.identity.inner.secrets.lock().join.is_none();
         self.identity.change(|saved| {
             if let Some(certificate) = certificate {
                 saved.set_certificates(&grant.authority, certificate);
             }
             // A server that lags must not reopen a cluster.
-            saved.is_converting = grant.is_converting && (saved.is_converting || own.is_none());
+            saved.is_converting = grant.is_converting && (saved.is_converting || is_invited);
             saved.gossip_number = number;
             saved.servers.clone_from(&grant.servers);
         })?;
@@ -220,7 +229,9 @@ impl<T: Transport> Follower<T> {
             keyring.finish_replacement(&key.0).map_err(io::Error::other)?;
             tracing::info!("replaced the gossip key");
         }
-        Ok(last.max(*number))
+        // The first answer over TLS corrects a number that came without.
+        let is_unproved = self.identity.inner.is_number_unproved.swap(false, Ordering::Relaxed);
+        Ok(if is_unproved { *number } else { last.max(*number) })
     }
 
     fn clock_problem(&self, enrolled: &Enrolled) -> Option<Problem> {

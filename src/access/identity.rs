@@ -73,6 +73,8 @@ pub(super) struct Inner {
     current: watch::Sender<Current>,
     has_certificate: Arc<AtomicBool>,
     pub(super) is_confirmed: AtomicBool,
+    /// Whether the number of the gossip key is from an answer without TLS.
+    pub(super) is_number_unproved: AtomicBool,
     pub(super) problems: Mutex<Vec<Problem>>,
 }
 
@@ -126,6 +128,7 @@ impl Identity {
                 current: watch::Sender::default(),
                 has_certificate: Arc::default(),
                 is_confirmed: AtomicBool::new(false),
+                is_number_unproved: AtomicBool::new(false),
                 problems: Mutex::default(),
                 options,
             }),
@@ -331,8 +334,10 @@ impl Identity {
         let Secrets { join, authority } = std::mem::take(&mut *self.inner.secrets.lock());
         let options = &self.inner.options;
         for (secret, file) in [(join, &options.join_file), (authority, &options.authority_file)] {
-            if let Some(Err(error)) = secret.and(file.as_ref()).map(std::fs::remove_file) {
-                tracing::debug!(%error, ?file, "a file with a secret stays");
+            if let Some(Err(error)) = secret.and(file.as_ref()).map(std::fs::remove_file)
+                && error.kind() == io::ErrorKind::PermissionDenied
+            {
+                tracing::warn!(%error, ?file, "this host no longer needs this secret; remove it");
             }
         }
     }

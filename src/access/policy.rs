@@ -32,6 +32,9 @@ pub enum Denied {
     /// The record or the lease is not the caller's.
     #[error("a host may change only its own records")]
     OfAnotherHost,
+    /// This server doesn't know the lease. If it is up to date, the lease has ended and is nobody's.
+    #[error("there is no such lease")]
+    UnknownLease,
     /// No host may send this.
     #[error("only a server itself may do this")]
     OfServers,
@@ -174,6 +177,15 @@ impl Check<'_> {
     }
 
     fn transaction(&self, operations: &[TxnOp]) -> Decision {
+        let has = |is_it: fn(&KvOp) -> bool| {
+            operations.iter().any(|operation| matches!(operation, TxnOp::Kv(it) if is_it(it)))
+        };
+        // Reserved keys would look deleted to the conditions that follow.
+        if has(|it| it.key.is_empty() && it.verb == KvVerb::DeleteTree)
+            && has(|it| it.key.starts_with(RESERVED_PREFIX))
+        {
+            return Err(Denied::OfServers);
+        }
         operations.iter().try_for_each(|operation| match operation {
             TxnOp::Kv(operation) => self.operation(operation),
             TxnOp::Node { .. }
@@ -261,9 +273,7 @@ impl Check<'_> {
         if !id.is_lease() || self.caller == Caller::Trusted {
             return Ok(());
         }
-        // A lease that has ended is nobody's.
-        let own = self.name()?;
-        allow(self.facts.lease_owner(id).is_none_or(|owner| owner == own))
+        allow(self.name()? == self.facts.lease_owner(id).ok_or(Denied::UnknownLease)?)
     }
 
     fn is_host(&self, name: &str) -> Decision {

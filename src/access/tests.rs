@@ -117,7 +117,7 @@ fn ids_and_names_cannot_add_parts_to_a_certificate_or_a_key() {
     let mut cluster = Cluster::new();
     let own = request("a", None, false);
     for changed in [
-        Enrolment { id: format!("{}.server.portolan", &own.id[..20]), ..own.clone() },
+        Enrolment { id: format!("{}.server.portolan", "a".repeat(20)), ..own.clone() },
         Enrolment { name: "a/b".to_owned(), ..own.clone() },
         Enrolment { name: String::new(), ..own },
     ] {
@@ -139,6 +139,18 @@ fn a_new_host_takes_the_name_only_of_an_agent_that_is_gone() {
     cluster.alive.clear();
     cluster.admit(&request("agent", Some(&secret), false));
     assert_eq!(cluster.caller(&agent), Caller::Removed);
+}
+
+#[test]
+fn a_member_cannot_take_the_name_of_another() {
+    let mut cluster = Cluster::new();
+    cluster.admit(&request("gone", Some(&cluster.secret()), false));
+    let own = request("a", Some(&cluster.secret()), false);
+    let presented = Presented::Certificate(cluster.admit(&own));
+    let mut rename =
+        |name: &str| cluster.ask(&presented, &Enrolment { name: name.to_owned(), ..own.clone() });
+    assert_eq!(rename("gone"), Standing::Rejected(Rejection::NameTaken));
+    assert!(matches!(rename("free"), Standing::Member(_)));
 }
 
 #[test]

@@ -98,9 +98,17 @@ impl Save {
             return console
                 .fail(format_args!("Error saving snapshot: {file} is not a regular file"));
         }
-        let answer =
-            self.target.open()?.open(reqwest::Method::GET, "snapshot", &[], Vec::new()).await;
-        let mut answer = answer.context("Error saving snapshot")?;
+        let ask = async || {
+            let answer =
+                self.target.open()?.open(reqwest::Method::GET, "snapshot", &[], Vec::new()).await;
+            answer.context("Error saving snapshot")
+        };
+        let had_socket = self.target.finds_admin_socket()?;
+        let mut answer = ask().await?;
+        // During a restart, only the HTTP port stays open.
+        if !had_socket && self.target.finds_admin_socket()? {
+            answer = ask().await?;
+        }
         let status = answer.status().as_u16();
         if status != 200 {
             let text = read_body(answer, ERROR_BYTES_MAX).await?;

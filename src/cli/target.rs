@@ -74,6 +74,12 @@ impl Target {
             || self.http_addr.as_ref().is_some_and(|it| it.starts_with("ssh://")))
     }
 
+    /// Whether a client that is created now uses this host's admin socket without being told to.
+    pub(super) fn finds_admin_socket(&self) -> Result<bool> {
+        let is_named = self.http_addr.is_some() || environment().http_addr.is_some();
+        Ok(!is_named && self.chosen()?.is_none() && find_admin_socket().is_some())
+    }
+
     /// The address of the cluster that the user works on, unless a flag or Consul's variable names an agent.
     fn chosen(&self) -> Result<Option<String>> {
         if self.http_addr.as_ref().is_some_and(|address| !address.is_empty()) {
@@ -146,6 +152,11 @@ impl Target {
 }
 
 impl Servers {
+    /// See [`Target::finds_admin_socket`].
+    pub(super) fn finds_admin_socket(&self) -> Result<bool> {
+        self.target.finds_admin_socket()
+    }
+
     /// Creates a client that adds these flags to every request.
     pub(super) fn open(&self) -> Result<Api> {
         self.target.open_with(&environment(), self, self.target.chosen()?)

@@ -103,8 +103,9 @@ pub enum Rejection {
     OtherKey,
     /// Another host has the name.
     #[error(
-        "another host of the cluster has this name. Give this one another node_name; if the other \
-         one is gone, run \"portolan node rm NAME\" on a server"
+        "another host of the cluster has this name. Give this one another node_name. If the other \
+         one is gone, run \"portolan node demote NAME\" on a server if it was a server, and else \
+         \"portolan node rm NAME\""
     )]
     NameTaken,
     /// The name or the id can't be a part of a key.

@@ -38,6 +38,7 @@ impl<'a> Reloading<'a> {
             let advice = match key {
                 // They only matter for the start of a cluster. `cluster create` changes them itself.
                 "bootstrap" | "bootstrap_expect" if has_cluster => continue,
+                _ if has_cluster && key.starts_with("secure.") => continue,
                 "encrypt" if self.has_stored_keys => {
                     "The keys of a cluster change only with \"portolan keyring\""
                 }

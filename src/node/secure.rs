@@ -7,17 +7,20 @@ use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use access::{Identity, Options, stored_role};
+use access::{Identity, Options, Problem, stored_role};
 use uuid::Uuid;
 
 use super::{NodeError, identity, systemd};
+use crate::agent::Agent;
 use crate::client::Role;
 use crate::config::Config;
 use crate::seal::Keyring;
 
 /// A promoted server expects so many, so that the second one gets its vote together with the third.
 const SERVERS: u32 = 3;
+const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 
 /// Reads the files of this node's identity.
 pub(super) fn load(
@@ -41,6 +44,23 @@ pub(super) fn load(
         authority_file: secure.authority_file,
     });
     loaded.map_err(|error| NodeError::File(error.path, error.why))
+}
+
+/// Shows in the catalog, and so in `status` on all hosts, that the servers give this one no identity. Never
+/// returns.
+pub(super) async fn publish_problem(identity: Identity, agent: Agent) {
+    let is_refusal = |it: &Problem| {
+        !matches!(it, Problem::Unconfirmed(_) | Problem::Clock(_) | Problem::NotPromoted(_))
+    };
+    let mut shown = false;
+    loop {
+        tokio::time::sleep(PROBLEM_ROUND).await;
+        let lacks = identity.report().is_some_and(|report| report.problems.iter().any(is_refusal));
+        if std::mem::replace(&mut shown, lacks) != lacks {
+            let what = "it has no identity, and so no networks. \"portolan status\" there says why";
+            agent.set_identity_problem(lacks.then(|| what.to_owned())).await;
+        }
+    }
 }
 
 /// Gives the configuration the role of the node's certificate.

@@ -69,7 +69,10 @@ impl Node {
             End::NewRole => (false, None, Ok(Afterwards::StartAgain)),
             End::Failed(error) => (false, None, Err(error)),
         };
-        systemd::report_stopping();
+        // A service manager would kill a process that starts again by itself after this report.
+        if systemd::is_watched() || !matches!(outcome, Ok(Afterwards::StartAgain)) {
+            systemd::report_stopping();
+        }
         // No reload will be carried out from now on. Dropping the requests answers their callers.
         self.reload_requests.close();
         while self.reload_requests.try_recv().is_ok() {}

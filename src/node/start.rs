@@ -111,6 +111,7 @@ impl Core {
         let options = options::agent(local);
         let agent = Agent::start(options, client.clone(), size(members.clone()), &tasks)
             .map_err(|error| NodeError::Config(error.to_string()))?;
+        tasks.spawn_until_shutdown(super::secure::publish_problem(identity.clone(), agent.clone()));
         if !config.disable_coordinates {
             let (name, size, source) =
                 (config.node_name.clone(), size(members.clone()), gossip.clone());

@@ -14,12 +14,12 @@ const ENGINES: [Engine; 5] =
 const NO_RESOLVER: &[&str] = &["--dns=192.0.2.53"];
 
 /// Each round writes, reads, and asks for the services. It prints `ok`, or what has failed.
-const LOAD_OF_HOST: &str = r#"while :; do
+const LOAD_OF_HOST: &str = r"while :; do
     curl -sS -m 20 -X PUT -d x 127.0.0.1:8500/v1/kv/load | sed 's/^true$/ok/'; echo
     curl -sS -m 20 '127.0.0.1:8500/v1/kv/load?raw' | sed 's/^x$/ok/'; echo
     dig +short +tries=1 +time=10 @127.0.0.1 -p 8600 SRV web.service.consul | wc -l | sed 's/^3$/ok/'
     sleep 0.1
-done"#;
+done";
 /// The same for a new connection to a container by its name, beside one connection that stays open.
 const LOAD_OF_CONTAINER: &str = "
     (while echo ok; do sleep 0.1; done | nc on-h5 7; echo the connection has ended) &

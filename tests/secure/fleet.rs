@@ -96,9 +96,8 @@ impl Member {
             let own = self.agent.http().try_get("/v1/agent/self").await.ok()?;
             (own.status == 200 && own.json()["Identity"]["Confirmed"] == true).then_some(())
         };
-        if within(LIMIT, is_confirmed).await.is_none() {
-            panic!("{} has no identity: {}", self.agent.name(), self.admin(&["status"]).await.1);
-        }
+        let confirmed = within(LIMIT, is_confirmed).await;
+        assert!(confirmed.is_some(), "no identity: {}", self.admin(&["status"]).await.1);
     }
 
     /// The word that follows `cluster join` in what `cluster token` prints with these flags.

@@ -45,9 +45,11 @@ async fn a_lost_or_damaged_key_and_a_clone_are_named() {
     let file = folders[0].join("identity.json");
     let saved = std::fs::read_to_string(&file).unwrap();
     let changed = saved.replace("\"key\": \"", "\"key\": \"x");
-    for (text, cause) in
-        [(&saved[..99], "is damaged"), ("", "is damaged"), (&changed, "not that of its key")]
-    {
+    for (text, cause) in [
+        (saved.trim_end_matches('}'), "is damaged"),
+        ("", "is damaged"),
+        (&changed, "not that of its key"),
+    ] {
         std::fs::write(&file, text).unwrap();
         host.agent.start();
         assert!(!host.agent.wait_for_exit().await.success());
@@ -57,10 +59,12 @@ async fn a_lost_or_damaged_key_and_a_clone_are_named() {
     std::fs::remove_file(&file).unwrap();
     host.agent.start();
     assert_ne!(host.wait_for(&["status"], "has lost its file identity.json").await, 0);
+    assert_eq!(server.wait_for(&["status"], "host a1: it has no identity").await, 2);
     host.agent.kill().await;
     std::fs::write(&file, saved).unwrap();
     host.agent.start();
     host.wait_until_confirmed().await;
+    server.wait_for(&["status"], "All is well").await;
 }
 
 #[tokio::test]

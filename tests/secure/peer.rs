@@ -79,7 +79,7 @@ impl Peer {
 
     /// Opens a connection for the purpose with this number. Fails with the reason for a refusal.
     pub(super) async fn open(&self, purpose: u32) -> Result<Halves, String> {
-        let refusal = self.greet(1, purpose).await.err().expect("no server has the number 1");
+        let refusal = self.greet(1, purpose).await.expect_err("no server has the number 1");
         let number = refusal.strip_prefix("this is node ").and_then(|rest| rest.split_once(','));
         self.greet(number.ok_or(&refusal)?.0.parse().unwrap(), purpose).await
     }

@@ -139,17 +139,18 @@ fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
         (Guest, Request::Renew(SessionId(Uuid::new_v4()))),
         (Owner, Request::Renew(lease)),
     ];
+    all.extend(complete(commands(lease)).iter().map(|(rank, command)| (*rank, write(command))));
     for (rank, query) in complete(queries()) {
         all.push((rank, Request::Changed(query.clone(), Consistency::default())));
         all.push((rank, Request::Read(query, ReadOptions::default())));
     }
-    all.extend(complete(commands(lease)).iter().map(|(rank, command)| (*rank, write(command))));
     complete(all)
 }
 
 fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
     let set = |key| operation(key, KvVerb::Set { value: Bytes::from("{}"), flags: 0 });
     let take = KvVerb::Cas { value: Bytes::from("a1"), flags: 0, index: Index(0) };
+    let take = operation("\0block/1/1", take);
     let planted = Box::new(Backup { kv: vec![entry(AUTHORITY)], ..Backup::default() });
     let ordinary = SessionId(Uuid::new_v4());
     vec![
@@ -158,7 +159,8 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
         (Host, Command::Kv(set("\0request/a"))),
         (Owner, Command::Kv(set("\0host/a1"))),
         (Owner, Command::Kv(set("\0name/1/web/a1/x"))),
-        (Owner, Command::Kv(operation("\0block/1/1", take))),
+        (Owner, Command::Kv(take.clone())),
+        (Nobody, Command::Txn(vec![TxnOp::Kv(operation("", KvVerb::DeleteTree)), TxnOp::Kv(take)])),
         (Owner, Command::Kv(operation("\0host/a1", KvVerb::Delete))),
         (Nobody, Command::Kv(operation("\0host/", KvVerb::DeleteTree))),
         (Nobody, Command::Kv(operation("\0", KvVerb::DeleteTree))),
@@ -188,6 +190,8 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
         (Nobody, Command::SessionExpire { id: lease, sequence: 0 }),
         (Nobody, Command::TombstoneReap(Index(1))),
         (Nobody, Command::ClusterId(Uuid::nil())),
+        // The queries that follow meet a key that comes before the reserved ones.
+        (Guest, Command::Kv(set(""))),
     ]
 }
 

@@ -66,3 +66,26 @@ async fn a_cluster_comes_back_after_all_its_hosts_were_killed() {
     all[0].agent.start();
     all[3].wait_for(&["status"], "All is well").await;
 }
+
+#[tokio::test]
+async fn a_server_that_has_just_died_does_not_count_for_a_demotion() {
+    let Some(_permit) = permit().await else { return };
+    let first = Member::create("h1").await;
+    let line = first.line().await;
+    let (second, mut third) =
+        tokio::join!(Member::join("h2", &line, &[SERVER]), Member::join("h3", &line, &[SERVER]));
+    first.wait_for_hosts(&["h1 server voter", "h2 server voter", "h3 server voter"]).await;
+    third.agent.kill().await;
+    let (code, text) = first.admin(&["node", "demote", "h2"]).await;
+    assert_eq!((code, text.contains("remove those that are gone first")), (1, true), "{text}");
+
+    // The host is installed anew.
+    let new = Member::prepare("h3", &["join", &line], &[]).await.started();
+    new.wait_for(&["status"], "portolan node demote NAME").await;
+    first.run(&["node", "demote", "h3"]).await;
+    new.wait_until_confirmed().await;
+    first.run(&["node", "promote", "h3"]).await;
+    // The leader goes, while it gives its successors their votes.
+    second.run(&["node", "demote", "h1"]).await;
+    second.wait_for_hosts(&["h1 agent -", "h2 server voter", "h3 server voter"]).await;
+}

@@ -3,13 +3,13 @@
 use access::{Authority, random_secret};
 use anyhow::{Context as _, Result, anyhow};
 
-use super::enrolment::{Admission, WrongLine, await_admission};
+use super::enrolment::{Admission, WasRemoved, WrongLine, await_admission};
 use super::line::Token;
 use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
 use super::servers::{SERVERS, release, take_lock, wait_until_server};
 use super::token::{ClusterToken, Invitation};
 use crate::cli::api::Api;
-use crate::cli::console::{Console, DONE};
+use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::hints::Cause;
 use crate::cli::validate::random_key;
 use crate::client;
@@ -163,6 +163,10 @@ impl Join {
             Err(error) if is_new && (error.is::<KeyRefused>() || error.is::<WrongLine>()) => {
                 self.place.undo_join()?;
                 return Err(error);
+            }
+            Err(error) if error.is::<WasRemoved>() => {
+                console.print_error(error)?;
+                return self.place.must_be_free().map(|()| FAILED);
             }
             admitted => admitted?,
         };

@@ -28,6 +28,11 @@ pub(super) enum Admission {
 #[error("This host can't join: {0}")]
 pub(super) struct WrongLine(String);
 
+/// The data folder has an identity that the cluster has removed.
+#[derive(Debug, thiserror::Error)]
+#[error("This host was removed from the cluster.")]
+pub(super) struct WasRemoved;
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Agent {
@@ -45,6 +50,9 @@ pub(super) async fn await_admission(api: &Api) -> Result<Admission> {
             Ok(Some(identity)) => {
                 if let Some(wrong) = identity.problem("line") {
                     bail!(WrongLine(wrong.text.clone()));
+                }
+                if identity.problem("removed").is_some() {
+                    bail!(WasRemoved);
                 }
                 if let Some(waiting) = identity.problem("waiting") {
                     let (text, key) = (&waiting.text, &identity.key);

@@ -52,6 +52,8 @@ impl Token {
             // An agent that was set up in another way can still answer.
             Err(error) => {
                 let token = self.ask(&self.place.target.open_local()?).await;
+                let error =
+                    error.context("Run this with sudo, on a host that has joined a cluster");
                 return print_join(console, &token.map_err(|_unanswered| error)?);
             }
         };
@@ -60,7 +62,14 @@ impl Token {
             return print_join(console, &self.ask(&self.place.target.open_local()?).await?);
         }
         // `portolan keyring` may have replaced the key of the configuration.
-        let key = primary_gossip_key(&config)?;
+        let key = match primary_gossip_key(&config) {
+            Ok(key) => key,
+            // The group portolan can use the admin socket, but may be unable to read the data.
+            Err(error) => {
+                let token = self.ask(&self.place.target.open_local()?).await;
+                return print_join(console, &token.map_err(|_unanswered| error)?);
+            }
+        };
         let Some(key) = key.filter(|_| config.encrypt.key.is_some()) else {
             return console.fail("This host has not joined a cluster with `portolan cluster`");
         };

@@ -9,12 +9,14 @@ use tokio::time::{Instant, sleep};
 use super::list::{Host, Hosts};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
-use crate::cli::console::{Console, DONE};
+use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
 
 /// How long a host may take to start again in a new role.
 const ROLE_MAX: Duration = Duration::from_mins(1);
+/// How long it may be away for that before it counts as down.
+const RESTART_TIME: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Lists, approves, promotes, demotes and removes the hosts of the cluster.
@@ -154,7 +156,12 @@ async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> 
         )?;
     }
     // The removal has succeeded, whatever this request does.
-    for other in Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default() {
+    let others = Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default();
+    if host.raft.is_some() && others.iter().filter(|it| it.raft.is_some()).count() < 3 {
+        console
+            .print("Fewer than three servers are left: \"portolan node promote HOST\" adds one.")?;
+    }
+    for other in others {
         if matches!(other.identity.as_str(), "none" | "waiting") {
             console
                 .print(format_args!("{} has no identity, and has to join again.", other.shown()))?;
@@ -176,9 +183,19 @@ async fn await_role(
             && it.status == "alive"
             && (it.runs_server, it.raft.is_some()) == (is_server, is_server)
     };
-    let until = Instant::now() + ROLE_MAX;
-    while !Hosts::read(api).await?.nodes.iter().any(has_role) {
-        if host.status != "alive" {
+    let (restarted, until) = (Instant::now() + RESTART_TIME, Instant::now() + ROLE_MAX);
+    loop {
+        let hosts = Hosts::read(api).await?.nodes;
+        if hosts.iter().any(has_role) {
+            return console.print(format_args!("{name} is {role}.")).map(|()| DONE);
+        }
+        if !hosts.iter().any(|it| it.id == host.id) {
+            let text = format!("{name} is no member any more. A new host may have taken its name.");
+            return console.print(text).map(|()| if is_server { FAILED } else { DONE });
+        }
+        if hosts.iter().any(|it| it.id == host.id && it.status != "alive")
+            && (host.status != "alive" || Instant::now() > restarted)
+        {
             let text = format!("{name} does not answer. It becomes {role} when it is back.");
             return console.print(text).map(|()| DONE);
         }
@@ -190,5 +207,4 @@ async fn await_role(
         }
         sleep(PAUSE).await;
     }
-    console.print(format_args!("{name} is {role}.")).map(|()| DONE)
 }

@@ -5,8 +5,10 @@ use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use base::environment::context_environment;
 
 use crate::cli::console::{Console, DONE};
 use crate::node::find_admin_socket;
@@ -23,7 +25,9 @@ impl DialStdio {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
-        let Some(path) = find_admin_socket() else {
+        let named = context_environment().host;
+        let named = named.and_then(|host| host.strip_prefix("unix://").map(PathBuf::from));
+        let Some(path) = named.or_else(find_admin_socket) else {
             return console.fail(
                 "This user can't open the admin socket on the server. Is the agent running? Log in as \
                  root, or add the user to the group portolan: usermod -aG portolan USER",

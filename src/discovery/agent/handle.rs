@@ -20,6 +20,8 @@ use super::plan::maintenance_id;
 use super::spec::{CheckSpec, Scripts};
 use super::state::LocalState;
 
+const IDENTITY_PROBLEM: &str = "identity";
+
 /// The local agent. Cheap to clone.
 ///
 /// A change continues even if the caller drops its future midway. No method needs a leader: without
@@ -95,13 +97,23 @@ impl Agent {
 
     /// Replaces the problems of this host, each of which is a kind and a sentence. They are metadata
     /// of the node, under [`PROBLEM_META`]. If they are new, waits for the push like
-    /// [`Agent::register_service`].
+    /// [`Agent::register_service`]. The problem of the identity stays.
     pub async fn set_problems(&self, problems: Vec<(&str, String)>) {
+        self.replace_problems(|kind| kind != IDENTITY_PROBLEM, problems).await;
+    }
+
+    /// Sets or ends the problem that this host has no identity in its secure cluster.
+    pub async fn set_identity_problem(&self, what: Option<String>) {
+        let problems = what.map(|what| (IDENTITY_PROBLEM, what)).into_iter().collect();
+        self.replace_problems(|kind| kind == IDENTITY_PROBLEM, problems).await;
+    }
+
+    async fn replace_problems(&self, is_replaced: fn(&str) -> bool, problems: Vec<(&str, String)>) {
         let node = self.node();
         let is_new = {
             let mut registry = self.state.registry();
             let mut meta = registry.node.meta.clone();
-            meta.retain(|key, _| !key.starts_with(PROBLEM_META));
+            meta.retain(|key, _| !key.strip_prefix(PROBLEM_META).is_some_and(is_replaced));
             for (kind, mut what) in problems {
                 what.truncate(what.floor_char_boundary(META_VALUE_BYTES_MAX));
                 meta.insert(format!("{PROBLEM_META}{kind}"), what);

@@ -11,8 +11,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::codec;
 use base::model::{Command, Renewal, ServerHealth, Session, SessionId, Unavailable, Written};
+use base::{codec, time};
 use bytes::Bytes;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
@@ -128,6 +128,7 @@ impl Inner {
     async fn remove_here(&self, id: &str) -> LeaderResponse {
         let Some(node) = self.server(id) else { return LeaderResponse::Flag(false) };
         let not_applied = |why| LeaderResponse::Unavailable(Unavailable::NotApplied(why));
+        self.hear_voters(node).await;
         if let Err(why) = autopilot::may_be_removed(self, node) {
             return not_applied(format!("server {id} is not removed: {why}"));
         }
@@ -145,6 +146,23 @@ impl Inner {
                 LeaderResponse::Flag(true)
             }
             Err(error) => LeaderResponse::Unavailable(Unavailable::Unknown(error.to_string())),
+        }
+    }
+
+    /// Waits until each voter but `leaving` has answered anew, or counts as silent. One that has died a
+    /// moment ago would pass for alive.
+    async fn hear_voters(&self, leaving: NodeId) {
+        let began = time::now();
+        while began.elapsed() <= self.options.election.0 {
+            let (contacts, waited) = (self.raft.contacts(), began.elapsed());
+            let is_heard = |voter: &NodeId| {
+                [self.node, leaving].contains(voter)
+                    || contacts.get(voter).is_some_and(|age| *age < waited)
+            };
+            if self.raft.now().voters.iter().all(is_heard) {
+                return;
+            }
+            tokio::time::sleep(self.options.heartbeat / 2).await;
         }
     }
 

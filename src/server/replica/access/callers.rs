@@ -73,12 +73,17 @@ impl Inner {
         };
         let mut decision = decided();
         // This server may not have applied what the host relies on, such as its own record.
-        if matches!(decision, Err(Denied::NoIdentity | Denied::OfAnotherHost))
-            && matches!(presented, Presented::Certificate(_))
+        if matches!(
+            decision,
+            Err(Denied::NoIdentity | Denied::OfAnotherHost | Denied::UnknownLease)
+        ) && matches!(presented, Presented::Certificate(_))
         {
             Box::pin(self.barrier()).await?;
             decision = decided();
         }
-        decision.map_err(|denied| Unavailable::NotApplied(denied.to_string()))
+        match decision {
+            Ok(()) | Err(Denied::UnknownLease) => Ok(()),
+            Err(denied) => Err(Unavailable::NotApplied(denied.to_string())),
+        }
     }
 }

@@ -1,12 +1,19 @@
 //! What a server does for a secure cluster without being asked.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use access::{Edit, Registry, State, manage};
 use base::model::{MemberStatus, Unavailable};
+use base::time;
+use tokio::time::Instant;
 
 use crate::replica::handle::Inner;
 use crate::replica::leader::ROUND;
+
+/// After this time, a demotion or a removal counts as interrupted.
+const DRAINING_MAX: Duration = Duration::from_secs(40);
 
 /// The leader's duties: it stores the authority of a new cluster, ends a conversion, and lets removed hosts
 /// leave gossip. Never returns: the caller drops the future when this server no longer leads.
@@ -16,6 +23,7 @@ pub(in crate::replica) async fn keep_identities(inner: &Arc<Inner>) {
         None => identity.founding().map(|cluster| Edit { cluster, hosts: Vec::new() }),
         Some(_) => manage::finish(registry),
     };
+    let mut draining = BTreeMap::new();
     loop {
         let is_due = plan(&inner.access.registry.borrow()).is_some();
         if is_due {
@@ -25,7 +33,25 @@ pub(in crate::replica) async fn keep_identities(inner: &Arc<Inner>) {
             }
         }
         dismiss_removed(inner);
+        end_interrupted(inner, &mut draining).await;
         tokio::time::sleep(ROUND).await;
+    }
+}
+
+/// Lets servers into Raft again whose demotion or removal was interrupted. `since` has the moment at which
+/// this leader has first seen each one.
+async fn end_interrupted(inner: &Arc<Inner>, since: &mut BTreeMap<String, Instant>) {
+    *since = {
+        let registry = inner.access.registry.borrow();
+        let draining = registry.hosts().filter(|(_, host)| host.is_draining);
+        draining
+            .map(|(id, _)| (id.to_owned(), since.remove(id).unwrap_or_else(time::now)))
+            .collect()
+    };
+    for (id, _) in since.iter().filter(|(_, at)| at.elapsed() > DRAINING_MAX) {
+        if inner.edit(|registry| manage::set_draining(registry, id, false)).await.is_ok() {
+            tracing::warn!(id, "a demotion or a removal was interrupted; the host stays a server");
+        }
     }
 }
 

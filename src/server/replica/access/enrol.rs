@@ -10,7 +10,7 @@ use base::time;
 use client::{Enrolled, Enrolment, Standing};
 use tokio::time::timeout;
 
-use crate::replica::handle::Inner;
+use crate::replica::handle::{Inner, Replica};
 
 /// How often a waiting question checks that this server still hears from a leader.
 const CONTACT_ROUND: Duration = Duration::from_secs(2);
@@ -90,8 +90,15 @@ impl Inner {
                 Step::Write(edit) => Ok::<_, Unavailable>(Some(edit)),
                 Step::Answer(_) => Ok(None),
             };
+            let before = self.access.registry.borrow().host(&request.id).cloned();
             self.edit(plan).await?;
             (step, version) = decided();
+            let is_member = matches!(step, Step::Answer(Standing::Member(_)));
+            if let Some(old) =
+                before.filter(|it| is_member && it.is_admitted() && it.name != request.name)
+            {
+                Replica { inner: Arc::clone(self) }.release_name(&old.name).await?;
+            }
         }
         let is_founding = self.access.identity.as_ref().is_some_and(|it| it.founding().is_some());
         let mut standing = match step {

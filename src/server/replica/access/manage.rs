@@ -1,6 +1,7 @@
 //! What an administrator does on a server. Each change can be repeated after an interruption.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use access::manage::{self, ManageError, Restorer};
 use access::{HostRecord, Registry, Stage, State};
@@ -11,8 +12,12 @@ use base::time;
 use client::{Role, Secret};
 
 use crate::replica::handle::Replica;
+use crate::replica::leader::ROUND;
 
 type Result<T> = std::result::Result<T, ManageError>;
+
+/// How long the removal of a server from Raft is repeated.
+const REPEAT_MAX: Duration = Duration::from_secs(8);
 
 /// The hosts of a cluster.
 #[derive(Clone, Debug)]
@@ -76,7 +81,8 @@ impl Replica {
         };
         let listed = registry.hosts().filter(|(_, host)| host.state != State::Removed);
         let others = members.iter().filter(|member| {
-            member.status != MemberStatus::Left && registry.host(&member.id).is_none()
+            let is_lost = member.status == MemberStatus::Failed && registry.cluster().is_some();
+            member.status != MemberStatus::Left && !is_lost && registry.host(&member.id).is_none()
         });
         let mut nodes: Vec<_> = listed.map(|(id, host)| report(id, &host.name)).collect();
         nodes.extend(others.map(|member| report(&member.id, &member.name)));
@@ -175,14 +181,19 @@ impl Replica {
         // A host without an identity may only claim to have the name. After a failure here, the leases end
         // by themselves, and the leader removes the node from the catalog.
         if node.record.as_ref().is_some_and(HostRecord::is_admitted) {
-            for lease in self.inner.view.leases_of(&node.name) {
-                self.write(&Command::SessionDestroy(lease)).await?;
-            }
-            self.write(&Command::Kv(manage::leave_networks(&node.name))).await?;
+            self.release_name(&node.name).await?;
             let node = Deregistration { node: node.name.clone(), ..Deregistration::default() };
             self.write(&Command::Deregister(node)).await?;
         }
         Ok(node)
+    }
+
+    /// Ends the leases of a name that no host has any more, and takes it out of the networks.
+    pub(super) async fn release_name(&self, name: &str) -> std::result::Result<(), Unavailable> {
+        for lease in self.inner.view.leases_of(name) {
+            self.write(&Command::SessionDestroy(lease)).await?;
+        }
+        self.write(&Command::Kv(manage::leave_networks(name))).await.map(drop)
     }
 
     /// All records, with the secrets of the cluster, and the store's index. The caller has waited for the
@@ -249,7 +260,14 @@ impl Replica {
             return Err(ManageError::Refused(why.to_owned()));
         }
         self.inner.edit(|registry| manage::set_draining(registry, &node.id, true)).await?;
-        match self.remove_server(&node.id).await {
+        let began = time::now();
+        let mut removed = self.remove_server(&node.id).await;
+        // It may have met a change of the leader's own, which a new leader begins with.
+        while matches!(removed, Err(Unavailable::Unknown(_))) && began.elapsed() < REPEAT_MAX {
+            tokio::time::sleep(ROUND).await;
+            removed = self.remove_server(&node.id).await;
+        }
+        match removed {
             Err(Unavailable::NotApplied(why)) => {
                 self.inner.edit(|registry| manage::set_draining(registry, &node.id, false)).await?;
                 Err(ManageError::Refused(why))

@@ -54,7 +54,7 @@ impl KvTable {
     pub(crate) fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<KvEntry>> {
         let is_reserved = |key: &str| prefix.is_empty() && key.starts_with(RESERVED_PREFIX);
         let below = self.entries.under(prefix).filter(|entry| self.is_alive(entry));
-        below.skip_while(move |entry| is_reserved(&entry.key)) // they come first
+        below.filter(move |entry| !is_reserved(&entry.key))
     }
 
     /// Fills an empty table with stored entries, which are ordered by key.

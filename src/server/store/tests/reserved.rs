@@ -31,12 +31,15 @@ fn an_empty_prefix_leaves_out_reserved_keys() {
     let verb = KvVerb::Set { value: "x".into(), flags: 0 };
     let own = Command::Kv(KvOp { key: reserved.clone(), verb });
     let delete_all = Command::Kv(KvOp { key: String::new(), verb: KvVerb::DeleteTree });
+    // It comes before the reserved keys. Only a restore or another host can write it.
+    let verb = KvVerb::Set { value: "x".into(), flags: 0 };
+    let empty = Command::Kv(KvOp { key: String::new(), verb });
     // Few keys are removed one by one, and many in bulk.
-    for count in [1, 9] {
+    for count in [0, 1, 9] {
         let others = (0..count).map(|key| command(&format!("set {key} x")).expect("a command"));
-        apply(&mut store, &mut place, std::slice::from_ref(&own));
+        apply(&mut store, &mut place, &[own.clone(), empty.clone()]);
         apply(&mut store, &mut place, &others.collect::<Vec<_>>());
-        assert_eq!(keys(&view, "").len(), count);
+        assert_eq!(keys(&view, "").len(), count + 1);
         assert_eq!(keys(&view, RESERVED_PREFIX), [reserved.as_str().into()]);
         apply(&mut store, &mut place, std::slice::from_ref(&delete_all));
         assert!(keys(&view, "").is_empty());
