@@ -85,7 +85,8 @@ async fn a_server_that_has_just_died_does_not_count_for_a_demotion() {
     first.run(&["node", "demote", "h3"]).await;
     new.wait_until_confirmed().await;
     first.run(&["node", "promote", "h3"]).await;
-    // The leader goes, while it gives its successors their votes.
+    first.wait_for_hosts(&["h1 server voter", "h2 server voter", "h3 server voter"]).await;
+    // This one leads.
     second.run(&["node", "demote", "h1"]).await;
     second.wait_for_hosts(&["h1 agent -", "h2 server voter", "h3 server voter"]).await;
 }
