@@ -60,17 +60,17 @@ pub(crate) fn print_uncaptured(text: &str) {
 
 /// How many agents fit into one loopback /24.
 const HOSTS: u32 = 254;
-/// The networks that one run of the tests may use: 127.64.0.0/10, then 127.128.0.0/10.
-const NETWORKS: [u32; 2] = [0x7f40_0000, 0x7f80_0000];
+/// The networks that one run of the tests may use: 127.64.0.0/11 and the three that follow.
+const NETWORKS: [u32; 4] = [0x7f40_0000, 0x7f60_0000, 0x7f80_0000, 0x7fa0_0000];
 
 /// Returns an unused loopback address 127.x.y.z. The part x.y is derived from this process's id.
 pub(crate) fn free_address() -> Ipv4Addr {
-    let own = (std::process::id() & 0x3fff) << 8;
+    let own = (std::process::id() & 0x1fff) << 8;
     loop {
         let next = NEXT_HOST.fetch_add(1, Ordering::Relaxed) - 1;
         let network =
             NETWORKS.get(usize::try_from(next / HOSTS).expect("the number fits the type"));
-        let network = network.expect("one run of the tests may start at most 508 agents");
+        let network = network.expect("one run of the tests may start at most 1,016 agents");
         let address = Ipv4Addr::from_bits(network | own | (next % HOSTS + 1));
         if [8300, 8500, 8600].iter().all(|port| is_free(address, *port)) {
             return address;
