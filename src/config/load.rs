@@ -197,9 +197,6 @@ pub(super) fn read_paths(
     for file in files {
         match format.or_else(|| Format::of(&file)) {
             Some(format) => layers.push((file.clone(), read_file(&file, format, warnings)?)),
-            // `portolan cluster` keeps the secrets beside the configuration.
-            None if file.extension().is_some_and(|it| it == "secret") && !paths.contains(&file) => {
-            }
             None if file.exists() => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
                 file.display()
@@ -210,7 +207,8 @@ pub(super) fn read_paths(
     Ok(Files(layers))
 }
 
-/// The files of a directory, sorted by name. Directories in it are ignored.
+/// The files of a directory, sorted by name. Directories in it are ignored, and so are the files with secrets
+/// that `portolan cluster` writes there.
 fn files_in(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let entries =
         std::fs::read_dir(path).map_err(|error| open_failed(path, &os_error_text(&error)))?;
@@ -223,8 +221,9 @@ fn files_in(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
                 path.display()
             )));
         }
-        if !entry.path().is_dir() {
-            files.push(entry.path());
+        let file = entry.path();
+        if !file.is_dir() && file.extension().is_none_or(|extension| extension != "secret") {
+            files.push(file);
         }
     }
     files.sort();
@@ -307,6 +306,16 @@ mod tests {
 
     fn load(line: &[&str]) -> Result<Config, ConfigError> {
         Config::load(&line.iter().map(|&arg| arg.to_owned()).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_secret_in_the_folder_is_not_read_as_configuration() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("join.secret"), "not HCL").unwrap();
+        let flag = format!("-config-dir={}", folder.path().display());
+        for line in [&["-dev", &flag][..], &["-dev", &flag, "-config-format=hcl"]] {
+            assert!(!load(line).unwrap().warnings.concat().contains("join.secret"));
+        }
     }
 
     #[test]
