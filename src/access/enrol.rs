@@ -1,14 +1,12 @@
 //! Decides what a server does when a host asks for its standing (pure).
 
-use base::limits::{HOSTS_WAITING_MAX, NAME_BYTES_MAX};
+use base::limits::{FIRST_SERVERS, HOSTS_WAITING_MAX, NAME_BYTES_MAX};
 use client::{Enrolment, GossipKey, Grant, Rejection, Role, Standing};
 
 use super::certificate::Claim;
 use super::keys::{PublicKey, Statement};
 use super::registry::{ClusterRecord, Edit, HostRecord, Presented, Registry, State};
 
-/// The join secret makes servers until the cluster has had so many.
-const SERVERS: usize = 3;
 /// The length of a UUID as text.
 const ID_BYTES: usize = 36;
 
@@ -111,7 +109,8 @@ impl Case<'_> {
                 return Err(Rejection::WrongSecret);
             }
             let servers = self.registry.hosts().filter(|(_, host)| host.was_server).count();
-            let role = if *wants_server && servers < SERVERS { Role::Server } else { Role::Agent };
+            let role =
+                if *wants_server && servers < FIRST_SERVERS { Role::Server } else { Role::Agent };
             return self.admit(with(State::Member, role));
         }
         let waiting = self.registry.hosts().filter(|(_, host)| host.state == State::Waiting);

@@ -16,10 +16,9 @@ use super::{NodeError, identity, systemd};
 use crate::agent::Agent;
 use crate::client::Role;
 use crate::config::Config;
+use crate::limits::FIRST_SERVERS;
 use crate::seal::Keyring;
 
-/// A promoted server expects so many, so that the second one gets its vote together with the third.
-const SERVERS: u32 = 3;
 const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 
 /// Reads the files of this node's identity.
@@ -70,7 +69,9 @@ pub(super) fn apply_role(config: &mut Config) {
     // A server that was demoted has lost its log, and must not start a second cluster.
     if is_server != config.server || stored.was_server {
         config.bootstrap = false;
-        config.bootstrap_expect = if is_server { SERVERS } else { 0 };
+        // So a second server gets its vote together with the third.
+        let expected = u32::try_from(FIRST_SERVERS).expect("the number is small");
+        config.bootstrap_expect = if is_server { expected } else { 0 };
     }
     if is_server && !config.server {
         (config.leave_on_terminate, config.skip_leave_on_interrupt) = (false, true);

@@ -64,7 +64,9 @@ pub const REMOVALS_WAITING_MAX: usize = 256;
 /// this time.
 pub const BOOTSTRAP_AGREEMENT_TIME: Duration = Duration::from_secs(5);
 
-/// Maximum number of hosts that wait for approval. Whoever has the gossip key can add one.
+/// How many hosts become servers by joining. With so many, a cluster survives the loss of one.
+pub const FIRST_SERVERS: usize = 3;
+/// Maximum number of hosts that wait for approval. Any holder of the gossip key can add one.
 pub const HOSTS_WAITING_MAX: usize = 256;
 /// How long a server holds a host's question about its standing if nothing changes.
 pub const ENROLMENT_WAIT: Duration = Duration::from_secs(45);

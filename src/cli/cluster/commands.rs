@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow};
 use super::enrolment::{Admission, WasRemoved, WrongLine, await_admission};
 use super::line::Token;
 use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
-use super::servers::{SERVERS, release, take_lock, wait_until_server};
+use super::servers::{release, take_lock, wait_until_server};
 use super::token::{ClusterToken, Invitation};
 use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE, FAILED};
@@ -14,6 +14,7 @@ use crate::cli::hints::Cause;
 use crate::cli::validate::random_key;
 use crate::client;
 use crate::config::{address_towards, own_address};
+use crate::limits::FIRST_SERVERS;
 
 /// Makes this host the first of a new cluster, or a member of an existing one.
 #[derive(Debug, clap::Subcommand)]
@@ -203,7 +204,7 @@ impl Join {
         let api = self.place.wait_for_leader().await?;
         let (servers, bind) = (wait_until_server(&api).await?, membership.bind);
         console.print(format_args!("This host is a server of the cluster, at {bind}."))?;
-        if servers < SERVERS {
+        if servers < FIRST_SERVERS {
             console.print("With a third server, the cluster survives the loss of any one.")?;
         }
         Ok(api)

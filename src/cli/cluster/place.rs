@@ -11,13 +11,14 @@ use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::servers::{ANSWER_MAX, PAUSE, SERVERS};
+use super::servers::{ANSWER_MAX, PAUSE};
 use super::token::ClusterToken;
 use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE};
 use crate::cli::target::Target;
 use crate::client::Secret;
 use crate::config::{CLUSTER_FILE_HEADER, Config, found_address_line};
+use crate::limits::FIRST_SERVERS;
 use crate::node::primary_gossip_key;
 use crate::time::wall_seconds;
 
@@ -254,7 +255,7 @@ impl Membership {
     fn to_hcl(&self, is_chosen: bool) -> String {
         let Self { token: ClusterToken { address, datacenter, key, .. }, bind, role, .. } = self;
         // A server that expects three gets no vote as the second one.
-        let server = format!("server = true\nbootstrap_expect = {SERVERS}\n");
+        let server = format!("server = true\nbootstrap_expect = {FIRST_SERVERS}\n");
         let role = match role {
             Role::First => "server = true\nbootstrap = true\n".to_owned(),
             Role::Server if address == bind => server,

@@ -13,9 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::cli::api::Api;
 use crate::cli::path::ApiPath;
+use crate::limits::FIRST_SERVERS;
 
-/// How many hosts become servers.
-pub(super) const SERVERS: usize = 3;
 /// How long the service may take until it answers, and the cluster until it has a leader.
 pub(super) const ANSWER_MAX: Duration = Duration::from_mins(1);
 /// The pause between two questions.
@@ -75,8 +74,8 @@ async fn has_enough(api: &Api) -> Result<bool> {
     loop {
         let servers = living_servers(api).await?;
         let healthy = servers.iter().filter(|server| server.healthy).count();
-        if healthy >= SERVERS || servers.len() < SERVERS || Instant::now() > until {
-            return Ok(servers.len() >= SERVERS);
+        if healthy >= FIRST_SERVERS || servers.len() < FIRST_SERVERS || Instant::now() > until {
+            return Ok(servers.len() >= FIRST_SERVERS);
         }
         sleep(PAUSE).await;
     }

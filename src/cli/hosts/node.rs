@@ -12,6 +12,7 @@ use crate::cli::catalog::list_nodes;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
+use crate::limits::FIRST_SERVERS;
 
 /// How long a host may take to start again in a new role.
 const ROLE_MAX: Duration = Duration::from_mins(1);
@@ -157,7 +158,7 @@ async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> 
     }
     // The removal has succeeded, whatever this request does.
     let others = Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default();
-    if host.raft.is_some() && others.iter().filter(|it| it.raft.is_some()).count() < 3 {
+    if host.raft.is_some() && others.iter().filter(|it| it.raft.is_some()).count() < FIRST_SERVERS {
         console
             .print("Fewer than three servers are left: \"portolan node promote HOST\" adds one.")?;
     }
