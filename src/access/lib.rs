@@ -10,7 +10,7 @@
 //! | both | `keys`, `certificate` | keys, the join secret's proofs; issuing and reading certificates |
 //! | each host | `identity`, `stored`, `follow` | this host's key and certificate, and keeping them current |
 //! | | `wire` | TLS on the servers' port, beside the encryption with the gossip key |
-//! | servers | `registry` | the records, and who the caller of a connection is |
+//! | servers | `registry` | the records, and the caller of a connection |
 //! | | `policy` | [`decide`]: whether a caller may send a request |
 //! | | `enrol`, `manage` | plans: the answer to a new host, and what an administrator changes |
 //!

@@ -66,7 +66,7 @@ enum Writers {
     Owner,
 }
 
-/// The reserved keys that hosts read, with who writes them. The first prefix that matches counts.
+/// The reserved keys that hosts read, with their writers. The first prefix that matches counts.
 /// Source: `overlay::records`.
 const KINDS: [(&str, Writers); 11] = [
     ("networks", Writers::All),

@@ -1,4 +1,4 @@
-//! The records of a secure cluster, and who the caller of a connection is.
+//! The records of a secure cluster, and the caller of a connection.
 //!
 //! The store has one [`ClusterRecord`] and a [`HostRecord`] for each node id. Each server keeps a decoded
 //! copy, the [`Registry`]. Every change also rewrites the cluster's record, on the condition that it is
@@ -130,7 +130,7 @@ pub enum Stage {
     Secure,
 }
 
-/// Who is at the other end of a connection.
+/// The caller at the other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller<'a> {
     /// Any member of a cluster that is not secure yet.
@@ -226,7 +226,7 @@ impl Registry {
         shared ^ own.rotate_left(44)
     }
 
-    /// Who has presented these credentials. `stage` counts if the store knows of none, as on a new server.
+    /// The caller with these credentials. `stage` counts if the store knows of none, as on a new server.
     pub fn caller(&self, presented: &Presented, stage: Stage) -> Caller<'_> {
         let caller = match presented {
             Presented::GossipKey { number } => match self.cluster() {

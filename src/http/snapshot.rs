@@ -20,7 +20,7 @@ use crate::snapshot::{self, Peers};
 /// extension of Consul's API.
 const NOT_IMPORTED: &str = "x-portolan-not-imported";
 
-/// The warning for a caller who is no administrator of a secure cluster.
+/// The warning for a caller that is no administrator of a secure cluster.
 const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks and the identities \
     of hosts. For all data, run the command with sudo on a server";
 

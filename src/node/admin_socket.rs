@@ -1,6 +1,6 @@
-//! The admin socket: where it is, and who may connect to it.
+//! The admin socket: its path and its permissions.
 //!
-//! Whoever can open the socket is an administrator, so only its file mode guards it. The agent of a host
+//! Any user that can open the socket is an administrator, so only its file mode guards it. The agent of a host
 //! uses [`SYSTEM_SOCKET`], one of an ordinary user has it in a folder of that user, and the command line
 //! looks in both places. Each of several agents on one host has it in its data folder.
 

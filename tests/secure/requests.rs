@@ -19,7 +19,7 @@ use super::fleet::{Member, gossip_key, permit};
 use super::peer::Peer;
 use crate::harness::command;
 
-/// Who has sent a request. Each one may do all that those before it may.
+/// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// It has no key of this cluster.

@@ -1,4 +1,4 @@
-//! Who becomes a member, and who a server.
+//! Which hosts become members, and which become servers.
 
 use super::fleet::{Member, SERVER, permit, without_secret};
 use crate::harness::{Load, Outcome};

@@ -44,7 +44,7 @@ impl Verify {
     pub const ALL: Verify = Verify { incoming: true, outgoing: true };
 }
 
-/// Who may send requests about the keyring.
+/// The members that may send requests about the keyring.
 #[derive(Default)]
 enum Signers {
     /// Every member. Those of earlier versions don't sign.

@@ -1,4 +1,4 @@
-//! Who has sent a request, and what this caller may do.
+//! The caller of a request, and its rights.
 //!
 //! Each route names its right, and the listener gives it (`rights`).
 //!
