@@ -27,7 +27,7 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     server.run(&["snapshot", "restore", &all]).await;
     server.run(&["snapshot", "restore", &open]).await;
     assert!(server.run(&["network", "ls"]).await.contains("shop"));
-    assert_ne!(removed.open(&["kv", "put", "a", "b"]).await.0, 0, "a restore undoes a removal");
+    server.wait_for_hosts(&["kept agent -", "s1 server voter"]).await;
 
     let late = Member::join("late", &server.line().await, &[]).await;
     server.agent.kill().await;
@@ -36,6 +36,9 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     let new = new.started();
     new.wait_for(&["node", "ls"], "certified").await;
     drop(removed);
+    new.run(&["snapshot", "restore", &open]).await;
+    assert_eq!(new.run(&["kv", "get", "color"]).await, "blue\n");
+    new.wait_for_hosts(&["s2 server voter"]).await;
     new.run(&["snapshot", "restore", &all]).await;
     for member in [&kept, &late] {
         member.wait_for(&["kv", "get", "color"], "blue").await;

@@ -95,7 +95,7 @@ async fn each_certificate_gives_only_its_rights() {
 }
 
 #[tokio::test]
-async fn consuls_routes_neither_show_nor_end_a_lease() {
+async fn neither_consuls_routes_nor_another_host_end_a_lease() {
     let Some(_permit) = permit().await else { return };
     let server = Member::create("a1").await;
     let host = Peer::new(&server, None, Some(&server)).await;
@@ -103,6 +103,13 @@ async fn consuls_routes_neither_show_nor_end_a_lease() {
     host.send(&write(&Command::SessionCreate(session(lease)))).await.unwrap();
     let lock = KvVerb::Lock { value: Bytes::from("{}"), flags: 0, session: lease };
     host.send(&write(&Command::Kv(operation("\0host/a1", lock)))).await.unwrap();
+
+    // Every host can read the id of a lease.
+    let other = Member::join("a2", &server.line().await, &[]).await;
+    let other = Peer::new(&server, None, Some(&other)).await;
+    let copy = SessionSpec { node: "a2".to_owned(), ..session(lease) };
+    drop(other.send(&write(&Command::SessionCreate(copy))).await);
+    other.send(&write(&Command::SessionDestroy(lease))).await.unwrap_err();
 
     let http = server.agent.http();
     for path in ["list", "node/a1", &format!("info/{lease}")] {

@@ -1,6 +1,7 @@
 //! Looks for keys and secrets wherever another user of a host could read them.
 
 use std::fs;
+use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -54,19 +55,29 @@ async fn no_secret_is_where_others_can_read_it() {
         ] {
             places.push((path.to_owned(), agent.http().get(path).await.body));
         }
-        let mut snapshot = Vec::new();
         let saved = agent.http().get("/v1/snapshot").await;
-        let mut unpacked = flate2::read::GzDecoder::new(&saved.body[..]);
-        let is_read = std::io::Read::read_to_end(&mut unpacked, &mut snapshot).is_ok();
-        places.push(("a snapshot".to_owned(), if is_read { snapshot } else { saved.body }));
+        // The removed host gets none.
+        if agent.name() != "a2" {
+            places.push(("a snapshot".to_owned(), unpacked(&saved.body)));
+        }
         add_files(&agent.data_dir(), 0o004, &mut places);
         add_files(config.path(), 0o004, &mut places);
         assert!(!config.path().join("join.secret").exists());
     }
+    let backup = folder.path().join("backup").display().to_string();
+    first.run(&["snapshot", "save", &backup]).await;
+    let backup = unpacked(&fs::read(backup).unwrap());
+    assert!(String::from_utf8_lossy(&backup).contains(&secrets[0]), "the search finds nothing");
     for (place, bytes) in places {
         let text = String::from_utf8_lossy(&bytes);
         assert_eq!(secrets.iter().position(|secret| text.contains(secret)), None, "in {place}");
     }
+}
+
+fn unpacked(archive: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    flate2::read::GzDecoder::new(archive).read_to_end(&mut bytes).unwrap();
+    bytes
 }
 
 /// Adds the name and the content of all files below a folder that this permission bit opens.
