@@ -3,6 +3,7 @@
 //! Start reading at [`model`], which has the commands, queries and answers.
 
 pub mod config_error;
+pub mod encoding;
 pub mod environment;
 pub mod go_format;
 pub mod go_json;

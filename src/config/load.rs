@@ -7,8 +7,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::build::build;
+use super::decode_text;
 use super::definitions::{unregistered_parts, wrap_blocks_in_lists};
-use super::encoding::decode_text;
 use super::flags::Flags;
 use super::hcl;
 use super::layer::{ConfigError, Layer};

@@ -15,7 +15,6 @@ mod definitions;
 mod dns;
 mod docker;
 mod duration;
-mod encoding;
 mod encrypt;
 mod flag_help;
 mod flags;
@@ -58,5 +57,6 @@ pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};
 
 pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};
-pub use self::{encoding::decode_text, flag_help::flag_help, reference::reference};
 pub use self::{encrypt::EncryptOptions, integer::parse_integer, layer::ConfigError};
+pub use self::{flag_help::flag_help, reference::reference};
+pub use base::encoding::decode_text;

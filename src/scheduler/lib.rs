@@ -1,0 +1,1 @@
+//! Runs Compose projects on all hosts.
