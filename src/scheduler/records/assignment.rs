@@ -1,0 +1,164 @@
+//! What the leader asks of a host, and what the host reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::project::Restart;
+
+/// The containers of one project on one host. Those that it doesn't list are removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Assignment {
+    /// The containers, by name.
+    pub instances: BTreeMap<String, Instance>,
+    /// Whether the containers that Docker Compose has made for this project are replaced.
+    pub takes_over: bool,
+    /// The named volumes to delete when no container is left.
+    pub delete_volumes: BTreeSet<String>,
+}
+
+/// One copy of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Instance {
+    /// The service.
+    pub service: String,
+    /// The copy's number, from 1.
+    pub number: u32,
+    /// A random number that changes with each change of this record. A report names the order that it
+    /// answers.
+    pub order: u64,
+    /// What the host shall do.
+    pub wanted: Wanted,
+    /// The id of the template.
+    pub template: String,
+    /// The id of the registry's credentials.
+    pub credentials: Option<String>,
+    /// A random text that the container has as a label. A container with another one is replaced.
+    pub incarnation: String,
+    /// A container whose last start was at this time is started again. So a host that repeats an order
+    /// doesn't repeat the start.
+    pub stale_start: Option<String>,
+    /// Whether the host must stop the container when it loses its lease.
+    pub is_singleton: bool,
+    /// What happens when the container exits. The agent does this for a singleton, and else the Engine.
+    pub restart: Restart,
+    /// The revision of the project whose commands this order includes.
+    pub revision: u64,
+    /// The incarnations of the containers whose replacement restarts or replaces this one, as a hash.
+    pub follows: u64,
+    /// Why it is on this host.
+    pub reason: String,
+}
+
+/// What a host shall do with a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wanted {
+    /// Create it if there is none, but neither start nor stop it. An outdated one goes on.
+    #[default]
+    Prepare,
+    /// Create it, or replace an outdated one, and start it once.
+    Run,
+    /// Stop it.
+    Stop,
+    /// Nothing: it has ended by itself.
+    Keep,
+    /// Stop and remove it.
+    Remove,
+    /// The same, with its anonymous volumes.
+    Purge,
+}
+
+/// What a host reports of one project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The containers of the assignment, by name.
+    pub reports: BTreeMap<String, Report>,
+    /// The volumes that the host has deleted as its assignment asks.
+    pub deleted_volumes: BTreeSet<String>,
+    /// Why something that concerns no single container has failed.
+    pub error: Option<String>,
+}
+
+/// What a host reports of one container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The last order that the host has carried out in full; 0 if it has not.
+    pub order: u64,
+    /// The container's id; empty if there is none.
+    pub id: String,
+    /// Its state.
+    pub phase: Phase,
+    /// The result of its health check; `None` if it has none.
+    pub health: Option<Health>,
+    /// The exit code of its last run.
+    pub exit_code: i64,
+    /// When it was last started, as the Engine writes it; empty if it never was.
+    pub started_at: String,
+    /// Whether the Engine has restarted it, and it has not run for long since.
+    pub is_crashing: bool,
+    /// Its published ports, such as `0.0.0.0:8080->80/tcp`.
+    pub ports: Vec<String>,
+    /// Why it has data that only this host has, such as a travelling file that it has changed.
+    pub keeps_data: Option<String>,
+    /// Why the host can't carry out the order. It keeps trying.
+    pub error: Option<String>,
+    /// Whether the host lacks the image, and can't get it from a registry.
+    pub lacks_image: bool,
+}
+
+/// The state of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// There is no container.
+    #[default]
+    Absent,
+    /// The host pulls its image.
+    Pulling,
+    /// It was never started.
+    Created,
+    /// It runs.
+    Running,
+    /// It is paused.
+    Paused,
+    /// It has exited, and the Engine will start it again.
+    Restarting,
+    /// It has exited.
+    Exited,
+}
+
+/// The result of a health check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Health {
+    /// There is no result yet.
+    #[default]
+    Starting,
+    /// The check passes.
+    Healthy,
+    /// The check fails.
+    Unhealthy,
+}
+
+/// What the leader says of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// The revision of the project that the assignments follow.
+    pub revision: u64,
+    /// The containers that have no host, each with the reason.
+    pub unplaced: BTreeMap<String, String>,
+    /// The services that wait, each with what for.
+    pub waiting: BTreeMap<String, String>,
+    /// The services that can't start, because a dependency has failed, each with that dependency.
+    pub blocked: BTreeMap<String, String>,
+    /// The containers that should leave a drained or lost host and can't, each with the reason.
+    pub stuck: BTreeMap<String, String>,
+    /// Whether the leader still has something to do.
+    pub is_busy: bool,
+}

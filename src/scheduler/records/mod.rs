@@ -1,0 +1,24 @@
+//! What the scheduler keeps in the store. The names of the fields are the stored format.
+//!
+//! | key below `sched/` | record | writer | readers besides the servers |
+//! |---|---|---|---|
+//! | `project/PROJECT` | [`Project`] | an administrator | |
+//! | `blob/PROJECT/ID` | a template, or credentials | an administrator | hosts that know the id |
+//! | `settings/HOST` | [`HostSettings`] | an administrator | |
+//! | `host/HOST` | [`Host`] | the host | |
+//! | `live/HOST` | nothing, under the host's lease | the host | |
+//! | `status/HOST/PROJECT` | [`Status`] | the host | |
+//! | `assign/HOST/PROJECT` | [`Assignment`] | the leader | the host |
+//! | `progress/PROJECT` | [`Progress`] | the leader | |
+//! | `volume/NAME` | the host that has the volume | the leader | |
+//! | `leader` | the leader's name, under its lease | the leader | |
+
+mod assignment;
+mod host;
+mod placement;
+mod project;
+
+pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
+pub use host::{Host, HostSettings, Platform, Resources};
+pub use placement::{Attribute, Constraint, Placement, Port};
+pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};

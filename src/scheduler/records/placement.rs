@@ -1,0 +1,106 @@
+//! Where the copies of a service may run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::host::Resources;
+
+/// The rules for the hosts of a service. Each reason is a few words for the user, such as "mounts
+/// ./data".
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Placement {
+    /// All of them must hold.
+    pub constraints: Vec<Constraint>,
+    /// The copies are spread evenly over the values of these attributes, the first one first.
+    pub spread_over: Vec<Attribute>,
+    /// Maximum number of copies on one host.
+    pub copies_a_host: Option<u32>,
+    /// Whether the fullest host that fits is chosen, instead of the emptiest (`x-placement: pack`).
+    pub packs: bool,
+    /// What each copy reserves.
+    pub reserved: Resources,
+    /// The fixed ports that each copy publishes. Such a service prefers the home host.
+    pub ports: Vec<Port>,
+    /// Why the service must run on the home host.
+    pub home: Option<String>,
+    /// Why each copy stays on the host where it was created, such as an anonymous volume.
+    pub stays: Option<String>,
+    /// The full names of its named volumes.
+    pub volumes: BTreeSet<String>,
+    /// Its external networks. One that is no Portolan network keeps it on the hosts that have it.
+    pub external_networks: BTreeSet<String>,
+    /// The services on whose host it must run, each with the reason. Shared named volumes need no entry.
+    pub with: BTreeMap<String, String>,
+}
+
+/// A condition on a host, as in `node.labels.zone == east`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constraint {
+    /// What is compared.
+    pub attribute: Attribute,
+    /// Whether it must be equal to the value, or different.
+    pub is_equal: bool,
+    /// The value. Letter case doesn't count.
+    pub value: String,
+}
+
+/// A property of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Attribute {
+    /// `node.id`.
+    Id,
+    /// `node.hostname`: the node's name.
+    Hostname,
+    /// `node.role`: `manager` for a server, and else `worker`.
+    Role,
+    /// `node.platform.os`.
+    Os,
+    /// `node.platform.arch`, in Go's spelling.
+    Architecture,
+    /// `node.labels.NAME`, which an administrator sets.
+    Label(String),
+}
+
+/// A fixed port on a host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Port {
+    /// The host's address; `None` for all of them.
+    pub address: Option<IpAddr>,
+    /// The port's number on the host.
+    pub number: u16,
+    /// `tcp`, `udp` or `sctp`.
+    pub protocol: String,
+}
+
+impl Port {
+    /// Whether one host can't have both.
+    pub fn collides_with(&self, other: &Self) -> bool {
+        let addresses = self.address.zip(other.address);
+        (self.number, &self.protocol) == (other.number, &other.protocol)
+            && addresses.is_none_or(|(own, others)| own == others)
+    }
+}
+
+impl std::fmt::Display for Attribute {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Id => f.write_str("node.id"),
+            Self::Hostname => f.write_str("node.hostname"),
+            Self::Role => f.write_str("node.role"),
+            Self::Os => f.write_str("node.platform.os"),
+            Self::Architecture => f.write_str("node.platform.arch"),
+            Self::Label(name) => write!(f, "node.labels.{name}"),
+        }
+    }
+}
+
+impl std::fmt::Display for Constraint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let operator = if self.is_equal { "==" } else { "!=" };
+        write!(f, "{} {operator} {}", self.attribute, self.value)
+    }
+}

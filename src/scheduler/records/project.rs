@@ -1,0 +1,184 @@
+//! A project as its administrator wants it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::{Ipv4Net, Ipv6Net};
+use overlay::NetworkOptions;
+use serde::{Deserialize, Serialize};
+
+use super::host::Platform;
+use super::placement::Placement;
+
+/// A Compose project. It has no secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Project {
+    /// Grows with each command that changes the project.
+    pub revision: u64,
+    /// The server on which `up` first ran. Services that need a host's files or addresses stay there.
+    pub home: String,
+    /// The Compose files of the last `up`.
+    pub config_files: Vec<String>,
+    /// The services, by name.
+    pub services: BTreeMap<String, Service>,
+    /// The Portolan networks of the services, by their full names.
+    pub networks: BTreeMap<String, Network>,
+    /// The named volumes of the services, by their full names.
+    pub volumes: BTreeMap<String, Volume>,
+    /// The host on which Docker Compose ran the project before. Its containers there are replaced.
+    pub taken_over: Option<String>,
+    /// Whether `down` removes the project.
+    pub is_ending: bool,
+    /// Whether `down` also deletes the volumes.
+    pub deletes_volumes: bool,
+    /// A random text that goes into the ids of templates, so that no host can guess one.
+    pub salt: String,
+}
+
+/// What the planner knows of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Service {
+    /// The number of copies. It has no effect on a global service.
+    pub replicas: u32,
+    /// Whether each host that fits runs one copy (`mode: global`).
+    pub is_global: bool,
+    /// The name of the only container, if the file or `run` chooses it.
+    pub container_name: Option<String>,
+    /// The image.
+    pub image: Image,
+    /// Where the copies may run.
+    pub placement: Placement,
+    /// The services that start first.
+    pub depends_on: BTreeMap<String, Dependency>,
+    /// What happens when a container exits.
+    pub restart: Restart,
+    /// Whether two copies must never run at the same time (`x-singleton`).
+    pub is_singleton: bool,
+    /// How long a container may take to stop, in seconds.
+    pub stop_seconds: u32,
+    /// For the container of `run`: the service that it was made from.
+    pub one_off_of: Option<String>,
+
+    /// The id of the template. The server sets this field and all that follow.
+    pub template: String,
+    /// The id of the registry's credentials.
+    pub credentials: Option<String>,
+    /// What the last command has asked for.
+    pub goal: Goal,
+    /// The revision of the last command that starts stopped containers.
+    pub started: u64,
+    /// The revision of the last command that restarts all containers.
+    pub restarted: u64,
+    /// The revision of the last command that replaces all containers, even unchanged ones.
+    pub recreated: u64,
+}
+
+/// What a command asks of the containers of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Goal {
+    /// They run.
+    #[default]
+    Running,
+    /// They are stopped.
+    Stopped,
+    /// They exist, and the command line starts them, as for `run`.
+    Created,
+}
+
+/// What happens when a container exits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restart {
+    /// It stays down.
+    #[default]
+    Never,
+    /// It starts again unless its exit code is 0.
+    OnFailure,
+    /// It starts again.
+    Always,
+}
+
+/// An entry of `depends_on`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dependency {
+    /// What the dependent waits for.
+    pub condition: Condition,
+    /// Whether the dependent starts even if the condition can't be met (`required: false`).
+    pub is_optional: bool,
+    /// Whether the dependent restarts when the dependency is replaced or restarted.
+    pub restarts: bool,
+    /// Whether the dependent is replaced with the dependency, because it uses that one's namespaces or
+    /// mounts.
+    pub is_attached: bool,
+}
+
+/// What a dependent waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    /// All copies were started.
+    #[default]
+    Started,
+    /// All copies are healthy.
+    Healthy,
+    /// All copies have exited with 0.
+    Completed,
+}
+
+/// An image whose bytes are fixed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Image {
+    /// The name in the Compose file.
+    pub name: String,
+    /// The id that it has on `source`.
+    pub id: String,
+    /// `REPOSITORY@sha256:…`, if a registry has the image.
+    pub digest: Option<String>,
+    /// The platforms that can run it. Empty if they are unknown.
+    pub platforms: BTreeSet<Platform>,
+    /// The paths that the image declares as volumes.
+    pub volumes: BTreeSet<String>,
+    /// The host on which `up` found, pulled or built it.
+    pub source: String,
+    /// When it was pulled, in seconds since 1970; 0 if it was not.
+    pub pulled_at: u64,
+}
+
+impl Image {
+    /// The image without what may differ although the bytes are the same. A template has this form.
+    #[must_use]
+    pub fn pinned(&self) -> Self {
+        let Self { name, id, digest, .. } = self.clone();
+        Self { name, id, digest, ..Self::default() }
+    }
+}
+
+/// A network of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Network {
+    /// Whether it must exist already, and is never removed.
+    pub is_external: bool,
+    /// Without a subnet, the network gets a free one.
+    pub subnet: Option<Ipv4Net>,
+    /// Whether it has IPv6 addresses.
+    pub has_ipv6: bool,
+    /// Their prefix. Without one, the network gets a free one.
+    pub ipv6: Option<Ipv6Net>,
+    /// Its other options, with the labels of Compose.
+    pub options: NetworkOptions,
+}
+
+/// A named volume of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    /// Whether it must exist already, and is never deleted.
+    pub is_external: bool,
+    /// Whether its data is on a file server, so that every host can mount it.
+    pub is_remote: bool,
+}
