@@ -1,0 +1,28 @@
+//! What the command line and the shell contribute to a project.
+
+use std::path::PathBuf;
+
+use crate::Mapping;
+
+/// What the command line and the shell contribute to a project.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The current folder, as an absolute path. The other paths may be relative to it.
+    pub current_dir: PathBuf,
+    /// The files of `-f`. The name `-` stands for `stdin`.
+    pub files: Vec<PathBuf>,
+    /// The text of standard input, if a file is `-`.
+    pub stdin: Option<String>,
+    /// The name of `-p`.
+    pub project_name: Option<String>,
+    /// The folder of `--project-directory`.
+    pub project_directory: Option<PathBuf>,
+    /// The files of `--env-file`, which replace `.env`.
+    pub env_files: Vec<PathBuf>,
+    /// The profiles of `--profile`.
+    pub profiles: Vec<String>,
+    /// The shell's variables. This crate never reads those of the process.
+    pub environment: Mapping,
+    /// The services named on the command line. Their profiles become active.
+    pub services: Vec<String>,
+}
