@@ -2,6 +2,7 @@
 
 pub mod api;
 mod engines;
+pub mod images;
 mod records;
 mod runtime;
 mod template;
