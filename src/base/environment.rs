@@ -109,6 +109,12 @@ pub fn environment() -> Environment {
     read_with(&variable)
 }
 
+/// All variables of the process that are valid UTF-8, for the interpolation of Compose files.
+pub fn all_variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
 /// The name of this host, or `None` if the system has none.
 pub fn host_name() -> Option<String> {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();

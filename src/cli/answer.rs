@@ -82,6 +82,11 @@ impl Answer {
         if done.body.is_empty() { Ok(()) } else { Err(done.foreign("the answer is not empty")) }
     }
 
+    /// Whether this program answers that it has no such endpoint.
+    pub(super) fn is_unknown_path(&self) -> bool {
+        self.is_not_found(NO_ENDPOINT)
+    }
+
     /// Whether the agent answers that the key does not exist: status 404, an empty body, and an
     /// index.
     pub(super) fn is_no_key(&self) -> bool {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE};
 use reqwest::{Client, Method, Proxy, RequestBuilder, Response, Url, redirect};
 use serde::de::DeserializeOwned;
 
-use super::answer::{Answer, foreign};
+use super::answer::{Answer, ERROR_BYTES_MAX, foreign};
 use super::hints::Cause;
 use super::path::ApiPath;
 use super::remote::Tunnel;
@@ -169,6 +169,20 @@ impl Api {
             return Err(foreign(response.url().as_str(), 200, "the answer is a web page"));
         }
         Ok(response)
+    }
+
+    /// Opens a connection, and changes it from HTTP to another protocol.
+    pub(super) async fn upgrade(&self, path: &str, protocol: &str) -> Result<reqwest::Upgraded> {
+        let url = self.url(&ApiPath::named("", path), &[]);
+        let request = self.client.post(&url).header(CONNECTION, "upgrade");
+        let sent = self.authenticated(request.header(UPGRADE, protocol)).send().await;
+        let response = sent.map_err(|error| self.connection_error(&Method::POST, &url, &error))?;
+        let status = response.status().as_u16();
+        if status == 101 {
+            return Ok(response.upgrade().await?);
+        }
+        let body = read_body(response, ERROR_BYTES_MAX).await?;
+        Err(Answer { url, status, index: None, body }.expect_ok()?.foreign("there is no upgrade"))
     }
 
     async fn request(&self, method: &Method, url: &str, body: Vec<u8>) -> Result<Response> {

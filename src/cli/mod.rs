@@ -14,6 +14,7 @@ mod cluster;
 mod cni;
 mod columns;
 mod completions;
+mod compose;
 mod console;
 mod debug;
 mod docker;

@@ -6,7 +6,7 @@ use super::run::Cli;
 
 /// The heading in the help texts of the flags that most commands share. The reference lists these
 /// flags once.
-const SHARED_HEADING: &str = "HTTP API options";
+pub(super) const SHARED_HEADING: &str = "HTTP API options";
 
 /// Returns the reference of all commands as Markdown, without a title.
 pub fn reference() -> String {

@@ -13,9 +13,9 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
-    agent, catalog, cluster, cni, completions, debug, docker, event, exec, hosts, info, keyring,
-    kv, lock, maint, members, membership, monitor, network, operator, remote, rtt, services,
-    session, snapshot, status, unknown_command, unsupported, validate, version, watch,
+    agent, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts, info,
+    keyring, kv, lock, maint, members, membership, monitor, network, operator, remote, rtt,
+    services, session, snapshot, status, unknown_command, unsupported, validate, version, watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -41,6 +41,7 @@ enum Command {
     #[command(subcommand)]
     Cluster(cluster::Cluster),
     Completions(completions::Completions),
+    Compose(Box<compose::Compose>),
     /// Describes the options of the agent.
     #[command(subcommand)]
     Config(validate::Configs),
@@ -182,8 +183,15 @@ fn run_command(program: &str, words: &[String], console: &mut Console<'_>) -> Re
     if let Some(error) = unsupported::error(words) {
         return console.fail(error);
     }
-    let root = root(program);
     let words = &unknown_command::meant(words);
+    if let Some((_, rest)) = words.split_first().filter(|(first, _)| *first == "compose") {
+        return match compose::parse(program, rest) {
+            Ok(compose) => block_on(Command::Compose(Box::new(compose)), console),
+            Err(error) if error.use_stderr() => console.fail(error.to_string().trim_end()),
+            Err(help) => console.print(help.to_string().trim_end()).map(|()| DONE),
+        };
+    }
+    let root = root(program);
     let ready = match translate(&root, words) {
         Translation::Ready(ready) => ready,
         Translation::Help(text) => return console.print(text).map(|()| DONE),
@@ -201,8 +209,12 @@ fn run_command(program: &str, words: &[String], console: &mut Console<'_>) -> Re
             return console.print_error(text).map(|()| code);
         }
     };
+    block_on(cli.command, console)
+}
+
+fn block_on(command: Command, console: &mut Console<'_>) -> Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Box::pin(cli.command.run(console)))
+    runtime.block_on(Box::pin(command.run(console)))
 }
 
 impl Command {
@@ -212,6 +224,7 @@ impl Command {
             Self::Catalog(catalog) => catalog.run(console).await,
             Self::Cluster(cluster) => plainly(cluster.run(console).await, console),
             Self::Completions(completions) => completions.run(console),
+            Self::Compose(compose) => plainly(compose.run(console).await, console),
             Self::Config(config) => config.run(console),
             Self::Context(context) => context.run(console),
             Self::Debug(debug) => debug.run(console).await,

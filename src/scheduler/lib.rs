@@ -6,6 +6,7 @@ pub mod images;
 mod records;
 mod runtime;
 mod template;
+pub mod tunnel;
 
 pub use engines::Engines;
 pub use records::{

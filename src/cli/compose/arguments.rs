@@ -1,0 +1,91 @@
+//! Parses the arguments of `compose`, which are spelled as Docker's and not as those of Go programs.
+//!
+//! Clap does most of it. Before that, a few forms are rewritten: `-http-addr` and its like, which all other
+//! commands take with one dash, and `--switch=false`. In a command whose last argument has
+//! `trailing_var_arg`, nothing after the service's name is a flag.
+
+use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
+
+use super::commands::Compose;
+use crate::cli::reference::SHARED_HEADING;
+
+/// Parses the words after `compose`. The error can also be the help that the user has asked for.
+pub(in crate::cli) fn parse(program: &str, words: &[String]) -> Result<Compose, clap::Error> {
+    let root = root(program);
+    let words = rewrite(&root, words);
+    Compose::from_arg_matches(&root.try_get_matches_from(words)?)
+}
+
+fn root(program: &str) -> Command {
+    let mut root = Compose::command()
+        .name("compose")
+        .bin_name(format!("{program} compose"))
+        .args_override_self(true)
+        .mut_args(|arg| if is_shared(&arg) { arg.global(true) } else { arg });
+    root.build();
+    root
+}
+
+fn is_shared(arg: &Arg) -> bool {
+    arg.get_help_heading() == Some(SHARED_HEADING)
+}
+
+/// Returns the arguments for clap, starting with the command's name.
+fn rewrite(root: &Command, words: &[String]) -> Vec<String> {
+    let mut command = root;
+    let mut ready = vec![root.get_name().to_owned()];
+    let mut words = words.iter().cloned().peekable();
+    while let Some(word) = words.next() {
+        if word == "--" {
+            ready.push(word);
+            break;
+        }
+        if word.starts_with('-') && word != "-" {
+            let (flag, needs_value) = rewrite_flag(command, word);
+            ready.extend(flag);
+            ready.extend(words.next_if(|_| needs_value));
+            continue;
+        }
+        let ends_flags = command.get_positionals().any(Arg::is_trailing_var_arg_set);
+        command = command.find_subcommand(&word).unwrap_or(command);
+        ready.push(word);
+        if ends_flags {
+            words.next_if(|next| next == "--");
+            ready.push("--".to_owned());
+            break;
+        }
+    }
+    ready.extend(words);
+    ready
+}
+
+/// Returns the flag in clap's form, unless it turns a switch off, and whether the next word is its value.
+fn rewrite_flag(command: &Command, word: String) -> (Option<String>, bool) {
+    let needs_value = |arg: &Arg| arg.get_num_args().is_some_and(|range| range.min_values() > 0);
+    let body = word.trim_start_matches('-');
+    let (name, value) = body.split_once('=').map_or((body, None), |(name, it)| (name, Some(it)));
+    let is_long = word.starts_with("--");
+    let long = command.get_arguments().find(|arg| arg.get_long() == Some(name));
+    if let Some(arg) = long.filter(|arg| is_long || is_shared(arg) || name == "help") {
+        return match (arg.get_action(), value) {
+            (ArgAction::SetTrue, Some("false")) => (None, false),
+            (ArgAction::SetTrue, Some("true")) => (Some(format!("--{name}")), false),
+            _ => (Some(format!("--{body}")), value.is_none() && needs_value(arg)),
+        };
+    }
+    // In `-itu`, the first letter that needs a value takes the rest of the word, or else the next word.
+    let short = |letter| command.get_arguments().find(|arg| arg.get_short() == Some(letter));
+    let first = body.chars().position(|letter| short(letter).is_some_and(needs_value));
+    let is_last = !is_long && first.is_some_and(|at| at + 1 == body.chars().count());
+    (Some(word), is_last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_valid() {
+        root("portolan").debug_assert();
+    }
+}

@@ -1,0 +1,55 @@
+//! The table of the commands of `compose`.
+
+use anyhow::{Result, bail};
+
+use super::invocation::Invocation;
+use crate::cli::console::Console;
+
+/// Makes the enum of the commands from rows of the form `Name(its arguments), dry_run: honoured;`.
+macro_rules! commands {
+    ($($(#[$more:meta])* $name:ident($arguments:ty), dry_run: $dry_run:literal;)*) => {
+        #[derive(Debug, clap::Subcommand)]
+        enum Command {
+            $($(#[$more])* $name(Box<$arguments>),)*
+        }
+
+        impl Command {
+            fn honours_dry_run(&self) -> bool {
+                match self {
+                    $(Self::$name(_) => $dry_run,)*
+                }
+            }
+
+            async fn run(self, invocation: &Invocation, console: &mut Console<'_>) -> Result<u8> {
+                match self {
+                    $(Self::$name(command) => Box::pin(command.run(invocation, console)).await,)*
+                }
+            }
+        }
+    };
+}
+
+commands! {
+    Version(super::version::Version), dry_run: false;
+}
+
+/// Runs a Compose project on all hosts, with the commands and flags of Docker Compose.
+///
+/// Most of these commands need the admin socket of a server: run them there with sudo, or with a context.
+#[derive(Debug, clap::Parser)]
+#[command(disable_help_subcommand = true)]
+pub(in crate::cli) struct Compose {
+    #[command(flatten)]
+    invocation: Invocation,
+    #[command(subcommand)]
+    command: Command,
+}
+
+impl Compose {
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        if self.invocation.dry_run && !self.command.honours_dry_run() {
+            bail!("This command does not support --dry-run, so nothing was done");
+        }
+        self.command.run(&self.invocation, console).await
+    }
+}

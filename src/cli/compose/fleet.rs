@@ -1,0 +1,139 @@
+//! The client of a server's admin socket for `compose` and `node`.
+//!
+//! Requests share the connections of one HTTP client, and all streams to all Engines share one more. So a
+//! command over ssh logs in about twice, however many containers it works on.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow};
+use bollard::Docker;
+use futures::future::BoxFuture;
+use reqwest::Method;
+use scheduler::Engines;
+use scheduler::api::{Accepted, Change, FleetView, HostChange, HostView, ProjectView};
+use scheduler::tunnel::{self, Link, Pings, Stream};
+
+use crate::cli::api::Api;
+use crate::cli::network::plain_error;
+use crate::cli::path::ApiPath;
+use crate::lifecycle::Tasks;
+
+const PROJECT: &str = "internal/compose/project/";
+
+/// The connection to a server. Cheap to clone. Streams of the Engines end when the last clone is dropped.
+#[derive(Clone)]
+pub(in crate::cli) struct Fleet {
+    api: Api,
+    is_remote: bool,
+    /// The connection that carries the streams to the Engines. It is opened when it is first needed.
+    link: Arc<tokio::sync::Mutex<Option<Link>>>,
+    tasks: Tasks,
+}
+
+impl Fleet {
+    pub(in crate::cli) fn new(api: Api, is_remote: bool) -> Self {
+        Self { api, is_remote, link: Arc::default(), tasks: Tasks::new() }
+    }
+
+    /// Whether the server is reached through a context or over ssh, so that it doesn't have this
+    /// machine's files.
+    pub(in crate::cli) fn is_remote(&self) -> bool {
+        self.is_remote
+    }
+
+    /// Reads all projects.
+    pub(in crate::cli) async fn projects(&self) -> Result<Vec<ProjectView>> {
+        self.api.get_json("internal/compose/projects", &[]).await
+    }
+
+    /// Reads a project. `None` if the fleet doesn't have it.
+    pub(in crate::cli) async fn project(&self, name: &str) -> Result<Option<ProjectView>> {
+        self.read_project(name, &[]).await
+    }
+
+    /// Reads a project that must exist.
+    pub(in crate::cli) async fn deployed(&self, name: &str) -> Result<ProjectView> {
+        self.project(name).await?.ok_or_else(|| {
+            anyhow!(
+                "The project {name} is not deployed. \"portolan compose up\" deploys it, and \
+                 \"portolan compose ls\" lists the projects"
+            )
+        })
+    }
+
+    /// Reads a project when its index is above `index`, or after a few seconds.
+    pub(in crate::cli) async fn project_after(
+        &self,
+        name: &str,
+        index: u64,
+    ) -> Result<Option<ProjectView>> {
+        self.read_project(name, &[("index", &index.to_string())]).await
+    }
+
+    async fn read_project(
+        &self,
+        name: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Option<ProjectView>> {
+        let path = ApiPath::named(PROJECT, name);
+        let answer = self.api.send(Method::GET, path, query, Vec::new()).await?;
+        if answer.status == 404 && !answer.is_unknown_path() {
+            return Ok(None);
+        }
+        answer.expect_ok()?.json()
+    }
+
+    /// Changes a project. With `dry_run`, the answer only says what would happen.
+    pub(in crate::cli) async fn change(
+        &self,
+        name: &str,
+        change: &Change,
+        dry_run: bool,
+    ) -> Result<Accepted> {
+        let query: &[_] = if dry_run { &[("dry-run", "")] } else { &[] };
+        let body = serde_json::to_vec(change)?;
+        self.api.put(ApiPath::named(PROJECT, name), query, body).await?.json()
+    }
+
+    /// Reads the hosts that can run containers.
+    pub(in crate::cli) async fn hosts(&self) -> Result<FleetView> {
+        self.api.get_json("internal/compose/hosts", &[]).await
+    }
+
+    /// Changes the settings of a host.
+    pub(in crate::cli) async fn change_host(
+        &self,
+        name: &str,
+        change: &HostChange,
+    ) -> Result<HostView> {
+        let path = ApiPath::named("internal/compose/host/", name);
+        self.api.put(path, &[], serde_json::to_vec(change)?).await?.json()
+    }
+
+    async fn link(&self) -> Result<Link> {
+        let mut slot = self.link.lock().await;
+        if let Some(link) = slot.as_ref().filter(|link| !link.is_closed()) {
+            return Ok(link.clone());
+        }
+        let connection = self.api.upgrade("internal/compose/engines", tunnel::PROTOCOL).await?;
+        // This process can't keep time for pings: it stops while a pager holds its output.
+        let link = Link::over(connection, Pings::Off, &self.tasks).await?;
+        Ok(slot.insert(link).clone())
+    }
+
+    async fn open(self, host: String) -> io::Result<Stream> {
+        let failed = |error| io::Error::other(format!("{:#}", plain_error(error)));
+        self.link().await.map_err(failed)?.open(&host).await
+    }
+}
+
+impl Engines for Fleet {
+    fn connect<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
+        let (fleet, host) = (self.clone(), host.to_owned());
+        Box::pin(tunnel::engine_client(&self.tasks, move || fleet.clone().open(host.clone())))
+    }
+}

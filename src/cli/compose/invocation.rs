@@ -1,0 +1,132 @@
+//! The flags that all commands of `compose` share, and what follows from them: the project and the fleet.
+
+use std::io::{IsTerminal as _, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use anyhow::{Context as _, Result};
+use base::environment::all_variables;
+use compose::{Options, Project};
+
+use super::fleet::Fleet;
+use crate::cli::console::Console;
+use crate::cli::target::Target;
+use crate::config::decode_text;
+
+/// How much of standard input `-f -` reads, in bytes. The loader refuses much less than this.
+const STDIN_BYTES_MAX: u64 = 64 << 20;
+
+/// When colours and other control sequences are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Ansi {
+    Never,
+    Always,
+    Auto,
+}
+
+/// How progress is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum ProgressStyle {
+    Auto,
+    Tty,
+    Plain,
+    Quiet,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Invocation {
+    /// Compose file, or - for standard input. Several files are merged; also `COMPOSE_FILE`.
+    #[arg(short, long = "file", value_name = "path")]
+    files: Vec<PathBuf>,
+    /// Name of the project; also `COMPOSE_PROJECT_NAME`.
+    #[arg(short, long, value_name = "name")]
+    project_name: Option<String>,
+    /// Folder at which relative paths start; by default that of the first file.
+    #[arg(long, value_name = "path")]
+    project_directory: Option<PathBuf>,
+    /// File with variables, instead of .env.
+    #[arg(long = "env-file", value_name = "path")]
+    env_files: Vec<PathBuf>,
+    /// Profile to activate; also `COMPOSE_PROFILES`.
+    #[arg(long = "profile", value_name = "name")]
+    profiles: Vec<String>,
+    /// Show what would change, and change nothing. A command that can't do this refuses to run.
+    #[arg(long, global = true)]
+    pub(super) dry_run: bool,
+    /// When to print colours and other control sequences.
+    #[arg(long, global = true, value_name = "when", default_value = "auto")]
+    ansi: Ansi,
+    /// How to show progress.
+    #[arg(long, global = true, value_name = "style", default_value = "auto")]
+    progress: ProgressStyle,
+    #[command(flatten)]
+    target: Target,
+    /// The text of `-f -`, which can be read only once.
+    #[arg(skip)]
+    stdin: OnceLock<String>,
+}
+
+impl Invocation {
+    /// The options for the loader. `services` are those on the command line, whose profiles become active.
+    pub(super) fn options(&self, services: &[String]) -> Result<Options> {
+        let reads_stdin = self.files.iter().any(|file| file == Path::new("-"));
+        Ok(Options {
+            current_dir: std::env::current_dir().context("Error finding the current folder")?,
+            files: self.files.clone(),
+            stdin: reads_stdin.then(|| self.read_stdin()).transpose()?,
+            project_name: self.project_name.clone(),
+            project_directory: self.project_directory.clone(),
+            env_files: self.env_files.clone(),
+            profiles: self.profiles.clone(),
+            environment: all_variables().collect(),
+            services: services.to_vec(),
+        })
+    }
+
+    /// Loads the project with all its active services, and prints the loader's warnings.
+    pub(super) fn load(&self, services: &[String], console: &mut Console<'_>) -> Result<Project> {
+        let project = compose::load(&self.options(services)?)?;
+        for warning in &project.warnings {
+            console.print_error(format_args!("Warning: {warning}"))?;
+        }
+        Ok(project)
+    }
+
+    /// The project's name. With `-p`, this needs no file.
+    pub(super) fn project_name(&self) -> Result<String> {
+        Ok(compose::project_name(&self.options(&[])?)?)
+    }
+
+    /// Creates the client of a server, without sending a request.
+    pub(super) fn fleet(&self) -> Result<Fleet> {
+        Ok(Fleet::new(self.target.open()?, self.target.is_remote()?))
+    }
+
+    /// Whether standard output gets colours.
+    pub(super) fn has_colours(&self) -> bool {
+        let is_unwanted = all_variables().any(|(name, it)| name == "NO_COLOR" && !it.is_empty());
+        self.ansi == Ansi::Always
+            || self.ansi == Ansi::Auto && std::io::stdout().is_terminal() && !is_unwanted
+    }
+
+    /// How progress is shown on standard error. The result is never `Auto`.
+    pub(super) fn progress(&self) -> ProgressStyle {
+        let can_redraw = self.ansi != Ansi::Never && std::io::stderr().is_terminal();
+        match self.progress {
+            ProgressStyle::Auto if can_redraw => ProgressStyle::Tty,
+            ProgressStyle::Auto => ProgressStyle::Plain,
+            chosen => chosen,
+        }
+    }
+
+    fn read_stdin(&self) -> Result<String> {
+        if let Some(text) = self.stdin.get() {
+            return Ok(text.clone());
+        }
+        let failed = "Error reading the Compose file from standard input";
+        let mut bytes = Vec::new();
+        std::io::stdin().take(STDIN_BYTES_MAX).read_to_end(&mut bytes).context(failed)?;
+        let text = decode_text(bytes).map_err(anyhow::Error::msg).context(failed)?;
+        Ok(self.stdin.get_or_init(|| text).clone())
+    }
+}

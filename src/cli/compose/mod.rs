@@ -1,0 +1,14 @@
+//! `compose`: runs Compose projects on the fleet, with the commands and flags of Docker Compose.
+//!
+//! `commands.rs` has the table of commands. Each command gets an `Invocation`, which loads the project and
+//! opens the `Fleet`, the connection to a server. Through that server, commands also reach the Docker
+//! Engine of every host.
+
+mod arguments;
+mod commands;
+mod fleet;
+mod invocation;
+mod version;
+
+pub(super) use arguments::parse;
+pub(super) use commands::Compose;

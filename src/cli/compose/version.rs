@@ -1,0 +1,22 @@
+//! `compose version`, with which scripts check that the command exists.
+
+use anyhow::Result;
+
+use super::invocation::Invocation;
+use crate::cli::console::{Console, DONE};
+
+/// Prints the version of Portolan.
+#[derive(Debug, clap::Args)]
+pub(super) struct Version {
+    /// Print only the number.
+    #[arg(long)]
+    short: bool,
+}
+
+impl Version {
+    #[expect(clippy::unused_async, reason = "all commands in the table have one signature")]
+    pub(super) async fn run(self, _: &Invocation, console: &mut Console<'_>) -> Result<u8> {
+        let name = if self.short { "" } else { "Portolan Compose version v" };
+        console.print(format_args!("{name}{}", env!("CARGO_PKG_VERSION"))).map(|()| DONE)
+    }
+}

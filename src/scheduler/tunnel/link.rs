@@ -1,0 +1,190 @@
+//! The two ends of a connection that carries streams to Engines.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::lifecycle::Tasks;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use h2::server::SendResponse;
+use h2::{Ping, PingPong, RecvStream};
+use hyper::{Request, Response, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
+use tokio::time::{sleep, timeout};
+
+use super::stream::{CHUNK_BYTES, Socket, Stream, lost};
+
+/// The name of this protocol in the header `Upgrade`.
+pub const PROTOCOL: &str = "portolan-engines";
+
+/// The header of a request that names the host, and that of a refusal with its reason.
+const HOST: &str = "portolan-host";
+const REASON: &str = "portolan-reason";
+
+/// Maximum number of streams on a connection. One more is refused with a reason.
+const STREAMS_MAX: u32 = 1000;
+
+/// How much of a stream may be on its way, in bytes. This bounds the memory of a stream whose reader stalls.
+const WINDOW_BYTES: u32 = 1 << 20;
+
+/// The same for a connection. Streams that stall can't use it up.
+const CONNECTION_WINDOW_BYTES: u32 = (STREAMS_MAX + 1) * WINDOW_BYTES;
+
+/// Maximum size of the headers of a stream, in bytes.
+const HEADER_BYTES_MAX: u32 = 16 << 10;
+
+/// The pause between two pings, and how long an answer may take. A dead peer is found within their sum.
+const PING_INTERVAL: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether an end of a connection checks that the other one is alive. Both always answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pings {
+    /// The connection ends if the other end is silent.
+    On,
+    /// The other end may pause for any time.
+    Off,
+}
+
+/// Returns when the other end doesn't answer.
+async fn silence(pings: Option<PingPong>) {
+    let Some(mut pings) = pings else { return std::future::pending().await };
+    loop {
+        sleep(PING_INTERVAL).await;
+        if !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+            return;
+        }
+    }
+}
+
+/// The end of a connection that opens streams. Cheap to clone. The connection is closed when all clones
+/// and all streams are dropped.
+#[derive(Clone, Debug)]
+pub struct Link {
+    sender: h2::client::SendRequest<Bytes>,
+    is_closed: Arc<AtomicBool>,
+}
+
+impl Link {
+    /// Starts the protocol on a connection, in a task that ends at shutdown.
+    ///
+    /// # Errors
+    ///
+    /// The connection is closed.
+    pub async fn over(socket: impl Socket, pings: Pings, tasks: &Tasks) -> io::Result<Self> {
+        let (sender, mut connection) = h2::client::Builder::new()
+            .initial_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(CHUNK_BYTES)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .enable_push(false)
+            .handshake(socket)
+            .await
+            .map_err(lost)?;
+        let pings = connection.ping_pong().filter(|_| pings == Pings::On);
+        let link = Self { sender, is_closed: Arc::default() };
+        let is_closed = Arc::clone(&link.is_closed);
+        tasks.spawn_until_shutdown(async move {
+            tokio::select! {
+                _ = &mut connection => {}
+                () = silence(pings) => {}
+            }
+            is_closed.store(true, Ordering::Relaxed);
+        });
+        Ok(link)
+    }
+
+    /// Whether the connection has ended, so that no stream can be opened.
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
+    }
+
+    /// Opens a stream to the Engine of `host`.
+    ///
+    /// # Errors
+    ///
+    /// The connection is lost ([`io::ErrorKind::ConnectionAborted`]), or the other end says why it can't
+    /// reach the Engine.
+    pub async fn open(&self, host: &str) -> io::Result<Stream> {
+        let request = Request::post("http://engine/").header(HOST, encode(host));
+        let request = request.body(()).map_err(io::Error::other)?;
+        let mut sender = self.sender.clone().ready().await.map_err(lost)?;
+        let (response, send) = sender.send_request(request, false).map_err(lost)?;
+        let response = response.await.map_err(lost)?;
+        if response.status() != StatusCode::OK {
+            return Err(io::Error::other(decode(response.headers(), REASON)));
+        }
+        Ok(Stream::new(send, response.into_body()))
+    }
+}
+
+fn encode(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// The text of a header, without control characters, because it may be printed.
+fn decode(headers: &hyper::HeaderMap, name: &str) -> String {
+    let bytes = headers.get(name).map_or(&[][..], |value| value.as_bytes());
+    percent_decode(bytes).decode_utf8_lossy().replace(char::is_control, " ")
+}
+
+/// Connects each stream that the other end opens to what `open` returns for the name of its host. Returns
+/// when the connection has ended.
+pub async fn serve<S: Socket, F: Future<Output = io::Result<S>>>(
+    socket: impl Socket,
+    pings: Pings,
+    open: impl Fn(String) -> F,
+) {
+    let handshake = h2::server::Builder::new()
+        .initial_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(CHUNK_BYTES)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .max_concurrent_streams(2 * STREAMS_MAX)
+        .handshake(socket);
+    let Ok(Ok(mut connection)) = timeout(PING_TIMEOUT, handshake).await else { return };
+    let mut silence =
+        std::pin::pin!(silence(connection.ping_pong().filter(|_| pings == Pings::On)));
+    let mut streams = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            accepted = connection.accept() => {
+                let Some(Ok((request, mut respond))) = accepted else { return };
+                if streams.len() < STREAMS_MAX as usize {
+                    let engine = open(decode(request.headers(), HOST));
+                    streams.push(answer(request.into_body(), respond, engine));
+                } else {
+                    refuse(&mut respond, "too many streams to Docker Engines are open");
+                }
+            }
+            Some(()) = streams.next() => {}
+            () = &mut silence => return,
+        }
+    }
+}
+
+async fn answer<S: Socket>(
+    receive: RecvStream,
+    mut respond: SendResponse<Bytes>,
+    engine: impl Future<Output = io::Result<S>>,
+) {
+    match engine.await {
+        Ok(engine) => {
+            if let Ok(send) = respond.send_response(Response::new(()), false) {
+                // After an error the stream is dropped, which resets it for the other end.
+                drop(Stream::new(send, receive).relay(engine).await);
+            }
+        }
+        Err(error) => refuse(&mut respond, &error.to_string()),
+    }
+}
+
+fn refuse(respond: &mut SendResponse<Bytes>, reason: &str) {
+    let response = Response::builder().status(StatusCode::BAD_GATEWAY);
+    if let Ok(response) = response.header(REASON, encode(reason)).body(()) {
+        drop(respond.send_response(response, true)); // the other end may be gone
+    }
+}

@@ -1,0 +1,17 @@
+//! Byte streams to the Docker Engines of other hosts, many of them on one connection.
+//!
+//! One end of a connection is a [`Link`], which opens streams, and the other end runs [`serve`], which
+//! connects each stream to an Engine. The command line has a link to a server, and a server has one to
+//! each host that it has called. It doesn't matter which end has opened the connection.
+//!
+//! The protocol is HTTP/2, with one request for each stream. It gives each stream half-close and flow
+//! control of its own, so a reader that stalls delays no other, and its pings find a host without power.
+//! One connection for each stream would cost a login over ssh, and a write to the store, for each request.
+
+mod engine_client;
+mod link;
+mod stream;
+
+pub use engine_client::engine_client;
+pub use link::{Link, PROTOCOL, Pings, serve};
+pub use stream::{Socket, Stream};

@@ -1,0 +1,127 @@
+//! One stream of HTTP/2 as a socket, and the copying between a stream and an Engine.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Bytes, BytesMut};
+use h2::{RecvStream, SendStream};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+
+/// How much is read from an Engine at once, in bytes.
+pub(super) const CHUNK_BYTES: u32 = 64 << 10;
+
+/// A stream of bytes in both directions. Its `shutdown` ends only the writing.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for T {}
+
+/// A stream to an Engine. If its connection is lost, reading fails, and never looks like the end.
+#[derive(Debug)]
+pub struct Stream {
+    send: SendStream<Bytes>,
+    receive: RecvStream,
+    /// What has been received and not yet read.
+    unread: Bytes,
+}
+
+/// The error of a stream that has not ended in order.
+pub(super) fn lost(cause: impl std::fmt::Display) -> io::Error {
+    tracing::debug!(%cause, "a stream to an Engine has ended");
+    io::Error::new(ErrorKind::ConnectionAborted, "the connection to the host was lost")
+}
+
+/// Sends as much of `bytes` as the other end has room for, and returns how much that is.
+fn poll_send(
+    send: &mut SendStream<Bytes>,
+    context: &mut Context<'_>,
+    bytes: &[u8],
+) -> Poll<io::Result<usize>> {
+    send.reserve_capacity(bytes.len());
+    while send.capacity() == 0 && !bytes.is_empty() {
+        ready!(send.poll_capacity(context)).ok_or_else(|| lost("closed"))?.map_err(lost)?;
+    }
+    let count = send.capacity().min(bytes.len());
+    send.send_data(Bytes::copy_from_slice(&bytes[..count]), false).map_err(lost)?;
+    Poll::Ready(Ok(count))
+}
+
+impl Stream {
+    pub(super) fn new(send: SendStream<Bytes>, receive: RecvStream) -> Self {
+        Self { send, receive, unread: Bytes::new() }
+    }
+
+    /// Copies in both directions until both have ended, or the other end has dropped the stream.
+    pub(super) async fn relay(self, engine: impl Socket) -> io::Result<()> {
+        let Self { mut send, mut receive, .. } = self;
+        let (mut reader, mut writer) = tokio::io::split(engine);
+        let requests = async {
+            while let Some(bytes) = receive.data().await {
+                let bytes = bytes.map_err(lost)?;
+                // A command can end without reading its input. Its output must still arrive.
+                drop(writer.write_all(&bytes).await);
+                receive.flow_control().release_capacity(bytes.len()).map_err(lost)?;
+            }
+            drop(writer.shutdown().await);
+            Ok(())
+        };
+        let answers = async {
+            let mut buffer = BytesMut::with_capacity(CHUNK_BYTES as usize);
+            loop {
+                let read = tokio::select! {
+                    read = reader.read_buf(&mut buffer) => read,
+                    _ = poll_fn(|context| send.poll_reset(context)) => return Err(lost("dropped")),
+                };
+                match read {
+                    Ok(1..) => {}
+                    // A Unix socket reports a reset, after all data, if the Engine left input unread.
+                    Err(error) if error.kind() != ErrorKind::ConnectionReset => return Err(error),
+                    _ => return send.send_data(Bytes::new(), true).map_err(lost),
+                }
+                let mut rest = &buffer[..];
+                while !rest.is_empty() {
+                    rest = &rest[poll_fn(|context| poll_send(&mut send, context, rest)).await?..];
+                }
+                buffer.clear();
+            }
+        };
+        tokio::try_join!(requests, answers).map(drop)
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        while self.unread.is_empty() {
+            let Some(bytes) = ready!(self.receive.poll_data(context)) else {
+                return Poll::Ready(Ok(()));
+            };
+            self.unread = bytes.map_err(lost)?;
+        }
+        let count = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread.split_to(count));
+        Poll::Ready(self.receive.flow_control().release_capacity(count).map_err(lost))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        poll_send(&mut self.send, context, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.send.send_data(Bytes::new(), true).map_err(lost))
+    }
+}
