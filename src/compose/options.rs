@@ -23,6 +23,7 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// The shell's variables. This crate never reads those of the process.
     pub environment: Mapping,
-    /// The services named on the command line. Their profiles become active.
+    /// The services named on the command line. Their profiles become active for them and for
+    /// the services that they depend on.
     pub services: Vec<String>,
 }

@@ -21,9 +21,9 @@ record! {
         /// The build arguments.
         pub args: Variables = variables,
         /// The provenance attestation.
-        pub provenance: String = text_or_flag,
+        pub provenance: String = scalar,
         /// The attestation of the bill of materials.
-        pub sbom: String = text_or_flag,
+        pub sbom: String = scalar,
         /// The SSH agents and keys that the build may use.
         pub ssh: Vec<SshKey> = ssh_keys,
         /// The image's labels.
@@ -35,13 +35,13 @@ record! {
         /// Whether the cache is ignored.
         pub no_cache: bool,
         /// The stages for which the cache is ignored.
-        pub no_cache_filter: Vec<String> = text_or_list,
+        pub no_cache_filter: Vec<String>,
         /// Further contexts, by name.
         pub additional_contexts: Mapping = pairs,
         /// Whether base images are always pulled.
         pub pull: bool,
         /// The entries for `/etc/hosts`, sorted, each as `name=address`.
-        pub extra_hosts: Vec<String> = hosts,
+        pub extra_hosts: Vec<String> = sorted,
         /// The isolation technology.
         pub isolation: String,
         /// The network of `RUN` instructions.
@@ -102,9 +102,9 @@ record! {
         /// The command of `sync+exec`.
         pub exec: Hook [always],
         /// The patterns of the files that count.
-        pub include: Vec<String> = text_or_list,
+        pub include: Vec<String>,
         /// The patterns of the files that don't count.
-        pub ignore: Vec<String> = text_or_list,
+        pub ignore: Vec<String>,
         /// Whether the files are copied at the start.
         pub initial_sync: bool,
     }

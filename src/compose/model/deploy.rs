@@ -65,7 +65,7 @@ record! {
         /// The number of processors.
         pub cpus: f64,
         /// The memory.
-        pub memory: Bytes = size_text,
+        pub memory: Bytes,
         /// The number of processes.
         pub pids: i64,
     }
@@ -77,7 +77,7 @@ record! {
         /// The number of processors.
         pub cpus: f64,
         /// The memory.
-        pub memory: Bytes = size_text,
+        pub memory: Bytes,
         /// The devices, such as GPUs.
         pub devices: Vec<DeviceRequest>,
         /// The resources that hosts declare by name.

@@ -27,8 +27,8 @@ pub use mounts::{
     BindOptions, Device, FileReference, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions,
 };
 pub use parts::{
-    BlkioConfig, Condition, CredentialSpec, Dependency, Healthcheck, Hook, Logging, Port, Provider,
-    ServiceModel, ServiceNetwork, ThrottleDevice, Ulimit, WeightDevice,
+    BlkioConfig, Condition, CredentialSpec, Dependency, EnvFile, Healthcheck, Hook, Logging, Port,
+    Provider, ServiceModel, ServiceNetwork, ThrottleDevice, Ulimit, WeightDevice,
 };
 pub use place::{Place, Places, Warning};
 pub use project::Project;

@@ -15,11 +15,11 @@ record! {
         /// The mode: `ingress`, which is the default, or `host`.
         pub mode: String,
         /// The host's address. Without it, all addresses are used.
-        pub host_ip: String,
+        pub host_ip: String = address,
         /// The container's port.
         pub target: u16,
         /// The host's port, or a range such as `9000-9005`. Without it, the engine chooses.
-        pub published: String = text_or_number,
+        pub published: String = scalar,
         /// The protocol: `tcp`, which is the default, `udp` or `sctp`.
         pub protocol: String,
         /// The application's protocol, such as `http`.
@@ -58,7 +58,7 @@ record! {
         /// Further names of the service in this network.
         pub aliases: Vec<String>,
         /// The driver's options.
-        pub driver_opts: Mapping = options,
+        pub driver_opts: Mapping = pairs,
         /// The network with the highest value provides the default route.
         pub gw_priority: i64,
         /// The interface's name in the container.
@@ -100,7 +100,7 @@ record! {
     /// A command that runs at some point of a container's life.
     pub struct Hook {
         /// The command, in words.
-        pub command: Option<Vec<String>> [always] = words,
+        pub command: Option<Vec<String>> [always] = nullable,
         /// The image of the temporary container, in `pre_start` only.
         pub image: String,
         /// The user that runs the command.
@@ -122,7 +122,7 @@ record! {
         /// The log driver.
         pub driver: String,
         /// The driver's options.
-        pub options: Mapping = options,
+        pub options: Mapping = pairs,
     }
 }
 
@@ -230,5 +230,17 @@ record! {
         pub endpoint_var: String,
         /// The variable that receives the model's name.
         pub model_var: String,
+    }
+}
+
+record! {
+    /// An entry of `env_file`.
+    pub struct EnvFile {
+        /// The file, as an absolute path.
+        pub path: String,
+        /// Whether a missing file is an error. A file's default is true.
+        pub required: bool [unless_true],
+        /// With `raw`, quotes and variables in the values have no meaning.
+        pub format: String = env_file_format,
     }
 }

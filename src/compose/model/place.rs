@@ -13,6 +13,16 @@ pub struct Place {
     pub line: usize,
 }
 
+impl Place {
+    pub(crate) fn at_line(&self, line: usize) -> Self {
+        Self { file: Arc::clone(&self.file), line }
+    }
+
+    pub(crate) fn error(&self, message: impl Into<String>) -> crate::Error {
+        crate::Error::Invalid { place: self.clone(), message: message.into() }
+    }
+}
+
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
@@ -29,6 +39,11 @@ impl fmt::Display for Place {
 pub struct Places(pub(crate) BTreeMap<String, Place>);
 
 impl Places {
+    /// Returns whether a key was written, even with an empty value.
+    pub(crate) fn has(&self, path: &str) -> bool {
+        self.0.contains_key(path)
+    }
+
     /// Returns the place of a path, or else that of the nearest key above it.
     pub fn get(&self, mut path: &str) -> Place {
         while !path.is_empty() && !self.0.contains_key(path) {

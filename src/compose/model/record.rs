@@ -34,6 +34,37 @@ macro_rules! record {
                 map.end()
             }
         }
+
+        impl crate::decode::Decode for $name {
+            fn decode(field: &crate::decode::Field<'_>) -> Result<Self, crate::Error> {
+                let entries = field.record(&[$(stringify!($field)),+])?;
+                let child = |key: &'static str| {
+                    let key = key.trim_start_matches("r#");
+                    entries.get(key).map(|node| field.child(key, node))
+                };
+                Ok(Self {
+                    $($field: match child(stringify!($field)) {
+                        Some(child) => record!(@decoder $($decoder)?)(&child)?,
+                        None => Default::default(),
+                    },)+
+                    $($($extra: Default::default(),)+)?
+                })
+            }
+
+            fn list_keys(path: &str, table: &mut Vec<crate::Key>) {
+                $(
+                    let key = crate::Key::new(path, stringify!($field), concat!($($doc),+));
+                    <$type>::list_keys(&key.path, table);
+                    table.push(key);
+                )+
+            }
+        }
+    };
+    (@decoder) => {
+        crate::decode::Decode::decode
+    };
+    (@decoder $decoder:ident) => {
+        crate::decode::special::$decoder
     };
     (@print $map:ident, $key:ident, $value:expr, $type:ty) => {
         if !super::record::is_default(&$value) {
@@ -75,6 +106,12 @@ macro_rules! choice {
                 match self {
                     $(Self::$variant => $word,)+
                 }
+            }
+        }
+
+        impl crate::decode::Decode for $name {
+            fn decode(field: &crate::decode::Field<'_>) -> Result<Self, crate::Error> {
+                Ok([$(Self::$variant),+][field.one_of(&[$($word),+])?])
             }
         }
     };

@@ -11,7 +11,7 @@ record! {
         /// The driver.
         pub driver: String,
         /// The driver's options.
-        pub driver_opts: Mapping = options,
+        pub driver_opts: Mapping = pairs,
         /// The addresses.
         pub ipam: Ipam [always],
         /// Whether the network exists outside of the project.
@@ -67,7 +67,7 @@ record! {
         /// The driver.
         pub driver: String,
         /// The driver's options.
-        pub driver_opts: Mapping = options,
+        pub driver_opts: Mapping = pairs,
         /// Whether the volume exists outside of the project.
         pub external: bool,
         /// The labels.
@@ -95,7 +95,7 @@ record! {
         /// The driver.
         pub driver: String,
         /// The driver's options.
-        pub driver_opts: Mapping = options,
+        pub driver_opts: Mapping = pairs,
         /// The driver that expands templates in the value.
         pub template_driver: String,
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::record::record;
 use super::{
     BlkioConfig, Build, Bytes, CredentialSpec, Dependency, Deploy, Develop, Device, DeviceRequest,
-    Duration, Extensions, FileReference, Healthcheck, Hook, Logging, Mapping, Mount, Place, Places,
-    Port, Provider, ServiceModel, ServiceNetwork, Ulimit, Variables,
+    Duration, EnvFile, Extensions, FileReference, Healthcheck, Hook, Logging, Mapping, Mount,
+    Place, Places, Port, Provider, ServiceModel, ServiceNetwork, Ulimit, Variables,
 };
 
 record! {
@@ -21,7 +21,7 @@ record! {
         /// How the image is built.
         pub build: Option<Build>,
         /// What happens when source files change.
-        pub develop: Option<Develop>,
+        pub develop: Option<Develop> = nullable,
         /// The limits for block devices.
         pub blkio_config: Option<BlkioConfig>,
         /// The capabilities to add.
@@ -51,43 +51,45 @@ record! {
         /// The container's weight when processors are scarce.
         pub cpu_shares: i64,
         /// The command, in words. An empty one clears the image's.
-        pub command: Option<Vec<String>> [always] = words,
+        pub command: Option<Vec<String>> [always] = nullable,
         /// The configs that the container receives.
         pub configs: Vec<FileReference>,
         /// The name of the only container.
-        pub container_name: String,
+        pub container_name: String = container_name,
         /// The managed service account, on Windows.
         pub credential_spec: Option<CredentialSpec>,
         /// The services that start first, also those of `links`, `volumes_from` and `service:`.
         pub depends_on: BTreeMap<String, Dependency>,
         /// The copies, their placement, their resources and their updates.
-        pub deploy: Option<Deploy>,
+        pub deploy: Option<Deploy> = nullable,
         /// The rules for access to devices.
         pub device_cgroup_rules: Vec<String>,
         /// The host's devices that the container receives.
         pub devices: Vec<Device>,
         /// The DNS servers.
-        pub dns: Vec<String> = text_or_list,
+        pub dns: Vec<String>,
         /// The resolver's options.
         pub dns_opt: Vec<String>,
         /// The search domains.
-        pub dns_search: Vec<String> = text_or_list,
+        pub dns_search: Vec<String>,
         /// The container's domain.
         pub domainname: String,
         /// The entry point, in words. An empty one clears the image's.
-        pub entrypoint: Option<Vec<String>> [always] = words,
+        pub entrypoint: Option<Vec<String>> [always] = nullable,
         /// The program that manages the service in place of an engine.
         pub provider: Option<Provider>,
         /// The container's variables, with those of `env_file`.
         pub environment: Variables = variables,
+        /// The files with variables. They are already read into `environment`.
+        pub env_file: Vec<EnvFile> [never],
         /// The ports that are declared but not published.
-        pub expose: Vec<String> = texts_or_numbers,
+        pub expose: Vec<String> = scalars,
         /// The links to containers outside of the project.
         pub external_links: Vec<String>,
         /// The entries for `/etc/hosts`, sorted, each as `name=address`.
-        pub extra_hosts: Vec<String> = hosts,
+        pub extra_hosts: Vec<String> = sorted,
         /// The user's additional groups.
-        pub group_add: Vec<String> = texts_or_numbers,
+        pub group_add: Vec<String> = scalars,
         /// The GPUs that the container receives.
         pub gpus: Vec<DeviceRequest>,
         /// The container's host name.
@@ -105,7 +107,7 @@ record! {
         /// The container's labels, with those of `label_file`.
         pub labels: Mapping = pairs,
         /// The files with labels.
-        pub label_file: Vec<String> = text_or_list,
+        pub label_file: Vec<String>,
         /// The linked services, each as `service` or `service:alias`.
         pub links: Vec<String>,
         /// The log driver and its options.
@@ -121,15 +123,15 @@ record! {
         /// The container's MAC address.
         pub mac_address: String,
         /// The AI models that the service uses.
-        pub models: BTreeMap<String, Option<ServiceModel>>,
+        pub models: BTreeMap<String, Option<ServiceModel>> = nullable_entries,
         /// The network namespace, in place of `networks`.
         pub network_mode: String,
         /// The networks that the container joins, by their keys.
-        pub networks: BTreeMap<String, Option<ServiceNetwork>>,
+        pub networks: BTreeMap<String, Option<ServiceNetwork>> = nullable_entries,
         /// Whether the kernel spares the container when memory runs out.
         pub oom_kill_disable: bool,
         /// How readily the kernel kills the container, from -1000 to 1000.
-        pub oom_score_adj: i64,
+        pub oom_score_adj: i64 = oom_score,
         /// The process namespace.
         pub pid: String = text_or_null,
         /// The limit for the number of processes.
@@ -165,11 +167,11 @@ record! {
         /// The signal that stops the container.
         pub stop_signal: String,
         /// The storage driver's options.
-        pub storage_opt: Mapping = options,
+        pub storage_opt: Mapping = pairs,
         /// The kernel's parameters.
         pub sysctls: Mapping = pairs,
         /// The file systems in memory, each as `path` or `path:options`.
-        pub tmpfs: Vec<String> = text_or_list,
+        pub tmpfs: Vec<String>,
         /// Whether the container has a terminal.
         pub tty: bool,
         /// The limits of the processes.

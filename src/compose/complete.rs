@@ -1,0 +1,137 @@
+//! Adds what follows from a decoded project: names, the default network, implied dependencies,
+//! the active profiles, and the contents of `env_file` and `label_file`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use crate::context::Context;
+use crate::syntax::env_file;
+use crate::{Dependency, Error, Mapping, Project, Service, Variables};
+
+/// Adds the default network, the resources' names and what each service's keys imply.
+pub(crate) fn add_implied(project: &mut Project) {
+    for service in project.services.values_mut() {
+        // An empty `network_mode` also keeps a service out of the default network.
+        let has_mode = service.places.has("network_mode");
+        if service.networks.is_empty() && !has_mode && service.provider.is_none() {
+            service.networks.insert("default".to_owned(), None);
+        }
+        if let Some(build) = &mut service.build
+            && !service.places.has("build.dockerfile")
+            && !service.places.has("build.dockerfile_inline")
+        {
+            "Dockerfile".clone_into(&mut build.dockerfile);
+        }
+        if let Some(deploy) = &mut service.deploy {
+            deploy.replicas = deploy.replicas.or(service.scale);
+        }
+        for hook in service.pre_start.iter_mut().filter(|hook| hook.image.is_empty()) {
+            hook.image.clone_from(&service.image);
+        }
+        add_dependencies(service);
+    }
+    project.networks.entry("default".to_owned()).or_default();
+    let networks = project.networks.iter_mut().map(|(key, n)| (key, &mut n.name, n.external));
+    let volumes = project.volumes.iter_mut().map(|(key, v)| (key, &mut v.name, v.external));
+    let secrets = project.secrets.iter_mut().map(|(key, s)| (key, &mut s.name, s.external));
+    let configs = project.configs.iter_mut().map(|(key, c)| (key, &mut c.name, c.external));
+    for (key, name, external) in networks.chain(volumes).chain(secrets).chain(configs) {
+        if name.is_empty() {
+            *name = if external { key.clone() } else { format!("{}_{key}", project.name) };
+        }
+    }
+}
+
+fn add_dependencies(service: &mut Service) {
+    let before_colon = |text: &String| text.split(':').next().unwrap_or_default().to_owned();
+    let links = service.links.iter().map(|link| ("links", before_colon(link)));
+    let namespaces = [
+        ("network_mode", &service.network_mode),
+        ("ipc", &service.ipc),
+        ("pid", &service.pid),
+        ("uts", &service.uts),
+    ];
+    let shared = namespaces
+        .into_iter()
+        .filter_map(|(key, mode)| Some((key, mode.strip_prefix("service:")?.to_owned())));
+    let lenders = service.volumes_from.iter().filter(|from| !from.starts_with("container:"));
+    let lenders = lenders.map(|from| ("volumes_from", before_colon(from)));
+    for (key, name) in links.chain(shared).chain(lenders) {
+        if !service.depends_on.contains_key(&name) {
+            service.places.0.insert(format!("depends_on.{name}"), service.places.get(key));
+            let restart = key != "volumes_from";
+            let dependency = Dependency { restart, required: true, ..Dependency::default() };
+            service.depends_on.insert(name, dependency);
+        }
+    }
+}
+
+/// Disables the services of inactive profiles.
+///
+/// A named service activates its profiles for itself and for what it depends on.
+pub(crate) fn select_profiles(project: &mut Project, named: &[String]) {
+    let is_active = |service: &Service, active: &BTreeSet<&String>| {
+        service.profiles.is_empty() || service.profiles.iter().any(|p| active.contains(p))
+    };
+    if project.profiles.iter().any(|profile| profile == "*") {
+        return;
+    }
+    let given: BTreeSet<_> = project.profiles.iter().collect();
+    let mut pending: Vec<_> = named.iter().filter_map(|name| project.services.get(name)).collect();
+    let mut widened = given.clone();
+    widened.extend(pending.iter().filter(|s| !is_active(s, &given)).flat_map(|s| &s.profiles));
+    let mut active = BTreeSet::new();
+    while let Some(service) = pending.pop() {
+        if is_active(service, &widened) && active.insert(service.name.clone()) {
+            pending.extend(service.depends_on.keys().filter_map(|name| project.services.get(name)));
+        }
+    }
+    let inactive = |name: &String, s: &mut Service| !active.contains(name) && !is_active(s, &given);
+    let profiles = widened.into_iter().cloned().collect();
+    project.disabled_services = project.services.extract_if(.., inactive).collect();
+    project.profiles = profiles;
+}
+
+/// Gives the variables without values those of the project, and reads the service's files.
+pub(crate) fn read_variables(
+    service: &mut Service,
+    outer: &Mapping,
+    context: &mut Context<'_>,
+) -> Result<(), Error> {
+    let mut inherit = |variables: &mut Variables| {
+        variables.iter_mut().filter(|(_, value)| value.is_none()).try_for_each(|(name, value)| {
+            *value = outer.get(name).cloned();
+            context.spend(0, value.as_ref().map_or(0, String::len), &service.places.get(""))
+        })
+    };
+    inherit(&mut service.environment)?;
+    if let Some(build) = &mut service.build {
+        inherit(&mut build.args)?;
+        build.args.retain(|_, value| value.is_some());
+    }
+    let own = service.environment.iter();
+    let own: Mapping =
+        own.filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+    let mut variables = Mapping::new();
+    for (at, file) in service.env_file.iter().enumerate() {
+        let path = Path::new(&file.path);
+        if file.required || context.files.has(path) {
+            let source = context.read(path, Some(&service.place(&format!("env_file.{at}"))))?;
+            let parse = if file.format == "raw" { env_file::parse_raw } else { env_file::parse };
+            parse(&source, &[outer, &own], &mut variables, context)?;
+        }
+    }
+    for (name, value) in variables {
+        service.environment.entry(name).or_insert(Some(value));
+    }
+    let mut labels = Mapping::new();
+    for path in &service.label_file {
+        let source = context.read(Path::new(path), Some(&service.place("label_file")))?;
+        let mut added = Mapping::new();
+        env_file::parse(&source, &[&labels], &mut added, context)?;
+        labels.extend(added);
+    }
+    labels.append(&mut service.labels);
+    service.labels = labels;
+    Ok(())
+}

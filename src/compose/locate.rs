@@ -1,0 +1,171 @@
+//! Finds a project's files, variables and name.
+
+use std::path::{Path, PathBuf};
+
+use crate::assemble::join;
+use crate::context::Context;
+use crate::syntax::env_file;
+use crate::syntax::interpolate::interpolate;
+use crate::syntax::yaml::{self, Document};
+use crate::{Error, Mapping, Options, Place};
+
+const FILE_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+const STDIN: &str = "-";
+pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+/// A project before its Compose files are read.
+pub(crate) struct Location {
+    pub(crate) folder: PathBuf,
+    /// The Compose files. The list is empty if the search found none.
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) variables: Mapping,
+}
+
+impl Location {
+    /// Reads `.env` twice, because the first may name Compose files in a folder with another.
+    pub(crate) fn find(options: &Options, context: &mut Context<'_>) -> Result<Self, Error> {
+        let here = &options.current_dir;
+        let mut variables = options.environment.clone();
+        variables.entry("PWD".to_owned()).or_insert_with(|| here.to_string_lossy().into_owned());
+        let files = options.files.iter().map(|file| absolute(here, file)).collect();
+        let mut location = Self { folder: PathBuf::new(), files, variables };
+        location.settle(options, context)?;
+        if location.files.is_empty() {
+            location.files = match location.variable("COMPOSE_FILE") {
+                Some(list) => {
+                    let separator = location.variable("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+                    list.split(separator).map(|file| absolute(here, Path::new(file))).collect()
+                }
+                None => search(&location.folder, context),
+            };
+            location.settle(options, context)?;
+        }
+        Ok(location)
+    }
+
+    /// Returns a variable that is set and not empty.
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Determines the folder from the files known so far, and adds the variables of its `.env`.
+    fn settle(&mut self, options: &Options, context: &mut Context<'_>) -> Result<(), Error> {
+        let here = &options.current_dir;
+        let first = self.files.iter().find(|file| *file != Path::new(STDIN));
+        let folder = options.project_directory.as_deref().or(first.and_then(|file| file.parent()));
+        let folder = join(here, folder.unwrap_or(here));
+        if folder == self.folder {
+            return Ok(());
+        }
+        self.folder = folder;
+        let shell = |name: &str| options.environment.get(name).map_or("", String::as_str);
+        let mut paths: Vec<_> = options.env_files.iter().map(|path| join(here, path)).collect();
+        if paths.is_empty() {
+            let named = shell("COMPOSE_ENV_FILES").split(',').filter(|path| !path.is_empty());
+            paths.extend(named.map(|path| join(here, path)));
+        }
+        if paths.is_empty() && !is_true(shell("COMPOSE_DISABLE_ENV_FILE")) {
+            paths.extend(Some(self.folder.join(".env")).filter(|path| context.files.has(path)));
+        }
+        let mut variables = Mapping::new();
+        for path in paths {
+            let source = context.read(&path, None)?;
+            env_file::parse(&source, &[&self.variables], &mut variables, context)?;
+        }
+        variables.append(&mut self.variables);
+        self.variables = variables;
+        Ok(())
+    }
+
+    pub(crate) fn read(
+        &self,
+        options: &Options,
+        context: &mut Context<'_>,
+    ) -> Result<Vec<(PathBuf, Vec<Document>)>, Error> {
+        if self.files.is_empty() {
+            return Err(Error::NoFile { folder: self.folder.clone() });
+        }
+        let read = |path: &PathBuf| {
+            let source = if path == Path::new(STDIN) {
+                let place = Place { file: "standard input".into(), line: 0 };
+                let Some(text) = options.stdin.clone() else {
+                    return Err(place.error("it is read only with `-f -`; use that"));
+                };
+                context.decode(text.into_bytes(), place)?
+            } else {
+                context.read(path, None)?
+            };
+            Ok((path.clone(), yaml::parse(&source, context)?))
+        };
+        self.files.iter().map(read).collect()
+    }
+
+    /// Returns the name that the last `name` gives, or else the folder.
+    pub(crate) fn name_from_files(
+        &self,
+        files: &[(PathBuf, Vec<Document>)],
+        context: &mut Context<'_>,
+    ) -> Result<String, Error> {
+        let documents = files.iter().flat_map(|(_, documents)| documents);
+        let mut names = documents.filter_map(|document| document.root.get("name"));
+        let name = match names.rfind(|node| node.text().is_some_and(|text| !text.is_empty())) {
+            Some(node) => {
+                let text = node.text().unwrap_or_default();
+                interpolate(text, &[&self.variables], &node.place, context)?
+            }
+            None => self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+        };
+        Some(normalize(&name)).filter(|name| !name.is_empty()).ok_or(Error::BadProjectName { name })
+    }
+}
+
+/// Returns the name that `-p` or a variable gives. Such a name is never corrected.
+pub(crate) fn given_name(options: &Options, variables: &Mapping) -> Result<Option<String>, Error> {
+    let names = options.project_name.iter().chain(variables.get(NAME_VARIABLE));
+    match names.into_iter().find(|name| !name.is_empty()) {
+        Some(name) if normalize(name) != *name => Err(Error::BadProjectName { name: name.clone() }),
+        name => Ok(name.cloned()),
+    }
+}
+
+fn normalize(name: &str) -> String {
+    let mut name = name.to_lowercase();
+    name.retain(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
+    name.trim_start_matches(['_', '-']).to_owned()
+}
+
+pub(crate) fn is_true(value: &str) -> bool {
+    ["1", "t", "true"].iter().any(|word| value.eq_ignore_ascii_case(word))
+}
+
+fn absolute(folder: &Path, file: &Path) -> PathBuf {
+    if file == Path::new(STDIN) { file.to_owned() } else { join(folder, file) }
+}
+
+/// Returns the Compose file and its override from the nearest folder that has one.
+fn search(start: &Path, context: &mut Context<'_>) -> Vec<PathBuf> {
+    for folder in start.ancestors() {
+        if let Some(file) = first_of(FILE_NAMES, folder, context) {
+            return [file].into_iter().chain(first_of(OVERRIDE_NAMES, folder, context)).collect();
+        }
+    }
+    Vec::new()
+}
+
+fn first_of(names: [&str; 4], folder: &Path, context: &mut Context<'_>) -> Option<PathBuf> {
+    let files = context.files;
+    let mut found = names.into_iter().filter(|name| files.has(&folder.join(name)));
+    let first = found.next()?;
+    for other in found {
+        let place = context.place_of(&folder.join(other));
+        context.warn(&place, format!("{other} isn't read, because {first} is beside it"));
+    }
+    Some(folder.join(first))
+}
