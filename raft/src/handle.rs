@@ -23,7 +23,7 @@ use crate::error::{BarrierError, CallError, Fault, MembershipError, ProposeError
 use crate::limits;
 use crate::machine::{Machine, StateMachine};
 use crate::options::{NodeId, Options, Peer};
-use crate::peer::{Listener, Peers};
+use crate::peer::{Halves, Listener, Peers};
 use crate::propose::Proposal;
 use crate::read_index::is_reached;
 use crate::snapshot::SnapshotStore;
@@ -56,7 +56,20 @@ pub trait Inbound: Send + Sync + 'static {
     fn admit(&self, _credentials: &[u8], _as_node: bool) -> Result<Option<Admitted>, String> {
         Ok(None)
     }
+
+    /// Decides about a connection of [`crate::Caller::open_stream`], instead of [`Inbound::admit`]. The
+    /// node then neither counts nor closes it.
+    ///
+    /// # Errors
+    ///
+    /// The reason for a refusal, which the peer receives.
+    fn admit_stream(&self, _credentials: &[u8]) -> Result<TakeStream, String> {
+        Err("this node accepts no streams".to_owned())
+    }
 }
+
+/// Receives a connection that [`Inbound::admit_stream`] has accepted.
+pub type TakeStream = Box<dyn FnOnce(Halves) + Send>;
 
 /// The terms of a connection that [`Inbound::admit`] has accepted.
 pub struct Admitted {

@@ -96,7 +96,7 @@ mod types;
 mod wal;
 
 pub use error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
-pub use handle::{Admitted, Inbound, Raft};
+pub use handle::{Admitted, Inbound, Raft, TakeStream};
 pub use machine::{CheckpointJob, Entry, StateMachine, position_index};
 pub use options::{NodeId, Options, Peer, Sync};
 pub use peer::{Caller, CallerOptions, Encryption, Halves, Listener, ReadHalf, WriteHalf};

@@ -25,7 +25,7 @@ use super::load::offload;
 use super::load::quota::{Quota, Reserved};
 use super::params::{self, Params, ReadDefaults, ReadPlan};
 use super::response::{self, Encoded};
-use super::server::Peer;
+use super::server::{Peer, Takeover};
 use crate::client::Client;
 use crate::limits;
 use crate::model::{Command, Index, Query, Read, ReadOptions, Reply, Unavailable, Written};
@@ -305,6 +305,8 @@ pub(super) struct Output {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// A body without a known end, such as log lines. It is sent instead of `body`.
     pub stream: Option<Body>,
+    /// What gets the connection after an answer with the status 101.
+    pub takeover: Option<Takeover>,
 }
 
 impl Output {
@@ -318,6 +320,7 @@ impl Output {
             memory: None,
             headers: Vec::new(),
             stream: None,
+            takeover: None,
         }
     }
 

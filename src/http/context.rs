@@ -127,6 +127,8 @@ pub struct Backends {
     pub monitor: LogMonitor,
     /// One permit for each client that may stream metrics.
     pub streams: Arc<Semaphore>,
+    /// Connects administrators to the Docker Engines of all hosts.
+    pub engines: scheduler::tunnel::Relay,
 }
 
 /// A request to leave the cluster. This node sends the answer when it has left.

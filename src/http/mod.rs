@@ -19,9 +19,11 @@ mod context;
 mod coordinate;
 mod definitions;
 mod dispatch;
+mod engines;
 mod error;
 mod event;
 mod filter;
+mod fleet_routes;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod go_base64;

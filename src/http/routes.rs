@@ -15,10 +15,11 @@ use axum::http::Method;
 
 use super::call::{Call, Outcome, Output};
 use super::caller::Right;
+use super::fleet_routes::FLEET_ROUTES;
 use super::{
     agent_health, agent_host, agent_members, agent_registrations, agent_self, autopilot, catalog,
-    coordinate, event, health, keyring, kv, metrics, monitor, network, nodes, operator, prepared,
-    session, snapshot, status, txn, unsupported,
+    coordinate, event, health, keyring, kv, metrics, monitor, network, operator, prepared, session,
+    snapshot, status, txn, unsupported,
 };
 use crate::gossip::KeyringOperation;
 
@@ -37,12 +38,12 @@ pub(super) enum Handler {
 pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 /// One row of the table. A path that ends with a slash also matches everything below it.
-struct Route {
-    method: Method,
-    path: &'static str,
-    run: Handler,
-    right: Right,
-    text: &'static str,
+pub(super) struct Route {
+    pub(super) method: Method,
+    pub(super) path: &'static str,
+    pub(super) run: Handler,
+    pub(super) right: Right,
+    pub(super) text: &'static str,
 }
 
 /// A route as the documentation shows it.
@@ -59,11 +60,6 @@ pub struct RouteText {
 /// A route that every caller may use. It must never lead to a deployment or a secret.
 const fn open(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
     Route { method, path, run, right: Right::Open, text }
-}
-
-/// A route for the admin socket of a server.
-const fn fleet(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
-    Route { method, path, run, right: Right::Fleet, text }
 }
 
 use Handler::{Async, Immediate, Infallible};
@@ -621,55 +617,16 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(status::state(call))),
         "a hash of this server's state",
     ),
-    fleet(GET, "/v1/internal/nodes", Async(|call| Box::pin(nodes::list(call))), "all hosts"),
-    fleet(
-        PUT,
-        "/v1/internal/node-approve/",
-        Async(|call| Box::pin(nodes::approve(call))),
-        "gives a host its identity",
-    ),
-    fleet(
-        PUT,
-        "/v1/internal/node-promote/",
-        Async(|call| Box::pin(nodes::promote(call))),
-        "makes a host a server",
-    ),
-    fleet(
-        PUT,
-        "/v1/internal/node-demote/",
-        Async(|call| Box::pin(nodes::demote(call))),
-        "makes a server an agent",
-    ),
-    fleet(
-        DELETE,
-        "/v1/internal/node/",
-        Async(|call| Box::pin(nodes::remove(call))),
-        "removes a host",
-    ),
-    fleet(
-        PUT,
-        "/v1/internal/secure",
-        Async(|call| Box::pin(nodes::secure(call))),
-        "makes the cluster secure",
-    ),
-    fleet(
-        GET,
-        "/v1/internal/join-line",
-        Async(|call| Box::pin(nodes::join_line(call, false))),
-        "the parts of the join line",
-    ),
-    fleet(
-        PUT,
-        "/v1/internal/join-line",
-        Async(|call| Box::pin(nodes::join_line(call, true))),
-        "replaces the join secret",
-    ),
     open(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
 ];
 
+fn all() -> impl Iterator<Item = &'static Route> {
+    ROUTES.iter().chain(FLEET_ROUTES)
+}
+
 /// Every route in the order of the table, for the documentation.
 pub fn routes() -> impl Iterator<Item = RouteText> {
-    ROUTES.iter().map(|route| RouteText {
+    all().map(|route| RouteText {
         method: route.method.as_str(),
         path: route.path,
         text: route.text,
@@ -694,7 +651,7 @@ const PATH_BYTES_MAX: usize = 64;
 /// Finds the longest path of the table that matches a path.
 pub(super) fn find(path: &str) -> Found {
     static PATHS: LazyLock<HashSet<&'static str>> =
-        LazyLock::new(|| ROUTES.iter().map(|route| route.path).collect());
+        LazyLock::new(|| all().map(|route| route.path).collect());
     if let Some(exact) = PATHS.get(path) {
         return Found::Path(exact);
     }
@@ -709,14 +666,14 @@ pub(super) fn find(path: &str) -> Found {
 
 /// The handler for a path of the table and a method, and the right that it needs.
 pub(super) fn handler(path: &'static str, method: &Method) -> Option<(Handler, Right)> {
-    let found = ROUTES.iter().find(|route| route.path == path && route.method == method);
+    let found = all().find(|route| route.path == path && route.method == method);
     found.map(|route| (route.run, route.right))
 }
 
 /// The value of the header `Allow` for a path of the table.
 pub(super) fn allowed(path: &'static str) -> String {
     let mut allowed = "OPTIONS".to_owned();
-    let others = ROUTES.iter().filter(|route| route.path == path && route.method != OPTIONS);
+    let others = all().filter(|route| route.path == path && route.method != OPTIONS);
     for route in others {
         allowed.push(',');
         allowed.push_str(route.method.as_str());
@@ -730,7 +687,7 @@ mod tests {
 
     #[test]
     fn no_path_is_too_long_to_be_found() {
-        for route in ROUTES {
+        for route in all() {
             assert!(route.path.len() <= PATH_BYTES_MAX, "{}", route.path);
             let name = if route.path.ends_with('/') { "name" } else { "" };
             assert!(matches!(find(&format!("{}{name}", route.path)), Found::Path(_)));
@@ -766,10 +723,10 @@ mod tests {
 
     #[test]
     fn every_route_is_found_and_has_a_text() {
-        for route in ROUTES {
+        for route in all() {
             assert_eq!(find(route.path), Found::Path(route.path));
             assert!(!route.text.is_empty());
         }
-        assert_eq!(routes().count(), ROUTES.len());
+        assert_eq!(routes().count(), ROUTES.len() + FLEET_ROUTES.len());
     }
 }

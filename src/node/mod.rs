@@ -43,6 +43,7 @@ mod serve;
 mod signals;
 mod start;
 mod systemd;
+mod tunnels;
 mod unix_socket;
 
 pub use admin_socket::find_admin_socket;

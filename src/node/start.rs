@@ -17,6 +17,7 @@ use super::identity::NETWORKS_TAG;
 use super::local::LocalNode;
 use super::own_api::OwnAddresses;
 use super::role::Role;
+use super::tunnels::Tunnels;
 use super::{
     NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, systemd,
 };
@@ -154,6 +155,7 @@ impl Node {
             .with_outdated(outdated(core.gossip.clone()));
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
+        let tunnels = Tunnels::start(local, &core);
         let backends = Backends {
             client: client.clone(),
             networks: networks.clone(),
@@ -167,6 +169,7 @@ impl Node {
             tasks: api_tasks.clone(),
             monitor,
             streams: Arc::new(Semaphore::new(METRIC_STREAMS_MAX)),
+            engines: tunnels.relay(),
         };
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);

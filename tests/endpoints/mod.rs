@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 7] = [
+pub(crate) const FLEET_ROUTES: [&str; 8] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -34,6 +34,7 @@ pub(crate) const FLEET_ROUTES: [&str; 7] = [
     "/v1/internal/node-demote/",
     "/v1/internal/secure",
     "/v1/internal/join-line",
+    "/v1/internal/compose/engines",
 ];
 /// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists
 /// only the important endpoints of each group.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use support::tasks::Tasks;
-use support::transport::Encryption;
+use support::transport::{Encryption, Halves};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -91,6 +91,19 @@ impl Caller {
     ) -> Result<Bytes, CallError> {
         let (queued, answer, _cancel) = Request::cancellable(Kind::Call, request);
         control::ask(&self.server(to, address), (queued, answer), address, limit).await
+    }
+
+    /// Opens a connection for bytes of the application to any node at `address`. The node passes it to
+    /// [`crate::Inbound::admit_stream`].
+    ///
+    /// # Errors
+    ///
+    /// The node can't be reached, or says why it refuses.
+    pub async fn open_stream(&self, address: &str) -> std::io::Result<Halves> {
+        let CallerOptions { node, cluster, wire, .. } = self.inner.options.clone();
+        let hello =
+            Hello { protocol: PROTOCOL, cluster, from: node, to: 0, purpose: Purpose::Stream };
+        Ok(Connection::connect(wire.as_deref(), address, &hello).await?.into_halves())
     }
 
     /// When the node `from` last sent anything; `None` if there was no connection to that node yet.

@@ -8,7 +8,7 @@ use std::io;
 
 use bytes::BytesMut;
 use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::frame::{self, Frame, Kind, Reader, malformed};
@@ -84,6 +84,13 @@ impl Connection {
 
     pub(super) fn new(Halves { reader, writer }: Halves) -> Connection {
         Connection { reader: Reader::new(reader), writer, out: BytesMut::new(), next_seq: 1 }
+    }
+
+    /// Gives up the frames. The reader begins with the bytes that follow the last frame.
+    pub(super) fn into_halves(self) -> Halves {
+        let (read, rest) = self.reader.into_parts();
+        let reader = ReadHalf::Wrapped(Box::new(io::Cursor::new(read).chain(rest)));
+        Halves { reader, writer: self.writer }
     }
 
     /// Sends everything in `out`.

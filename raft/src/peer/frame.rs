@@ -131,6 +131,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Reader { io, buffer: BytesMut::new(), room: READ_BYTES_FIRST }
     }
 
+    /// The bytes that were read ahead, and the source of all further ones.
+    pub(super) fn into_parts(self) -> (BytesMut, R) {
+        (self.buffer, self.io)
+    }
+
     /// The next frame. The error kind is `UnexpectedEof` if the peer has closed the connection.
     pub(super) async fn next(&mut self) -> io::Result<Frame> {
         loop {

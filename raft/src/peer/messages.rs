@@ -37,6 +37,8 @@ pub(super) enum Purpose {
     Snapshot,
     /// Requests of the application from a process that is not a node.
     Agent,
+    /// Bytes of the application, without frames.
+    Stream,
 }
 
 /// The first frame of a connection.

@@ -10,7 +10,8 @@
 //! | snapshot | one snapshot; closed after it | `snapshot` |
 //!
 //! A process that is not a node has a connection of a fourth kind, only for requests of the
-//! application (`caller` opens the connection, `agents` serves it). The first frame of a connection
+//! application (`caller` opens the connection, `agents` serves it). A connection of the fifth kind
+//! is handed to the application after its first frames. The first frame of a connection
 //! names the cluster, both sides and the kind. `client` sends openraft's requests to other nodes,
 //! `server` receives the requests of other nodes.
 //!

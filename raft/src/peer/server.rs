@@ -82,9 +82,13 @@ impl Server {
     /// Accepts one connection and serves it until it ends.
     async fn connection(self, incoming: Incoming, permit: OwnedSemaphorePermit) -> io::Result<()> {
         let wire = self.wire.as_deref();
-        let (mut agent_permit, mut admitted) = (None, None);
+        let (mut agent_permit, mut admitted, mut take_stream) = (None, None, None);
         let check = |hello: &Hello, credentials: &[u8]| {
             self.check(hello)?;
+            if hello.purpose == Purpose::Stream {
+                take_stream = Some(self.inbound.admit_stream(credentials)?);
+                return Ok(());
+            }
             admitted = self.inbound.admit(credentials, hello.purpose != Purpose::Agent)?;
             if hello.purpose == Purpose::Agent {
                 agent_permit = Some(self.agents.admit()?);
@@ -92,6 +96,10 @@ impl Server {
             Ok(())
         };
         let (connection, hello) = Connection::accept(wire, incoming, check).await?;
+        if let Some(take_stream) = take_stream {
+            take_stream(connection.into_halves());
+            return Ok(());
+        }
         let _agent_permit = agent_permit;
         let Some(Admitted { inbound, revoked }) = admitted else {
             return self.serve(connection, hello, permit).await;
@@ -119,6 +127,7 @@ impl Server {
             Purpose::Replication => self.replication(connection).await,
             Purpose::Control => self.control(connection, hello.from).await,
             Purpose::Snapshot => self.snapshot(connection).await,
+            Purpose::Stream => Err(malformed("a stream that nobody has admitted".to_owned())),
         }
     }
 
@@ -127,7 +136,8 @@ impl Server {
         if hello.cluster != *self.cluster {
             return Err(format!("this is cluster {:?}, not {:?}", self.cluster, hello.cluster));
         }
-        if hello.to != self.node && (hello.purpose, hello.to) != (Purpose::Agent, 0) {
+        let is_for_any = hello.to == 0 && matches!(hello.purpose, Purpose::Agent | Purpose::Stream);
+        if hello.to != self.node && !is_for_any {
             return Err(format!("this is node {}, not {}", self.node, hello.to));
         }
         if hello.from == 0 || hello.from == self.node {

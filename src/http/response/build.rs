@@ -86,7 +86,7 @@ pub(in crate::http) fn response(outcome: Outcome, extras: &Extras) -> Response<B
         Ok(output) => (output, Advice::None),
         Err(failure) => failure_output(failure),
     };
-    let Output { status, kind, body, shared, memory, headers, stream } = output;
+    let Output { status, kind, body, shared, memory, headers, stream, takeover } = output;
     let packed = extras.gzip && body.len() >= GZIP_BYTES_MIN && is_compressible(kind);
     let body = match shared {
         _ if !packed => body,
@@ -99,6 +99,9 @@ pub(in crate::http) fn response(outcome: Outcome, extras: &Extras) -> Response<B
     };
     let mut response = Response::new(stream.unwrap_or_else(|| Body::from(body)));
     *response.status_mut() = status;
+    if let Some(takeover) = takeover {
+        response.extensions_mut().insert(takeover);
+    }
     if status == StatusCode::PAYLOAD_TOO_LARGE {
         // Go uses an older name for this status than hyper.
         response.extensions_mut().insert(ReasonPhrase::from_static(b"Request Entity Too Large"));

@@ -9,16 +9,19 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, Request, Response};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use scheduler::tunnel::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::activity::Activity;
@@ -38,6 +41,27 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 #[error("the client hung up")]
 struct HungUp;
 
+/// An extension of a response with the status 101: what serves the connection afterwards, without time
+/// limits. Its future is dropped at the shutdown signal.
+#[derive(Clone)]
+pub(in crate::http) struct Takeover(Arc<Serve>);
+
+type Serve = dyn Fn(Box<dyn Socket>) -> BoxFuture<'static, ()> + Send + Sync;
+
+impl Takeover {
+    pub(in crate::http) fn new(
+        serve: impl Fn(Box<dyn Socket>) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(serve))
+    }
+}
+
+impl std::fmt::Debug for Takeover {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("Takeover")
+    }
+}
+
 /// Answers one request after the other until the client closes the connection or exceeds a limit.
 /// After the shutdown signal, the current request is the last one.
 pub(super) async fn serve<S, A, F>(stream: S, activity: Activity, answer: A, mut shutdown: Shutdown)
@@ -49,6 +73,7 @@ where
     let signal = shutdown.clone();
     let stream = SharedStream::new(stream);
     let client = TokioIo::new(ClientStream::new(stream.clone(), activity.clone()));
+    let takeover = &OnceLock::<Takeover>::new();
     let service = service_fn(|request: Request<Incoming>| {
         let answering = activity.begin_answer();
         let (request, body) = take_body(request);
@@ -58,6 +83,9 @@ where
         let shutdown = signal.clone();
         async move {
             let mut response = unless_hung_up(response, watched.as_ref()).await?;
+            if let Some(next) = response.extensions_mut().remove() {
+                takeover.get_or_init(|| next);
+            }
             if let Some(client) = watched
                 && response.body().size_hint().exact().is_none()
             {
@@ -90,6 +118,14 @@ where
         tracing::trace!(%error, "connection ended");
         if error.is_parse_too_large() {
             drop(tokio::time::timeout(REFUSAL_TIMEOUT, stream.discard()).await);
+        }
+    } else if let Some(Takeover(serve)) = takeover.get() {
+        // The client sends nothing before it has the answer, so hyper has read nothing ahead.
+        drop(connection);
+        let Some(stream) = stream.into_inner() else { return };
+        tokio::select! {
+            () = serve(Box::new(stream)) => {}
+            () = shutdown.wait() => {}
         }
     }
 }

@@ -21,4 +21,5 @@ mod stream;
 mod tests;
 
 pub(super) use accept::Peer;
+pub(super) use connection::Takeover;
 pub(super) use listener::{Limits, run};

@@ -108,6 +108,12 @@ impl<S: AsyncRead + Unpin> SharedStream<S> {
         .await;
     }
 
+    /// The socket. `None` if a clone still exists, or if the client has sent something ahead.
+    pub(super) fn into_inner(self) -> Option<S> {
+        let Shared { stream, early } = Arc::into_inner(self.0)?.into_inner();
+        early.is_empty().then_some(stream)
+    }
+
     /// Makes the next read return these bytes first.
     fn put_back(&self, bytes: &[u8]) {
         self.0.lock().early.splice(..0, bytes.iter().copied());

@@ -8,11 +8,13 @@ use std::time::Duration;
 use base::lifecycle::Tasks;
 use bytes::Bytes;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use h2::server::SendResponse;
 use h2::{Ping, PingPong, RecvStream};
 use hyper::{Request, Response, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::stream::{CHUNK_BYTES, Socket, Stream, lost};
@@ -24,7 +26,7 @@ pub const PROTOCOL: &str = "portolan-engines";
 const HOST: &str = "portolan-host";
 const REASON: &str = "portolan-reason";
 
-/// Maximum number of streams on a connection. One more is refused with a reason.
+/// Maximum number of streams on a connection.
 const STREAMS_MAX: u32 = 1000;
 
 /// How much of a stream may be on its way, in bytes. This bounds the memory of a stream whose reader stalls.
@@ -131,54 +133,65 @@ fn decode(headers: &hyper::HeaderMap, name: &str) -> String {
     percent_decode(bytes).decode_utf8_lossy().replace(char::is_control, " ")
 }
 
-/// Connects each stream that the other end opens to what `open` returns for the name of its host. Returns
-/// when the connection has ended.
-pub async fn serve<S: Socket, F: Future<Output = io::Result<S>>>(
-    socket: impl Socket,
-    pings: Pings,
-    open: impl Fn(String) -> F,
-) {
-    let handshake = h2::server::Builder::new()
-        .initial_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(CHUNK_BYTES)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .max_concurrent_streams(2 * STREAMS_MAX)
-        .handshake(socket);
-    let Ok(Ok(mut connection)) = timeout(PING_TIMEOUT, handshake).await else { return };
-    let mut silence =
-        std::pin::pin!(silence(connection.ping_pong().filter(|_| pings == Pings::On)));
-    let mut streams = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            accepted = connection.accept() => {
-                let Some(Ok((request, mut respond))) = accepted else { return };
-                if streams.len() < STREAMS_MAX as usize {
-                    let engine = open(decode(request.headers(), HOST));
-                    streams.push(answer(request.into_body(), respond, engine));
-                } else {
-                    refuse(&mut respond, "too many streams to Docker Engines are open");
-                }
-            }
-            Some(()) = streams.next() => {}
-            () = &mut silence => return,
-        }
-    }
+type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> + Send + Sync;
+
+/// The end of connections that accepts streams, and connects them to Engines. Cheap to clone.
+#[derive(Clone)]
+pub struct Relay {
+    open: Arc<Open>,
+    /// One permit for each stream of all connections.
+    permits: Arc<Semaphore>,
 }
 
-async fn answer<S: Socket>(
-    receive: RecvStream,
-    mut respond: SendResponse<Bytes>,
-    engine: impl Future<Output = io::Result<S>>,
-) {
-    match engine.await {
-        Ok(engine) => {
-            if let Ok(send) = respond.send_response(Response::new(()), false) {
-                // After an error the stream is dropped, which resets it for the other end.
-                drop(Stream::new(send, receive).relay(engine).await);
+impl Relay {
+    /// `open` gets the name of a stream's host. More than `streams_max` streams, or than a thousand, are
+    /// refused with a reason.
+    pub fn new(
+        streams_max: usize,
+        open: impl Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> + Send + Sync + 'static,
+    ) -> Self {
+        let permits = Arc::new(Semaphore::new(streams_max.min(STREAMS_MAX as usize)));
+        Self { open: Arc::new(open), permits }
+    }
+
+    /// Serves a connection until it ends.
+    pub async fn serve(self, socket: impl Socket, pings: Pings) {
+        let handshake = h2::server::Builder::new()
+            .initial_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(CHUNK_BYTES)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            // At this limit, the other end would wait instead of getting a reason.
+            .max_concurrent_streams(2 * STREAMS_MAX)
+            .handshake(socket);
+        let Ok(Ok(mut connection)) = timeout(PING_TIMEOUT, handshake).await else { return };
+        let pings = connection.ping_pong().filter(|_| pings == Pings::On);
+        let (mut silence, mut streams) = (std::pin::pin!(silence(pings)), FuturesUnordered::new());
+        loop {
+            tokio::select! {
+                accepted = connection.accept() => {
+                    let Some(Ok((request, respond))) = accepted else { return };
+                    streams.push(self.answer(request, respond));
+                }
+                Some(()) = streams.next() => {}
+                () = &mut silence => return,
             }
         }
-        Err(error) => refuse(&mut respond, &error.to_string()),
+    }
+
+    async fn answer(&self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+        let Ok(_permit) = self.permits.try_acquire() else {
+            return refuse(&mut respond, "too many streams to Docker Engines are open");
+        };
+        match (self.open)(decode(request.headers(), HOST)).await {
+            Ok(engine) => {
+                if let Ok(send) = respond.send_response(Response::new(()), false) {
+                    // After an error the stream is dropped, which resets it for the other end.
+                    drop(Stream::new(send, request.into_body()).relay(engine).await);
+                }
+            }
+            Err(error) => refuse(&mut respond, &error.to_string()),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Byte streams to the Docker Engines of other hosts, many of them on one connection.
 //!
-//! One end of a connection is a [`Link`], which opens streams, and the other end runs [`serve`], which
+//! One end of a connection is a [`Link`], which opens streams, and the other end is a [`Relay`], which
 //! connects each stream to an Engine. The command line has a link to a server, and a server has one to
 //! each host that it has called. It doesn't matter which end has opened the connection.
 //!
@@ -13,5 +13,5 @@ mod link;
 mod stream;
 
 pub use engine_client::engine_client;
-pub use link::{Link, PROTOCOL, Pings, serve};
+pub use link::{Link, PROTOCOL, Pings, Relay};
 pub use stream::{Socket, Stream};

@@ -14,12 +14,12 @@ use bytes::Bytes;
 use client::{Request, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use raft::{Admitted, Inbound, NodeId};
+use raft::{Admitted, Inbound, NodeId, TakeStream};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::access::{Access, admit};
+use super::access::{Access, admit, admit_callback};
 use super::handle::{Inner, Replica};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::requests::STOPPING;
@@ -90,6 +90,11 @@ impl Inbound for RequestHandler {
         let revoked = admit(&self.access, presented.clone(), as_node)?;
         let inbound = Arc::new(Self { presented: Arc::new(presented), ..self.clone() });
         Ok(Some(Admitted { inbound, revoked }))
+    }
+
+    fn admit_stream(&self, credentials: &[u8]) -> Result<TakeStream, String> {
+        let presented = codec::decode(credentials).unwrap_or(Presented::GossipKey { number: 0 });
+        Ok(admit_callback(&self.access, &presented)?)
     }
 }
 

@@ -1,13 +1,15 @@
 //! Sends the requests of an agent without a replica to servers.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Identity, Wire};
+use access::{Identity, Stage, Wire};
 use base::codec;
 use client::{Request, Response, SendError, ServerClientOptions, Transport};
 use parking_lot::Mutex;
 use raft::{CallError, Caller, CallerOptions};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 /// A client of the servers' replicas. Cheap to clone.
@@ -73,6 +75,27 @@ impl ServerClient {
             Err(CallError::NotSent(why)) => Err(SendError::NotSent(why)),
             Err(CallError::Unknown(why)) => Err(SendError::Unknown(why)),
         }
+    }
+
+    /// Opens the connection that the server at `address` expects after [`Replica::expect_callback`]. The
+    /// other end has a server's certificate.
+    ///
+    /// [`Replica::expect_callback`]: super::Replica::expect_callback
+    ///
+    /// # Errors
+    ///
+    /// The server can't be reached or refuses, or this host has no certificate of a secure cluster.
+    pub async fn call_back(
+        &self,
+        address: &str,
+    ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+        // In any other state, the connection could use the gossip key, which every member has.
+        let is_secure = |it: &Identity| it.stage() == Stage::Secure && it.claim().is_some();
+        if !self.identity.as_ref().is_some_and(is_secure) {
+            return Err(io::Error::other("this host has no certificate of a secure cluster"));
+        }
+        let halves = self.caller().open_stream(address).await?;
+        Ok(tokio::io::join(halves.reader, halves.writer))
     }
 
     /// When this client last received anything from a server; `None` if it never did.

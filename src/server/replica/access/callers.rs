@@ -55,7 +55,7 @@ pub(in crate::replica) fn admit(
 }
 
 impl Access {
-    fn caller<'a>(&self, registry: &'a Registry, presented: &Presented) -> Caller<'a> {
+    pub(super) fn caller<'a>(&self, registry: &'a Registry, presented: &Presented) -> Caller<'a> {
         registry.caller(presented, registry.stage().unwrap_or_else(|| self.own_stage()))
     }
 }

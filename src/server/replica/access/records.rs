@@ -11,6 +11,7 @@ use base::model::{
 use client::Client;
 use tokio::sync::{Mutex, Semaphore, watch};
 
+use super::callbacks::Expected;
 use crate::replica::handle::{Inner, Replica};
 use crate::store::View;
 
@@ -27,6 +28,7 @@ pub(in crate::replica) struct Access {
     turn: Mutex<()>,
     /// One permit for each host that asks for its standing.
     pub(super) enrolments: Semaphore,
+    pub(super) expected: Expected,
     view: View,
 }
 
@@ -34,7 +36,14 @@ impl Access {
     pub(in crate::replica) fn new(view: View, identity: Option<Identity>) -> Self {
         let registry = watch::Sender::new(Registry::of(view.entries(ACCESS_PREFIX)));
         let enrolments = Semaphore::new(ENROLMENTS_MAX);
-        Self { registry, identity, turn: Mutex::default(), enrolments, view }
+        Self {
+            registry,
+            identity,
+            turn: Mutex::default(),
+            enrolments,
+            expected: Expected::default(),
+            view,
+        }
     }
 
     /// Follows a batch of commands.

@@ -1,0 +1,23 @@
+//! The route through which an administrator reaches the Docker Engines of all hosts.
+
+use axum::http::StatusCode;
+use axum::http::header::UPGRADE;
+use futures::FutureExt as _;
+use scheduler::tunnel::{PROTOCOL, Pings};
+
+use super::call::{Call, Outcome, Output};
+use super::error::Failure;
+use super::server::Takeover;
+
+/// `POST /v1/internal/compose/engines`: changes the connection to the protocol of [`scheduler::tunnel`].
+pub(super) fn connect(call: &Call) -> Outcome {
+    if call.headers.get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
+        return Err(Failure::bad(format!("This needs the header \"Upgrade: {PROTOCOL}\"")));
+    }
+    let relay = call.backends.engines.clone();
+    let mut output = Output::empty().status(StatusCode::SWITCHING_PROTOCOLS);
+    // The command line may be suspended, so it gets no pings.
+    output.takeover =
+        Some(Takeover::new(move |socket| relay.clone().serve(socket, Pings::Off).boxed()));
+    Ok(output.header("connection", "upgrade").header("upgrade", PROTOCOL))
+}

@@ -1,0 +1,69 @@
+//! The rows of the table of routes that only the admin socket of a server answers.
+
+use axum::http::Method;
+
+use super::caller::Right;
+use super::routes::Handler::{self, Async, Immediate};
+use super::routes::Route;
+use super::{engines, nodes};
+
+const GET: Method = Method::GET;
+const PUT: Method = Method::PUT;
+const POST: Method = Method::POST;
+const DELETE: Method = Method::DELETE;
+
+const fn fleet(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Fleet, text }
+}
+
+pub(super) static FLEET_ROUTES: &[Route] = &[
+    fleet(GET, "/v1/internal/nodes", Async(|call| Box::pin(nodes::list(call))), "all hosts"),
+    fleet(
+        PUT,
+        "/v1/internal/node-approve/",
+        Async(|call| Box::pin(nodes::approve(call))),
+        "gives a host its identity",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/node-promote/",
+        Async(|call| Box::pin(nodes::promote(call))),
+        "makes a host a server",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/node-demote/",
+        Async(|call| Box::pin(nodes::demote(call))),
+        "makes a server an agent",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/node/",
+        Async(|call| Box::pin(nodes::remove(call))),
+        "removes a host",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/secure",
+        Async(|call| Box::pin(nodes::secure(call))),
+        "makes the cluster secure",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/join-line",
+        Async(|call| Box::pin(nodes::join_line(call, false))),
+        "the parts of the join line",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/join-line",
+        Async(|call| Box::pin(nodes::join_line(call, true))),
+        "replaces the join secret",
+    ),
+    fleet(
+        POST,
+        "/v1/internal/compose/engines",
+        Immediate(engines::connect),
+        "streams to the Docker Engines of all hosts",
+    ),
+];
