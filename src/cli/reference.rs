@@ -18,7 +18,7 @@ pub fn reference() -> String {
         describe(command, command.get_name(), &mut parts, &mut shared);
     }
     parts.push(format!("## {SHARED_HEADING}"));
-    parts.push(table(&shared));
+    parts.push(table(&shared, false));
     format!("\n{}\n", parts.join("\n\n"))
 }
 
@@ -45,20 +45,19 @@ fn describe<'a>(
     if let Some(about) = command.get_long_about().or(command.get_about()) {
         parts.push(format!("{}.", about.to_string().trim_end_matches('.')));
     }
-    if command.has_subcommands() {
-        for sub in visible_subcommands(command) {
-            describe(sub, &format!("{path} {}", sub.get_name()), parts, shared);
-        }
-        return;
-    }
-    let usage = command.clone().render_usage().to_string();
-    parts.push(format!("```\n{}\n```", usage.trim_start_matches("Usage: ")));
+    // The flags of `compose` are spelled as Docker's.
+    let is_of_docker = path.starts_with("compose");
     let (common, own): (Vec<_>, Vec<_>) = command
         .get_arguments()
         .filter(|arg| !arg.is_hide_set() && (!arg.is_positional() || arg.get_help().is_some()))
+        .filter(|arg| !arg.is_global_set() || command.has_subcommands())
         .partition(|arg| arg.get_help_heading() == Some(SHARED_HEADING));
+    if !command.has_subcommands() {
+        let usage = command.clone().render_usage().to_string();
+        parts.push(format!("```\n{}\n```", usage.trim_start_matches("Usage: ")));
+    }
     if !own.is_empty() {
-        parts.push(table(&own));
+        parts.push(table(&own, is_of_docker));
     }
     if !common.is_empty() {
         parts.push(format!("It takes the [{SHARED_HEADING}](#http-api-options)."));
@@ -68,6 +67,9 @@ fn describe<'a>(
             shared.push(arg);
         }
     }
+    for sub in visible_subcommands(command) {
+        describe(sub, &format!("{path} {}", sub.get_name()), parts, shared);
+    }
 }
 
 fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
@@ -75,17 +77,19 @@ fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 }
 
 /// A table of flags and arguments.
-fn table(args: &[&Arg]) -> String {
-    let rows: Vec<_> = args.iter().map(|arg| row(arg)).collect();
+fn table(args: &[&Arg], is_of_docker: bool) -> String {
+    let rows: Vec<_> = args.iter().map(|arg| row(arg, is_of_docker)).collect();
     format!("| option | default | meaning |\n|---|---|---|\n{}", rows.join("\n"))
 }
 
-fn row(arg: &Arg) -> String {
+fn row(arg: &Arg, is_of_docker: bool) -> String {
     let value = arg.get_value_names().and_then(<[_]>::first).map_or("value", |name| name.as_str());
     let takes_value = arg.get_action().takes_values();
+    let short = arg.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
+    let dashes = if is_of_docker { format!("{short}--") } else { "-".to_owned() };
     let name = match arg.get_long() {
-        Some(long) if takes_value => format!("-{long}=<{value}>"),
-        Some(long) => format!("-{long}"),
+        Some(long) if takes_value => format!("{dashes}{long}=<{value}>"),
+        Some(long) => format!("{dashes}{long}"),
         None => value.to_owned(),
     };
     let default = arg.get_default_values().first().filter(|text| takes_value && !text.is_empty());

@@ -88,4 +88,23 @@ mod tests {
     fn commands_are_valid() {
         root("portolan").debug_assert();
     }
+
+    #[test]
+    fn dockers_flags_and_the_flags_of_the_api_go_together() {
+        let root = root("portolan");
+        for (line, expected) in [
+            ("-http-addr h -p a logs -f -token=b", "--http-addr h -p a logs -f --token=b"),
+            ("-f - -f logs exec -dit web ls -help", "-f - -f logs exec -dit web -- ls -help"),
+            (
+                "exec -Tu root --index 2 web -- a -- -token",
+                "exec -Tu root --index 2 web -- a -- -token",
+            ),
+            ("exec -uroot --interactive=false web -T", "exec -uroot --interactive=false web -- -T"),
+            ("logs --follow=false --timestamps=true web -n 3", "logs --timestamps web -n 3"),
+        ] {
+            let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(rewrite(&root, &words)[1..].join(" "), expected);
+            assert!(parse("portolan", &words).is_ok(), "{line}");
+        }
+    }
 }

@@ -30,6 +30,10 @@ macro_rules! commands {
 }
 
 commands! {
+    Cp(super::cp::Cp), dry_run: false;
+    Events(super::events::Events), dry_run: false;
+    Exec(super::exec::Exec), dry_run: false;
+    Logs(super::logs::Logs), dry_run: false;
     Version(super::version::Version), dry_run: false;
 }
 

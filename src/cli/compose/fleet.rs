@@ -122,7 +122,8 @@ impl Fleet {
         Ok(slot.insert(link).clone())
     }
 
-    async fn open(self, host: String) -> io::Result<Stream> {
+    /// Opens a stream to the Engine of a host.
+    pub(super) async fn open(self, host: String) -> io::Result<Stream> {
         let failed = |error| io::Error::other(format!("{:#}", plain_error(error)));
         self.link().await.map_err(failed)?.open(&host).await
     }

@@ -4,10 +4,21 @@
 //! opens the `Fleet`, the connection to a server. Through that server, commands also reach the Docker
 //! Engine of every host.
 
+mod archive;
 mod arguments;
+mod attach;
 mod commands;
+mod containers;
+mod cp;
+mod events;
+mod exec;
 mod fleet;
 mod invocation;
+mod log_printer;
+mod log_reader;
+mod logs;
+mod moment;
+mod terminal;
 mod version;
 
 pub(super) use arguments::parse;

@@ -1,0 +1,83 @@
+//! Finds the containers that a command names.
+
+use anyhow::{Result, anyhow, bail};
+use scheduler::api::{ContainerView, ProjectView};
+
+use crate::cli::columns::printable;
+
+/// Fails unless the project has all of these services.
+pub(super) fn check_services(view: &ProjectView, services: &[String]) -> Result<()> {
+    let all = &view.project.services;
+    let Some(unknown) = services.iter().find(|name| !all.contains_key(*name)) else {
+        return Ok(());
+    };
+    let known = all.iter().filter(|(_, service)| service.one_off_of.is_none());
+    let known: Vec<_> = known.map(|(name, _)| name.as_str()).collect();
+    bail!("no such service: {unknown}; the project {} has: {}", view.name, known.join(", "))
+}
+
+/// Which containers of a project a command works on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Selection {
+    /// Their services; empty for all.
+    pub(super) services: Vec<String>,
+    /// Only the copy with this number.
+    pub(super) index: Option<u32>,
+    /// Whether the containers that `run` has made from these services count too.
+    pub(super) has_one_offs: bool,
+}
+
+impl Selection {
+    pub(super) fn has_service(&self, service: &str) -> bool {
+        self.services.is_empty() || self.services.iter().any(|name| name == service)
+    }
+
+    /// The containers, by service and number.
+    pub(super) fn of<'a>(&self, view: &'a ProjectView) -> Vec<&'a ContainerView> {
+        let is_selected = |container: &&ContainerView| {
+            let own = &container.instance.service;
+            let origin = view.project.services.get(own).and_then(|it| it.one_off_of.as_ref());
+            let has_service = match origin {
+                Some(origin) => self.has_one_offs && self.has_service(origin),
+                None => self.has_service(own),
+            };
+            has_service && self.index.is_none_or(|index| index == container.instance.number)
+        };
+        view.containers.iter().filter(is_selected).collect()
+    }
+
+    /// The containers that exist. It is an error if there is none.
+    pub(super) fn existing<'a>(&self, view: &'a ProjectView) -> Result<Vec<&'a ContainerView>> {
+        check_services(view, &self.services)?;
+        let mut containers = self.of(view);
+        containers.retain(|container| !container.report.id.is_empty());
+        if containers.is_empty() {
+            let copy = self.index.map(|index| format!(" #{index}")).unwrap_or_default();
+            bail!(
+                "service \"{}\" has no container{copy}; \"portolan compose ps -a\" shows its state",
+                self.services.join(", ")
+            );
+        }
+        Ok(containers)
+    }
+}
+
+/// The error for a container whose host is down.
+pub(super) fn host_is_down(container: &ContainerView) -> anyhow::Error {
+    let host: String = printable(&container.host).collect();
+    anyhow!("{} is on the host {host}, which is down", container.name)
+}
+
+/// An error of an Engine, without the words of its client and without control characters.
+pub(super) fn engine_error(error: bollard::errors::Error) -> anyhow::Error {
+    let text = match error {
+        bollard::errors::Error::DockerResponseServerError { message, .. } => message,
+        other => anyhow::Error::from(other).root_cause().to_string(),
+    };
+    anyhow!(printable(&text).collect::<String>())
+}
+
+/// Whether an Engine answers that the container or the file does not exist.
+pub(super) fn is_missing(error: &bollard::errors::Error) -> bool {
+    matches!(error, bollard::errors::Error::DockerResponseServerError { status_code: 404, .. })
+}

@@ -1,0 +1,204 @@
+//! `compose events`: merges the events of the project's containers on all hosts.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+
+use anyhow::Result;
+use bollard::models::EventMessage;
+use bollard::query_parameters::EventsOptions;
+use chrono::{DateTime, Local, SecondsFormat, TimeDelta, Utc};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use scheduler::Engines as _;
+use scheduler::api::ProjectView;
+use tokio::time::sleep;
+
+use super::containers::{Selection, check_services, engine_error};
+use super::fleet::Fleet;
+use super::invocation::Invocation;
+use super::logs::RETRY_PAUSE;
+use super::moment;
+use crate::cli::columns::printable;
+use crate::cli::console::{Console, DONE, FAILED};
+
+/// How the labels of Docker Compose begin.
+const LABELS: &str = "com.docker.compose.";
+
+/// Shows the events of the project's containers, on all hosts that have one.
+#[derive(Debug, clap::Args)]
+pub(super) struct Events {
+    /// Print each event as an object of JSON.
+    #[arg(long)]
+    json: bool,
+    /// Also show the events since this time, such as 2026-01-02T13:23:37Z or 42m.
+    #[arg(long, value_name = "time", value_parser = moment::parse)]
+    since: Option<DateTime<Utc>>,
+    /// End at this time.
+    #[arg(long, value_name = "time", value_parser = moment::parse, allow_hyphen_values = true)]
+    until: Option<DateTime<Utc>>,
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+/// What the readers of all hosts share.
+struct Watch<'a, 'c> {
+    fleet: Fleet,
+    project: String,
+    selection: Selection,
+    flags: &'a Events,
+    console: RefCell<&'a mut Console<'c>>,
+    /// The hosts that have a reader, and whether each has a container now.
+    hosts: RefCell<BTreeMap<String, bool>>,
+}
+
+impl Events {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let watch = Watch {
+            fleet: invocation.fleet()?,
+            project: invocation.project_name()?,
+            selection: Selection { services: self.services.clone(), ..Selection::default() },
+            flags: &self,
+            console: RefCell::new(console),
+            hosts: RefCell::default(),
+        };
+        let (began, mut since) = (moment::now(), self.since);
+        let mut view = watch.fleet.project(&watch.project).await?;
+        match &view {
+            Some(view) => check_services(view, &self.services)?,
+            None => watch.warn(&format!("the project {} is not deployed yet", watch.project))?,
+        }
+        let (mut readers, mut code) = (FuturesUnordered::new(), DONE);
+        loop {
+            for host in watch.new_hosts(view.as_ref()) {
+                readers.push(watch.read_host(host, since));
+            }
+            // A host that comes later has had its first events by the time that the view shows it.
+            since = since.or(Some(began));
+            let mut next = Box::pin(watch.next_view(view.map(|view| view.index)));
+            view = loop {
+                if readers.is_empty() && self.is_over() {
+                    return Ok(code);
+                }
+                tokio::select! {
+                    next = &mut next => break next,
+                    Some(is_complete) = readers.next() => code = if is_complete? { code } else { FAILED },
+                }
+            };
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.until.is_some_and(|until| until <= moment::now())
+    }
+}
+
+impl Watch<'_, '_> {
+    fn new_hosts(&self, view: Option<&ProjectView>) -> Vec<String> {
+        let mut hosts = self.hosts.borrow_mut();
+        hosts.values_mut().for_each(|is_used| *is_used = false);
+        let containers = view.map(|view| self.selection.of(view)).unwrap_or_default();
+        let all = containers.into_iter().map(|container| container.host.clone());
+        all.filter(|host| hosts.insert(host.clone(), true).is_none()).collect()
+    }
+
+    /// `None` while there is no project. The readers report a server that is away.
+    async fn next_view(&self, index: Option<u64>) -> Option<ProjectView> {
+        if index.is_none() {
+            sleep(RETRY_PAUSE / 4).await;
+        }
+        loop {
+            match self.fleet.project_after(&self.project, index.unwrap_or_default()).await {
+                Ok(view) => return view,
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    fn warn(&self, text: &str) -> Result<()> {
+        let text: String = printable(text).collect();
+        self.console.borrow_mut().print_error(format_args!("Warning: {text}"))
+    }
+
+    /// Prints the events of a host, and connects again after a failure. Returns whether none is missing.
+    async fn read_host(&self, host: String, mut since: Option<DateTime<Utc>>) -> Result<bool> {
+        let (began, mut is_reported) = (moment::now(), false);
+        loop {
+            let before = since;
+            let error = match Box::pin(self.copy(&host, &mut since)).await? {
+                // The Engine's clock may reach the end before this machine's.
+                None if self.flags.until.is_some() => return Ok(true),
+                None => "its Engine has stopped".to_owned(),
+                Some(error) => engine_error(error).to_string(),
+            };
+            if !is_reported || since != before {
+                self.warn(&format!("can't read the events of {host}: {error}"))?;
+            }
+            if self.flags.is_over() || self.hosts.borrow().get(&host) != Some(&true) {
+                self.hosts.borrow_mut().remove(&host);
+                return Ok(false);
+            }
+            (since, is_reported) = (since.or(Some(began)), true);
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Prints events, and moves `since` behind each. Returns the Engine's error, if that was the end.
+    async fn copy(
+        &self,
+        host: &str,
+        since: &mut Option<DateTime<Utc>>,
+    ) -> Result<Option<bollard::errors::Error>> {
+        let engine = match self.fleet.connect(host).await {
+            Ok(engine) => engine,
+            Err(error) => return Ok(Some(error)),
+        };
+        let text = |time: DateTime<Utc>| time.format("%s%.9f").to_string();
+        let filters = HashMap::from([
+            ("type".to_owned(), vec!["container".to_owned()]),
+            ("label".to_owned(), vec![format!("{LABELS}project={}", self.project)]),
+        ]);
+        let (until, filters) = (self.flags.until.map(text), Some(filters));
+        let mut events =
+            engine.events(Some(EventsOptions { since: since.map(text), until, filters }));
+        while let Some(event) = events.next().await {
+            let event = match event {
+                Ok(event) => event,
+                Err(error) => return Ok(Some(error)),
+            };
+            let time = DateTime::from_timestamp_nanos(event.time_nano.unwrap_or_default());
+            *since = Some(time + TimeDelta::nanoseconds(1));
+            if let Some(line) = self.line(host, time, event) {
+                self.console.borrow_mut().print(line)?;
+            }
+        }
+        Ok(None)
+    }
+
+    /// `None` for an event of another service, or of a container of `run`.
+    fn line(&self, host: &str, time: DateTime<Utc>, event: EventMessage) -> Option<String> {
+        let (actor, action, time) = (event.actor?, event.action?, time.with_timezone(&Local));
+        let mut attributes: BTreeMap<_, _> = actor.attributes?.into_iter().collect();
+        let service = attributes.remove(&format!("{LABELS}service"))?;
+        let is_one_off = attributes.get(&format!("{LABELS}oneoff")).is_some_and(|it| it == "True");
+        if is_one_off || !self.selection.has_service(&service) {
+            return None;
+        }
+        attributes.retain(|name, _| !name.starts_with(LABELS));
+        let id = actor.id?;
+        if self.flags.json {
+            let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+            let event = serde_json::json!({
+                "action": action, "attributes": attributes, "host": host, "id": id,
+                "service": service, "time": time, "type": "container",
+            });
+            return Some(event.to_string());
+        }
+        let pairs = attributes.iter().map(|(name, value)| format!(", {name}={value}"));
+        let (time, pairs) = (time.format("%F %T%.6f"), pairs.collect::<String>());
+        Some(printable(&format!("{time} container {action} {id} (host={host}{pairs})")).collect())
+    }
+}

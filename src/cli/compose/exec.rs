@@ -1,0 +1,103 @@
+//! `compose exec`: runs a command in a container, on whatever host that is.
+
+use anyhow::{Result, anyhow};
+use base::environment::all_variables;
+use bollard::exec::StartExecOptions;
+use bollard::models::ExecConfig;
+use scheduler::api::{ContainerView, ProjectView};
+use scheduler::{Engines as _, Phase};
+
+use super::attach::Process;
+use super::containers::{Selection, engine_error, host_is_down};
+use super::invocation::Invocation;
+use super::terminal::{self, Streams, TerminalFlags};
+use crate::cli::console::{Console, DONE};
+
+/// Runs a command in a running container, and ends with its exit code.
+#[derive(Debug, clap::Args)]
+pub(super) struct Exec {
+    /// Start the command, and don't wait for it.
+    #[arg(short, long)]
+    detach: bool,
+    /// Variable of the command, as NAME=VALUE. A name alone takes the value from this shell.
+    #[arg(short, long, value_name = "variable")]
+    env: Vec<String>,
+    /// Number of the copy; by default the lowest one that runs.
+    #[arg(long, value_name = "number")]
+    index: Option<u32>,
+    /// Give the command all capabilities.
+    #[arg(long)]
+    privileged: bool,
+    /// User of the command, as NAME, UID or UID:GID.
+    #[arg(short, long, value_name = "user")]
+    user: Option<String>,
+    /// Folder in which the command runs.
+    #[arg(short, long, value_name = "path")]
+    workdir: Option<String>,
+    #[command(flatten)]
+    terminal: TerminalFlags,
+    service: String,
+    #[arg(required = true, trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+impl Exec {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let streams = self.terminal.streams(self.detach)?;
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let view = fleet.deployed(&name).await?;
+        let ContainerView { host, report, .. } = self.choose(&view)?;
+        let engine = fleet.connect(host).await.map_err(engine_error)?;
+        let exec =
+            engine.create_exec(&report.id, self.config(streams)).await.map_err(engine_error)?;
+        if self.detach {
+            let tty = streams.has_terminal;
+            let options = StartExecOptions { detach: true, tty, output_capacity: None };
+            engine.start_exec(&exec.id, Some(options)).await.map_err(engine_error)?;
+            return Ok(DONE);
+        }
+        let process = Process { fleet: &fleet, host, id: &exec.id, streams };
+        Ok(process.run_exec(&engine, console).await?.unwrap_or(DONE))
+    }
+
+    fn choose<'a>(&self, view: &'a ProjectView) -> Result<&'a ContainerView> {
+        let index = self.index.filter(|index| *index > 0);
+        let selection =
+            Selection { services: vec![self.service.clone()], index, has_one_offs: false };
+        let containers = selection.existing(view)?;
+        let running = containers.iter().filter(|it| it.report.phase == Phase::Running);
+        match running.min_by_key(|it| (!it.is_host_up, it.instance.number)) {
+            Some(container) if container.is_host_up => Ok(container),
+            Some(container) => Err(host_is_down(container)),
+            None => {
+                let copy = index.map(|index| format!(" container #{index}")).unwrap_or_default();
+                Err(anyhow!("service \"{}\" is not running{copy}", self.service))
+            }
+        }
+    }
+
+    fn config(&self, streams: Streams) -> ExecConfig {
+        let with_value = |variable: &String| {
+            let inherited = all_variables().find(|(name, _)| name == variable);
+            inherited.map_or_else(|| variable.clone(), |(name, value)| format!("{name}={value}"))
+        };
+        let size = terminal::size().filter(|_| streams.has_terminal);
+        ExecConfig {
+            attach_stdin: Some(streams.has_input),
+            attach_stdout: Some(!self.detach),
+            attach_stderr: Some(!self.detach),
+            console_size: size.map(|(rows, columns)| vec![rows.into(), columns.into()]),
+            detach_keys: None,
+            tty: Some(streams.has_terminal),
+            env: Some(self.env.iter().map(with_value).collect()),
+            cmd: Some(self.command.clone()),
+            privileged: Some(self.privileged),
+            user: self.user.clone(),
+            working_dir: self.workdir.clone(),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Prints the lines of containers after their names, as Docker Compose does.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use anyhow::Result;
+use scheduler::api::ContainerView;
+
+use crate::cli::columns::printable;
+use crate::cli::console::Console;
+
+/// The colours of containers, as parameters of ANSI's sequence. Red would look like an error.
+const COLOURS: [&str; 10] = ["36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1"];
+
+/// What a line has besides its text.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Style {
+    pub(super) has_colours: bool,
+    pub(super) has_prefix: bool,
+    pub(super) has_timestamps: bool,
+}
+
+impl Default for Style {
+    fn default() -> Self {
+        Self { has_colours: false, has_prefix: true, has_timestamps: false }
+    }
+}
+
+pub(super) struct Printer<'a, 'c> {
+    console: &'a mut Console<'c>,
+    /// The project's name with a dash, which is left out of the names of containers.
+    project: String,
+    style: Style,
+    /// The colour of each name. A replacement keeps that of its predecessor.
+    colours: BTreeMap<String, &'static str>,
+    width: usize,
+}
+
+impl<'a, 'c> Printer<'a, 'c> {
+    pub(super) fn new(console: &'a mut Console<'c>, project: &str, style: Style) -> Self {
+        Self { console, project: format!("{project}-"), style, colours: BTreeMap::new(), width: 0 }
+    }
+
+    /// Gives these containers their colours, and makes the column wide enough for their names.
+    pub(super) fn make_room(&mut self, containers: &[&ContainerView]) {
+        for ContainerView { name, .. } in containers {
+            let colour = COLOURS[self.colours.len() % COLOURS.len()];
+            self.colours.entry(name.clone()).or_insert(colour);
+            self.width = self.width.max(self.short(name).len() + 1);
+        }
+    }
+
+    fn short<'n>(&self, name: &'n str) -> &'n str {
+        name.strip_prefix(&self.project).unwrap_or(name)
+    }
+
+    fn coloured(&self, name: &str, text: String) -> String {
+        match self.colours.get(name).filter(|_| self.style.has_colours) {
+            Some(colour) => format!("\x1b[{colour}m{text}\x1b[0m"),
+            None => text,
+        }
+    }
+
+    /// Prints a line of a container as it is. `text` has no line break.
+    pub(super) fn line(&mut self, name: &str, time: &str, text: &[u8]) -> Result<()> {
+        let mut line = String::new();
+        if self.style.has_prefix {
+            line = self.coloured(name, format!("{:1$} | ", self.short(name), self.width));
+        }
+        if self.style.has_timestamps {
+            line.extend([time, " "]);
+        }
+        Ok(self.console.out.write_all(&[line.as_bytes(), text, b"\n"].concat())?)
+    }
+
+    pub(super) fn exit(&mut self, name: &str, code: i64, restarts: bool) -> Result<()> {
+        let more = if restarts { " (restarting)" } else { "" };
+        let text = format!("{} exited with code {code}{more}", self.short(name));
+        self.console.print(self.coloured(name, text))
+    }
+
+    pub(super) fn warn(&mut self, text: impl Display) -> Result<()> {
+        let text: String = printable(&text.to_string()).collect();
+        self.console.print_error(format_args!("Warning: {text}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_look_like_those_of_docker_compose() {
+        let named = |name: &str| ContainerView { name: name.to_owned(), ..Default::default() };
+        let printed = |style| {
+            let (mut out, mut err) = (Vec::new(), Vec::new());
+            let mut console = Console::new(&mut out, &mut err);
+            let mut printer = Printer::new(&mut console, "shop", style);
+            printer.make_room(&[&named("shop-web-1"), &named("db")]);
+            printer.line("shop-web-1", "T", b"a").unwrap();
+            printer.line("db", "T", b"b").unwrap();
+            String::from_utf8(out).unwrap()
+        };
+        assert_eq!(printed(Style::default()), "web-1  | a\ndb     | b\n");
+        let style = Style { has_colours: true, has_prefix: true, has_timestamps: true };
+        assert_eq!(printed(style), "\x1b[36mweb-1  | \x1b[0mT a\n\x1b[33mdb     | \x1b[0mT b\n");
+        assert_eq!(printed(Style { has_prefix: false, ..style }), "T a\nT b\n");
+    }
+}

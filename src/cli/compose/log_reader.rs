@@ -1,0 +1,227 @@
+//! Reads the log of one container from its Engine.
+
+use std::cell::RefCell;
+
+use anyhow::Result;
+use bollard::Docker;
+use bollard::container::LogOutput;
+use bollard::query_parameters::LogsOptions;
+use chrono::{DateTime, SecondsFormat, Utc};
+use futures::{StreamExt as _, TryStreamExt as _};
+use scheduler::api::ContainerView;
+use scheduler::{Engines as _, Phase};
+
+use super::containers::{engine_error, host_is_down, is_missing};
+use super::fleet::Fleet;
+use super::log_printer::Printer;
+use super::moment;
+use crate::cli::columns::printable;
+
+/// A longer line is printed in parts, in bytes.
+const LINE_BYTES_MAX: usize = 1 << 20;
+
+/// Which lines of a log are read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Range {
+    pub(super) since: Option<DateTime<Utc>>,
+    pub(super) until: Option<DateTime<Utc>>,
+    /// Only so many of the last lines.
+    pub(super) tail: Option<u64>,
+}
+
+impl Range {
+    /// Whether no new line can be in the range.
+    pub(super) fn is_past(self) -> bool {
+        self.until.is_some_and(|until| until < moment::now())
+    }
+
+    fn contains(self, time: DateTime<Utc>) -> bool {
+        self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
+    }
+
+    /// The Engine gets whole seconds, so it may send a little more than the range. It takes 0 for no limit.
+    fn options(self, follow: bool) -> LogsOptions {
+        let seconds = |seconds: i64| i32::try_from(seconds.max(1)).unwrap_or(i32::MAX);
+        LogsOptions {
+            follow,
+            stdout: true,
+            stderr: true,
+            since: self.since.map_or(0, |since| seconds(since.timestamp())),
+            until: self.until.map_or(0, |until| seconds(until.timestamp() + 1)),
+            timestamps: true,
+            tail: self.tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string()),
+        }
+    }
+}
+
+/// How far a container's log has been printed.
+#[derive(Debug, Default)]
+pub(super) struct Cursor {
+    /// The time of the last line.
+    last: Option<DateTime<Utc>>,
+    /// The start of the container that its host had reported when the last reader began.
+    started_at: Option<String>,
+    /// The time of the last exit that was printed.
+    finished_at: Option<String>,
+    /// The `tail` of the first reader, as long as no reader has reached the Engine.
+    tail: Option<u64>,
+    /// Why the last reader has failed.
+    pub(super) problem: Option<String>,
+}
+
+impl Cursor {
+    /// Whether another reader is worth starting.
+    pub(super) fn may_have_more(&self, container: &ContainerView, range: Range) -> bool {
+        let Some(started_at) = &self.started_at else { return true };
+        let runs = matches!(container.report.phase, Phase::Running | Phase::Restarting);
+        (runs || *started_at != container.report.started_at) && !range.is_past()
+    }
+}
+
+/// Why a reader has stopped early.
+enum Failure {
+    Engine(bollard::errors::Error),
+    HostIsDown,
+    /// The output is closed, which ends the command.
+    Output(anyhow::Error),
+}
+
+impl From<bollard::errors::Error> for Failure {
+    fn from(error: bollard::errors::Error) -> Self {
+        Self::Engine(error)
+    }
+}
+
+pub(super) struct Reader<'a, 'p, 'c> {
+    pub(super) fleet: &'a Fleet,
+    pub(super) container: ContainerView,
+    pub(super) printer: &'a RefCell<Printer<'p, 'c>>,
+    /// Whether it reads until the container stops.
+    pub(super) follows: bool,
+}
+
+impl Reader<'_, '_, '_> {
+    /// Prints the lines after the cursor, and a problem unless the cursor has one already. Fails only if the
+    /// output is closed.
+    pub(super) async fn run(self, range: Range, mut cursor: Cursor) -> Result<Cursor> {
+        let ContainerView { name, host, report, .. } = &self.container;
+        cursor.started_at = Some(report.started_at.clone());
+        cursor.tail = cursor.tail.or(range.tail);
+        let problem = match Box::pin(self.read(range, &mut cursor)).await {
+            Ok(()) => None,
+            // It was replaced or removed, and the project's view shows that soon.
+            Err(Failure::Engine(error)) if is_missing(&error) => None,
+            Err(Failure::Engine(error)) => {
+                Some(format!("can't read the log of {name} on {host}: {}", engine_error(error)))
+            }
+            Err(Failure::HostIsDown) => Some(host_is_down(&self.container).to_string()),
+            Err(Failure::Output(error)) => return Err(error),
+        };
+        if let Some(problem) = problem.as_ref().filter(|_| problem != cursor.problem) {
+            self.printer.borrow_mut().warn(problem)?;
+        }
+        cursor.problem = problem;
+        Ok(cursor)
+    }
+
+    async fn read(&self, range: Range, cursor: &mut Cursor) -> Result<(), Failure> {
+        let ContainerView { name, host, report, is_host_up, .. } = &self.container;
+        if !is_host_up {
+            return Err(Failure::HostIsDown);
+        }
+        let engine = self.fleet.connect(host).await?;
+        let mut tail = cursor.tail.take();
+        if self.follows && tail == Some(0) {
+            // Without the time of the last old line, a later reader would print all old lines.
+            let last = Range { tail: Some(1), ..Range::default() }.options(false);
+            let last = engine.logs(&report.id, Some(last)).try_next().await?;
+            cursor.last = last.and_then(|last| split_time(last.as_ref()).0);
+            tail = None;
+        }
+        let since = range.since.max(cursor.last);
+        self.copy(&engine, Range { since, tail, ..range }, cursor).await?;
+        if self.follows {
+            let state = engine.inspect_container(&report.id, None).await?.state.unwrap_or_default();
+            let restarts = state.restarting == Some(true);
+            let has_exited = state.running == Some(false) || restarts;
+            // The Engine writes the year 1 for a container that has never exited.
+            let finished_at = state.finished_at.filter(|at| has_exited && !at.starts_with("0001"));
+            if finished_at.is_some() && finished_at != cursor.finished_at {
+                cursor.finished_at = finished_at;
+                let code = state.exit_code.unwrap_or_default();
+                self.printer.borrow_mut().exit(name, code, restarts).map_err(Failure::Output)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy(
+        &self,
+        engine: &Docker,
+        range: Range,
+        cursor: &mut Cursor,
+    ) -> Result<(), Failure> {
+        let print = |time: DateTime<Utc>, text: &[u8]| {
+            let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+            self.printer
+                .borrow_mut()
+                .line(&self.container.name, &time, text)
+                .map_err(Failure::Output)
+        };
+        let printed = cursor.last;
+        let mut log = engine.logs(&self.container.report.id, Some(range.options(self.follows)));
+        // The beginnings of long lines, of standard output and standard error.
+        let mut begun = [Vec::new(), Vec::new()];
+        let mut time = DateTime::UNIX_EPOCH;
+        let ended = loop {
+            let part = match log.next().await {
+                Some(Ok(part)) => part,
+                ended => break ended.transpose(),
+            };
+            let (stamp, text) = split_time(part.as_ref());
+            time = stamp.unwrap_or(time);
+            if !range.contains(time) || Some(time) <= printed {
+                continue;
+            }
+            cursor.last = cursor.last.max(Some(time));
+            let line = &mut begun[usize::from(matches!(part, LogOutput::StdErr { .. }))];
+            for piece in text.split_inclusive(|byte| *byte == b'\n') {
+                line.extend(piece);
+                if line.pop_if(|last| *last == b'\n').is_some() || line.len() >= LINE_BYTES_MAX {
+                    print(time, &std::mem::take(line))?;
+                }
+            }
+        };
+        begun.iter().filter(|line| !line.is_empty()).try_for_each(|line| print(time, line))?;
+        Ok(ended.map(drop)?)
+    }
+}
+
+/// Splits what an Engine sends into its time and the container's bytes.
+fn split_time(part: &[u8]) -> (Option<DateTime<Utc>>, &[u8]) {
+    let split = || {
+        let (time, text) = part.split_at(part.iter().position(|byte| *byte == b' ')?);
+        let time = DateTime::parse_from_rfc3339(str::from_utf8(time).ok()?).ok()?;
+        Some((Some(time.to_utc()), text.get(1..)?))
+    };
+    split().unwrap_or((None, part))
+}
+
+/// The last lines of a container, without control characters, to show why it has failed.
+pub(super) async fn last_lines(
+    fleet: &Fleet,
+    container: &ContainerView,
+    count: usize,
+) -> Result<Vec<String>> {
+    if !container.is_host_up {
+        return Err(host_is_down(container));
+    }
+    let engine = fleet.connect(&container.host).await.map_err(engine_error)?;
+    let options = Range { tail: Some(count as u64), ..Range::default() }.options(false);
+    let line = |part: LogOutput| {
+        let text = String::from_utf8_lossy(split_time(part.as_ref()).1).replace('\t', "    ");
+        printable(&text).collect::<String>()
+    };
+    let log = engine.logs(&container.report.id, Some(options)).take(count);
+    log.map_ok(line).try_collect().await.map_err(engine_error)
+}

@@ -1,0 +1,227 @@
+//! `compose logs`: merges the output of containers on all hosts.
+//!
+//! One reader for each container copies its log. The project's view decides when a reader starts: for a new
+//! container, and again when one has restarted or its host is back. Engines send each line with its time,
+//! so a reader that starts again neither repeats nor loses a line.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use chrono::{DateTime, Utc};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use scheduler::Phase;
+use scheduler::api::{ContainerView, ProjectView};
+use tokio::time::sleep;
+
+use super::containers::{Selection, check_services};
+use super::fleet::Fleet;
+use super::invocation::Invocation;
+use super::log_printer::{Printer, Style};
+use super::log_reader::{Cursor, Range, Reader};
+use super::moment;
+use crate::cli::console::{Console, DONE, FAILED};
+
+/// How many logs are read at the same time, unless they are followed.
+const READERS_MAX: usize = 32;
+
+/// The shortest time between two reads of the project. It is also the pause before a reader starts again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause after a server has not answered.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// Shows the output of containers, from all hosts.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "these are Docker's flags")]
+pub(super) struct Logs {
+    /// Keep showing new output, also of containers that are replaced or moved, until all have stopped.
+    #[arg(short, long)]
+    follow: bool,
+    /// Show only the copy with this number, of one service.
+    #[arg(long, value_name = "number")]
+    index: Option<u32>,
+    /// Print no colours.
+    #[arg(long)]
+    no_color: bool,
+    /// Don't print the container's name before each line.
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Show lines from this time on, such as 2026-01-02T13:23:37Z or 42m.
+    #[arg(long, value_name = "time", value_parser = moment::parse)]
+    since: Option<DateTime<Utc>>,
+    /// Show lines before this time.
+    #[arg(long, value_name = "time", value_parser = moment::parse)]
+    until: Option<DateTime<Utc>>,
+    /// Show only so many of each container's last lines.
+    #[arg(
+        short = 'n',
+        long,
+        value_name = "lines",
+        default_value = "all",
+        allow_negative_numbers = true
+    )]
+    tail: String,
+    /// Print the time of each line.
+    #[arg(short, long)]
+    timestamps: bool,
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+impl Logs {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let index = self.index.filter(|index| *index > 0);
+        if index.is_some() && self.services.len() != 1 {
+            return console.fail("--index needs exactly one service");
+        }
+        let tail = match self.tail.parse::<i64>() {
+            Ok(lines) => u64::try_from(lines).ok(),
+            Err(_) if self.tail == "all" => None,
+            Err(_) => return console.fail("--tail needs a number of lines, or \"all\""),
+        };
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let view = fleet.deployed(&name).await?;
+        check_services(&view, &self.services)?;
+        let options = LogOptions {
+            selection: Selection { services: self.services, index, has_one_offs: false },
+            range: Range { since: self.since, until: self.until, tail },
+            style: Style {
+                has_colours: invocation.has_colours() && !self.no_color,
+                has_prefix: !self.no_log_prefix,
+                has_timestamps: self.timestamps,
+            },
+        };
+        if index.is_some() {
+            options.selection.existing(&view)?;
+        }
+        if self.follow {
+            return follow(&fleet, view, &options, console).await.map(|()| DONE);
+        }
+        show(&fleet, &view, &options, console).await
+    }
+}
+
+/// Which lines are shown, and how. The default shows all lines of all services, after their names.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LogOptions {
+    pub(super) selection: Selection,
+    pub(super) range: Range,
+    pub(super) style: Style,
+}
+
+/// Prints what the containers have written so far. The exit code says whether that is all of it.
+async fn show(
+    fleet: &Fleet,
+    view: &ProjectView,
+    options: &LogOptions,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let mut containers = options.selection.of(view);
+    containers.retain(|container| !container.report.id.is_empty());
+    let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
+    printer.borrow_mut().make_room(&containers);
+    let read = |container: &ContainerView| {
+        let reader = Reader { fleet, container: container.clone(), printer, follows: false };
+        reader.run(options.range, Cursor::default())
+    };
+    let mut readers = futures::stream::iter(containers).map(read).buffer_unordered(READERS_MAX);
+    let mut code = DONE;
+    while let Some(cursor) = readers.next().await {
+        if cursor?.problem.is_some() {
+            code = FAILED;
+        }
+    }
+    Ok(code)
+}
+
+/// Prints the output of the containers until all have stopped for good, or the project is gone. Trouble with
+/// a host or the server is reported, and ends nothing. The future may be dropped at any time.
+pub(super) async fn follow(
+    fleet: &Fleet,
+    mut view: ProjectView,
+    options: &LogOptions,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    let name = view.name.clone();
+    let printer = &RefCell::new(Printer::new(console, &name, options.style));
+    // By host and id. A cursor is missing while its reader runs.
+    let mut cursors = BTreeMap::<(String, String), Option<Cursor>>::new();
+    let mut readers = FuturesUnordered::new();
+    let (mut range, mut is_gone) = (options.range, false);
+    loop {
+        let containers = options.selection.of(&view);
+        printer.borrow_mut().make_room(&containers);
+        let key = |it: &ContainerView| (it.host.clone(), it.report.id.clone());
+        cursors.retain(|id, it| it.is_none() || containers.iter().any(|other| key(other) == *id));
+        for container in containers.iter().filter(|it| !it.report.id.is_empty()) {
+            let id = key(container);
+            let slot = cursors.entry(id.clone()).or_insert_with(|| Some(Cursor::default()));
+            if let Some(cursor) = slot.take_if(|cursor| cursor.may_have_more(container, range)) {
+                let container = (*container).clone();
+                let reading =
+                    Reader { fleet, container, printer, follows: true }.run(range, cursor);
+                readers.push(async move { (id, reading.await) });
+            }
+        }
+        // All lines of a later container are new.
+        range.tail = None;
+        let is_over = is_gone || range.is_past() || is_at_rest(&view, &options.selection);
+        if is_over && readers.is_empty() {
+            return Ok(());
+        }
+        let mut next = Box::pin(next_view(fleet, &name, view.index, printer));
+        let next = loop {
+            tokio::select! {
+                next = &mut next => break next?,
+                Some((id, cursor)) = readers.next() => {
+                    cursors.insert(id, Some(cursor?));
+                    if is_over && readers.is_empty() {
+                        // The view may be outdated by now, so it is read once more.
+                        break fleet.project(&name).await.unwrap_or_default();
+                    }
+                }
+            }
+        };
+        is_gone = next.is_none();
+        view = next.unwrap_or_default();
+    }
+}
+
+/// Whether no container runs, or is going to.
+fn is_at_rest(view: &ProjectView, selection: &Selection) -> bool {
+    let has_ended = |container: &&ContainerView| {
+        container.is_host_up
+            && container.report.order == container.instance.order
+            && matches!(container.report.phase, Phase::Created | Phase::Exited)
+    };
+    let progress = &view.progress;
+    let is_planned = progress.revision >= view.project.revision && !progress.is_busy;
+    is_planned && progress.unplaced.is_empty() && selection.of(view).iter().all(has_ended)
+}
+
+/// Waits for a later view than that with `index`, however long the server is away.
+async fn next_view(
+    fleet: &Fleet,
+    name: &str,
+    index: u64,
+    printer: &RefCell<Printer<'_, '_>>,
+) -> Result<Option<ProjectView>> {
+    sleep(PAUSE).await;
+    let mut is_reported = false;
+    loop {
+        match fleet.project_after(name, index).await {
+            Ok(view) => return Ok(view),
+            Err(_) if is_reported => {}
+            Err(error) => printer.borrow_mut().warn(format_args!("{error:#}; trying again"))?,
+        }
+        is_reported = true;
+        sleep(RETRY_PAUSE).await;
+    }
+}
