@@ -61,6 +61,8 @@ pub(super) struct Inner {
     /// Notified after each change of `state`.
     pub(super) changed: Notify,
     pub(super) names: Names,
+    /// The connections whose names are in the store, by id.
+    pub(super) named: watch::Sender<BTreeSet<String>>,
 }
 
 impl Overlay {
@@ -84,6 +86,7 @@ impl Overlay {
             has_read: AtomicBool::new(false),
             changed: Notify::new(),
             names: Names::default(),
+            named: watch::Sender::default(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }

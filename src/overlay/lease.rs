@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::lifecycle::Shutdown;
 use base::telemetry::LastProblem;
 use client::{Lease, LeaseError, LeaseOptions, Raw, Stored};
-use tokio::time::{interval, sleep};
+use tokio::time::{interval, sleep, timeout};
 use uuid::Uuid;
 
 use super::addresses::IdleBlocks;
@@ -53,6 +53,17 @@ impl Overlay {
         }
     }
 
+    /// Waits until all hosts can resolve the names of these connections, but at most for `time`.
+    /// Connections to other networks, and those that have ended, don't count.
+    pub async fn wait_for_names(&self, endpoints: &[String], time: Duration) {
+        let mut named = self.inner.named.subscribe();
+        let published = named.wait_for(|named| {
+            let state = self.inner.state.lock();
+            endpoints.iter().all(|id| named.contains(id) || !state.endpoints.contains_key(id))
+        });
+        drop(timeout(time, published).await); // without the store, the names follow later
+    }
+
     /// Holds one lease until it ends or the store can't be reached.
     async fn hold_lease(&self) -> Result<Infallible, String> {
         // A host without containers in networks needs no lease, but it takes part as soon as a
@@ -93,6 +104,8 @@ impl Overlay {
                 }
                 published = wanted;
             }
+            let named = state.endpoints.iter().filter(|(_, it)| !it.names.is_empty());
+            self.inner.named.send_replace(named.map(|(id, _)| id.clone()).collect());
             tokio::select! {
                 () = changed => {}
                 _ = ticks.tick() => {

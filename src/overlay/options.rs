@@ -106,7 +106,11 @@ impl NetworkOptions {
 
     /// Refuses the options of `--opt` that can't have their effect. `link` is the longest packet that
     /// all hosts can carry.
-    pub(super) fn check_driver(&self, has_ipv6: bool, link: u32) -> Result<(), String> {
+    ///
+    /// # Errors
+    ///
+    /// The first such option, with the reason.
+    pub fn check_driver(&self, has_ipv6: bool, link: u32) -> Result<(), String> {
         for (name, value) in &self.driver {
             if name == "encrypted" {
                 return Err("networks can't be encrypted yet; leave out --opt encrypted".to_owned());

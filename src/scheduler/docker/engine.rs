@@ -1,0 +1,98 @@
+//! A connection to the Engine, and its errors.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bollard::errors::Error;
+use bollard::models::{ContainerInspectResponse, ContainerSummary};
+use bollard::query_parameters::ListContainersOptions;
+use tokio::time::timeout;
+
+use crate::records::{Platform, Resources};
+use crate::runtime::RuntimeError;
+
+pub(super) type Result<T = ()> = std::result::Result<T, RuntimeError>;
+
+/// How long the Engine may take for a change, in seconds. Filling a new volume can take minutes.
+const CHANGE_SECONDS_MAX: u64 = 600;
+/// How long it may take for a question.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+
+/// An Engine that has answered, with what stays the same until it restarts.
+pub(super) struct Engine {
+    pub(super) client: bollard::Docker,
+    /// The second number of its API's version: 41 for Engine 20.10.
+    pub(super) api: u32,
+    pub(super) platform: Platform,
+    pub(super) capacity: Resources,
+}
+
+impl Engine {
+    pub(super) async fn connect(socket: Option<&Path>) -> Result<Self> {
+        let client = match socket {
+            Some(path) => bollard::Docker::connect_with_host(&format!("unix://{}", path.display())),
+            None => bollard::Docker::connect_with_defaults(),
+        };
+        let client = client.map_err(|error| RuntimeError::Unreachable(error.to_string()))?;
+        let client = client.with_timeout(Duration::from_secs(CHANGE_SECONDS_MAX));
+        let (version, info) = (ask(client.version()).await?, ask(client.info()).await?);
+        let api = version.api_version.unwrap_or_default();
+        let count = |number: Option<i64>| number.unwrap_or(0).unsigned_abs();
+        Ok(Self {
+            client,
+            api: api.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX),
+            platform: Platform {
+                os: version.os.unwrap_or_default(),
+                architecture: version.arch.unwrap_or_default(),
+            },
+            capacity: Resources {
+                millicpus: count(info.ncpu) * 1000,
+                memory: count(info.mem_total),
+            },
+        })
+    }
+
+    /// Returns `None` if there is no such container.
+    pub(super) async fn inspect(&self, id: &str) -> Result<Option<ContainerInspectResponse>> {
+        ask(async { found(self.client.inspect_container(id, None).await) }).await
+    }
+
+    /// Lists the containers in any state, or only those with a label, given as `NAME` or `NAME=VALUE`.
+    pub(super) async fn list(&self, label: Option<&str>) -> Result<Vec<ContainerSummary>> {
+        let filters = label.map(|label| [("label".to_owned(), vec![label.to_owned()])].into());
+        let options = ListContainersOptions { all: true, filters, ..Default::default() };
+        ask(self.client.list_containers(Some(options))).await
+    }
+}
+
+/// Waits for the answer to a question that changes nothing.
+pub(super) async fn ask<T>(
+    question: impl Future<Output = std::result::Result<T, Error>>,
+) -> Result<T> {
+    timeout(ANSWER_MAX, question).await.unwrap_or(Err(Error::RequestTimeoutError)).map_err(failure)
+}
+
+/// Turns "not found" into `None`.
+pub(super) fn found<T>(
+    result: std::result::Result<T, Error>,
+) -> std::result::Result<Option<T>, Error> {
+    match result {
+        Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+pub(super) fn is_conflict(error: &Error) -> bool {
+    matches!(error, Error::DockerResponseServerError { status_code: 409, .. })
+}
+
+pub(super) fn failure(error: Error) -> RuntimeError {
+    match error {
+        Error::DockerResponseServerError { message, .. } => RuntimeError::Failed(message),
+        // Their texts quote the answer, which may have a container's variables.
+        Error::JsonDataError { .. } | Error::JsonSerdeError { .. } => {
+            RuntimeError::Failed("the Docker Engine's answer can't be read".to_owned())
+        }
+        other => RuntimeError::Unreachable(other.to_string()),
+    }
+}

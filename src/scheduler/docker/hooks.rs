@@ -1,0 +1,59 @@
+//! Runs the commands of `post_start` and `pre_stop` in a container.
+
+use std::time::Duration;
+
+use bollard::exec::StartExecResults;
+use bollard::models::ExecConfig;
+use futures::StreamExt;
+use serde_json::{Map, Value};
+use tokio::time::timeout;
+
+use super::engine::{Engine, Result, ask, failure};
+use super::request::decode;
+use crate::runtime::RuntimeError;
+
+/// How much of the end of a failed hook's output is shown, in bytes.
+const OUTPUT_BYTES_MAX: usize = 500;
+
+/// Runs the hooks of `key` in their order, and stops at the first that fails.
+pub(super) async fn run(
+    engine: &Engine,
+    id: &str,
+    key: &str,
+    hooks: &[Map<String, Value>],
+    limit: Duration,
+) -> Result {
+    let all = async {
+        for hook in hooks {
+            let (code, output) = exec(engine, id, decode(hook)?).await?;
+            if code != 0 {
+                return Err(RuntimeError::Failed(format!("{key} exited with {code}: {output}")));
+            }
+        }
+        Ok(())
+    };
+    let late = || RuntimeError::Failed(format!("{key} took more than {} s", limit.as_secs()));
+    timeout(limit, all).await.unwrap_or_else(|_| Err(late()))
+}
+
+/// Returns the exit code and the end of the output.
+async fn exec(engine: &Engine, id: &str, config: ExecConfig) -> Result<(i64, String)> {
+    let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
+    let exec = engine.client.create_exec(id, config).await.map_err(failure)?.id;
+    let mut tail = Vec::new();
+    let started = engine.client.start_exec(&exec, None).await.map_err(failure)?;
+    if let StartExecResults::Attached { mut output, input: _input } = started {
+        while let Some(part) = output.next().await {
+            tail.extend_from_slice(&part.map_err(failure)?.into_bytes());
+            tail.drain(..tail.len().saturating_sub(OUTPUT_BYTES_MAX));
+        }
+    }
+    loop {
+        let state = ask(engine.client.inspect_exec(&exec)).await?;
+        if state.running != Some(true) {
+            let output = String::from_utf8_lossy(&tail).replace(char::is_control, " ");
+            return Ok((state.exit_code.unwrap_or(0), output.trim().to_owned()));
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await; // it has only closed its output
+    }
+}

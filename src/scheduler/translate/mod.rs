@@ -1,0 +1,28 @@
+//! Turns a loaded Compose project into a deployment. It runs in the command line.
+//!
+//! Each service becomes two things. Its template says what a host sends to its Engine (`request`,
+//! `resources`, `mounts`, `secrets`, `networks`), and carries the files that travel (`pack`). Its
+//! placement says on which hosts it behaves as it does under Docker Compose (`placement`, `binds`).
+//!
+//! No key is dropped in silence. The structures of the model are taken apart without `..`, so a new
+//! key doesn't compile until it is carried out, refused or warned about (`unsupported`), and `keys`
+//! describes each one for the manual. Start reading at `project`.
+
+mod binds;
+mod deploy;
+mod draft;
+mod keys;
+mod mounts;
+mod networks;
+mod pack;
+mod placement;
+mod project;
+mod request;
+mod resources;
+mod secrets;
+#[cfg(test)]
+mod tests;
+mod unsupported;
+
+pub use keys::KEYS;
+pub use project::{Context, TranslateError, Translated, translate};

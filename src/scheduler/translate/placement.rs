@@ -1,0 +1,120 @@
+//! The ties between services that no key names: through the Engine's socket and the host's address.
+
+use compose::Service;
+
+use super::binds::is_engine_socket;
+use super::draft::{Draft, is_global};
+
+/// The beginnings of the labels by which programs find containers, each with a part of the name of
+/// that program's image.
+const FINDERS: [(&str, &str); 4] =
+    [("traefik.", "traefik"), ("caddy", "caddy"), ("virtual.", "caddy"), ("ofelia.", "ofelia")];
+/// Parts of the image names of programs that collect the logs or metrics of an Engine's containers.
+const COLLECTORS: [&str; 14] = [
+    "alloy",
+    "beat",
+    "cadvisor",
+    "collector",
+    "datadog",
+    "dozzle",
+    "fluent",
+    "logspout",
+    "netdata",
+    "otel",
+    "promtail",
+    "telegraf",
+    "vector",
+    "beszel",
+];
+/// How containers name their host.
+const HOST_NAMES: [&str; 2] = ["host.docker.internal", "172.17.0.1"];
+
+impl Draft<'_> {
+    pub(super) fn add_placement(&mut self) {
+        let service = self.service;
+        if has_host_gateway(service) {
+            self.use_host("reaches its host through host-gateway".to_owned());
+        }
+        for (name, other) in self.others().into_iter().filter(|(_, other)| !is_global(other)) {
+            let is_on_host = other.network_mode == "host";
+            if is_on_host
+                && texts(service).any(|it| HOST_NAMES.iter().any(|name| it.contains(name)))
+            {
+                self.use_host(format!("reaches {name} at the host's address"));
+            }
+            let mut ports = self.record.placement.ports.iter().map(|port| port.number.to_string());
+            let is_named = |port: String| {
+                texts(other)
+                    .any(|text| text.split(|it: char| !it.is_ascii_digit()).any(|it| it == port))
+            };
+            if (is_on_host || has_host_gateway(other)) && ports.any(is_named) {
+                self.use_host(format!("{name} reaches it at the host's address"));
+            }
+        }
+        let is_collector = COLLECTORS.iter().any(|part| service.image.contains(part));
+        if is_collector && has_socket(service) && !is_global(service) {
+            let what = "it sees only the containers of its own host; to collect from all hosts, set \
+                        deploy.mode to global";
+            self.warn("volumes", what);
+        }
+        if !self.is_one_off() && !self.record.is_global {
+            self.follow_finder();
+        }
+    }
+
+    /// Keeps the service in sight of the proxy or timer that finds it through the Engine's socket.
+    fn follow_finder(&mut self) {
+        let Some((mark, image)) = mark(self.service) else { return };
+        let mut watchers = self.others();
+        watchers.retain(|(_, other)| has_socket(other));
+        let is_finder = |service: &Service| service.image.contains(image);
+        if has_socket(self.service) && (is_finder(self.service) || watchers.is_empty()) {
+            return;
+        }
+        // A proxy may reach the socket through another service.
+        let finder = watchers.iter().find(|(_, other)| is_finder(other)).or(watchers.first());
+        match finder {
+            Some((_, finder)) if is_global(finder) => {}
+            Some((name, _)) if self.project.services.contains_key(*name) => {
+                let reason = format!("{name} finds it by {mark}");
+                self.record.placement.with.entry((*name).to_owned()).or_insert(reason);
+            }
+            Some((name, _)) => self.use_host(format!("{name} finds it by {mark}")),
+            None => self.warn(
+                "labels",
+                &format!(
+                    "a program that reads {mark} through docker.sock finds the service only on its \
+                     own host; if you use one, add a constraint for that host"
+                ),
+            ),
+        }
+    }
+}
+
+/// What a service has so that a program finds it, and a part of the name of that program's image.
+fn mark(service: &Service) -> Option<(&'static str, &'static str)> {
+    let of_deploy = service.deploy.iter().flat_map(|deploy| &deploy.labels);
+    let mut labels = service.labels.iter().chain(of_deploy);
+    let is_off = |name: &str, value: &str| name == "traefik.enable" && value == "false";
+    let finder = labels.find_map(|(name, value)| {
+        FINDERS.iter().find(|(start, _)| name.starts_with(start) && !is_off(name, value))
+    });
+    let by_variable = service.environment.contains_key("VIRTUAL_HOST");
+    finder
+        .map(|(_, image)| ("its labels", *image))
+        .or(by_variable.then_some(("VIRTUAL_HOST", "nginx")))
+}
+
+fn has_socket(service: &Service) -> bool {
+    service.volumes.iter().any(is_engine_socket)
+}
+
+fn has_host_gateway(service: &Service) -> bool {
+    service.extra_hosts.iter().any(|entry| entry.ends_with("=host-gateway"))
+}
+
+/// The texts in which a service may name an address.
+fn texts(service: &Service) -> impl Iterator<Item = &String> {
+    let words = service.command.iter().chain(&service.entrypoint).flatten();
+    service.environment.values().flatten().chain(words)
+}
