@@ -30,10 +30,12 @@ macro_rules! commands {
 }
 
 commands! {
+    Build(super::build::Build), dry_run: true;
     Cp(super::cp::Cp), dry_run: false;
     Events(super::events::Events), dry_run: false;
     Exec(super::exec::Exec), dry_run: false;
     Logs(super::logs::Logs), dry_run: false;
+    Pull(super::pull::Pull), dry_run: true;
     Version(super::version::Version), dry_run: false;
 }
 

@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use reqwest::Method;
 use scheduler::Engines;
 use scheduler::api::{Accepted, Change, FleetView, HostChange, HostView, ProjectView};
-use scheduler::tunnel::{self, Link, Pings, Stream};
+use scheduler::images::EngineStreams;
+use scheduler::tunnel::{self, Link, Pings, Socket, Stream};
 
 use crate::cli::api::Api;
 use crate::cli::network::plain_error;
@@ -136,5 +137,11 @@ impl Engines for Fleet {
     ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
         let (fleet, host) = (self.clone(), host.to_owned());
         Box::pin(tunnel::engine_client(&self.tasks, move || fleet.clone().open(host.clone())))
+    }
+}
+
+impl EngineStreams for Fleet {
+    fn open_stream<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        Box::pin(async move { Ok(Box::new(self.clone().open(host.to_owned()).await?) as Box<_>) })
     }
 }

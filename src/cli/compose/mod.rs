@@ -7,18 +7,21 @@
 mod archive;
 mod arguments;
 mod attach;
+mod build;
 mod commands;
 mod containers;
 mod cp;
 mod events;
 mod exec;
 mod fleet;
+mod images;
 mod invocation;
 mod log_printer;
 mod log_reader;
 mod logs;
 mod moment;
 mod terminal;
+mod pull;
 mod version;
 
 pub(super) use arguments::parse;

@@ -34,12 +34,24 @@ pub async fn find(docker: &Docker, image: &Image) -> Result<Option<String>, Imag
     let Some(id) = locate(docker, image).await?.and_then(|found| found.id) else {
         return Ok(None);
     };
-    if named.is_none() && name.digest.is_none() && !name.is_id() {
-        let options = TagImageOptions { repo: Some(name.repository()), tag: name.tag };
-        docker.tag_image(&id, Some(options)).await?;
-        return Ok(Some(image.name.clone()));
+    let is_tagged = named.is_none() && tag(docker, &id, &name).await?;
+    Ok(Some(if is_tagged { image.name.clone() } else { id }))
+}
+
+/// Points a name at an image. Returns `false` for a name with a digest and for an id, which are no tags.
+pub(super) async fn tag(docker: &Docker, id: &str, name: &Reference) -> Result<bool, ImageError> {
+    if name.digest.is_some() || name.is_id() {
+        return Ok(false);
     }
-    Ok(Some(id))
+    let options = TagImageOptions { repo: Some(name.repository()), tag: name.tag.clone() };
+    docker.tag_image(id, Some(options)).await?;
+    Ok(true)
+}
+
+/// Records that the image `id` on this Engine is a copy of `image`.
+pub(super) async fn mark_copy(docker: &Docker, id: &str, image: &Image) -> Result<(), ImageError> {
+    let name = copy_tag(image).ok_or(ImageError::Altered)?;
+    tag(docker, id, &Reference::parse(&name)?).await.map(drop)
 }
 
 /// Returns the Engine's description of the image's bytes, whatever their name is. It changes nothing.

@@ -1,21 +1,24 @@
-//! Asks an Engine to pull from a registry.
+//! Asks an Engine to pull from a registry, to look into one, or to push to one.
 
 use std::time::Duration;
 
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error as EngineError;
-use bollard::query_parameters::CreateImageOptions;
+use bollard::query_parameters::{CreateImageOptions, PushImageOptions};
 use futures::StreamExt;
 use hyper::header::HeaderValue;
 
+use super::describe::parse_platform;
 use super::error::ImageError;
 use super::reference::Reference;
-use crate::records::Image;
+use crate::records::{Image, Platform};
 use crate::template::Credentials;
 
 /// How long a pull may report nothing. The Engine reports several times a second while bytes arrive.
 const SILENCE_MAX: Duration = Duration::from_mins(5);
+/// How long a registry may take to describe an image. Without an answer, hosts get the image as a copy.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Pulls the image by its digest, for the Engine's own platform. No tag moves.
 ///
@@ -65,6 +68,42 @@ pub(super) async fn pull(
                 return Err(ImageError::Pull { name, login, cause: Box::new(cause) });
             }
             Some(Err(error)) => return Err(error.into()),
+        }
+    }
+}
+
+/// Returns the platforms that a registry has under a digest, or `None` if it doesn't confirm the digest.
+pub(super) async fn registry_platforms(
+    docker: &Docker,
+    digest: &str,
+    credentials: Option<&Credentials>,
+) -> Option<Vec<Platform>> {
+    Reference::parse(digest).ok()?;
+    let docker = for_registry(docker, LOOKUP_TIME_MAX);
+    let answer = docker.inspect_registry_image(digest, credentials.map(for_engine)).await.ok()?;
+    let listed = answer.platforms.into_iter();
+    Some(listed.filter_map(|p| parse_platform(&format!("{}/{}", p.os?, p.architecture?))).collect())
+}
+
+/// Pushes a tag to its registry.
+pub(super) async fn push(
+    docker: &Docker,
+    name: &Reference,
+    credentials: Option<&Credentials>,
+) -> Result<(), ImageError> {
+    let options = PushImageOptions { tag: name.tag.clone(), ..PushImageOptions::default() };
+    let docker = for_registry(docker, SILENCE_MAX);
+    let repository = name.repository();
+    let mut reports = docker.push_image(&repository, Some(options), credentials.map(for_engine));
+    loop {
+        let next = tokio::time::timeout(SILENCE_MAX, reports.next()).await;
+        match next.unwrap_or(Some(Err(EngineError::RequestTimeoutError))) {
+            None => return Ok(()),
+            Some(Ok(_)) => {}
+            Some(Err(cause)) => {
+                let (name, login) = (name.repository(), name.login_command());
+                return Err(ImageError::Push { name, login, cause: Box::new(cause) });
+            }
         }
     }
 }

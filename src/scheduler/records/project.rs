@@ -146,6 +146,11 @@ pub struct Image {
     pub source: String,
     /// When it was pulled, in seconds since 1970; 0 if it was not.
     pub pulled_at: u64,
+    /// When the name was first resolved to these bytes, in seconds since 1970.
+    pub resolved_at: u64,
+    /// The id at which the name pointed during the last `up`, on each Engine that it has asked. With it,
+    /// the next `up` tells a tag that a user has moved from one that is merely stale.
+    pub tags_seen: BTreeMap<String, String>,
 }
 
 impl Image {

@@ -1,0 +1,74 @@
+//! `compose build`.
+
+use anyhow::Result;
+use scheduler::images::{BuildOptions, Context, build_all};
+
+use super::images::{Quiet, on_fleet};
+use super::invocation::Invocation;
+use crate::cli::console::{Console, DONE};
+
+/// Builds the images of services on the project's home host, from the files on this machine.
+///
+/// This needs the docker client here, and its buildx plugin for BuildKit. No container changes. The next
+/// "up" replaces those whose image has changed, on all hosts.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Build {
+    /// Build argument. Without a value, it takes that of the variable with this name.
+    #[arg(long = "build-arg", value_name = "name[=value]")]
+    arguments: Vec<String>,
+    /// Limit for the memory of the classic builder, such as 2g.
+    #[arg(short, long, value_name = "size")]
+    memory: Option<String>,
+    /// Don't use the cache.
+    #[arg(long)]
+    no_cache: bool,
+    /// Always pull the base images.
+    #[arg(long)]
+    pull: bool,
+    /// Push the images of services with the key "image" to their registries.
+    #[arg(long)]
+    push: bool,
+    /// Show no progress.
+    #[arg(short, long)]
+    quiet: bool,
+    /// SSH key that the build may use, or "default" for your SSH agent.
+    #[arg(long, value_name = "name[=path]")]
+    ssh: Vec<String>,
+    /// Also build the images of the services that these depend on.
+    #[arg(long)]
+    with_dependencies: bool,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+impl Build {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let project = invocation.load(&self.services, console)?;
+        let project = project.select(&self.services, self.with_dependencies)?;
+        let arguments = self.arguments.iter().filter_map(|text| match text.split_once('=') {
+            Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+            None => Some((text.clone(), project.environment.get(text)?.clone())),
+        });
+        let options = BuildOptions {
+            arguments: arguments.collect(),
+            ssh: self.ssh,
+            memory: self.memory,
+            no_cache: self.no_cache,
+            pulls: self.pull,
+            pushes: self.push,
+            is_dry_run: invocation.dry_run,
+        };
+        let work = async |context: &Context<'_>| build_all(&project, context, &options).await;
+        let quiet = Quiet::of(invocation, self.quiet);
+        if on_fleet(invocation, &project, quiet, console, work).await?? == 0 {
+            console.print_error("Warning: none of these services has the key `build`")?;
+        }
+        Ok(DONE)
+    }
+}

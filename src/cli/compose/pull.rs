@@ -1,0 +1,67 @@
+//! `compose pull`.
+
+use anyhow::Result;
+use scheduler::images::{Context, PullOptions, PullPolicy, pull_all};
+
+use super::images::{Quiet, on_fleet};
+use super::invocation::Invocation;
+use crate::cli::console::{Console, DONE, FAILED};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Policy {
+    Missing,
+    Always,
+}
+
+/// Pulls the images of services on the project's home host.
+///
+/// No container changes. The next "up" replaces those whose image has changed, on all hosts.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Pull {
+    /// Leave out the images that can be built.
+    #[arg(long)]
+    ignore_buildable: bool,
+    /// End with 0 even if some images can't be pulled.
+    #[arg(long)]
+    ignore_pull_failures: bool,
+    /// Also pull the images of the services that these depend on.
+    #[arg(long)]
+    include_deps: bool,
+    /// Take this in place of each service's `pull_policy`.
+    #[arg(long, value_name = "when")]
+    policy: Option<Policy>,
+    /// Show no progress.
+    #[arg(short, long)]
+    quiet: bool,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+impl Pull {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let project = invocation.load(&self.services, console)?;
+        let project = project.select(&self.services, self.include_deps)?;
+        let options = PullOptions {
+            policy: self.policy.map(|policy| match policy {
+                Policy::Missing => PullPolicy::Missing,
+                Policy::Always => PullPolicy::Always,
+            }),
+            ignores_buildable: self.ignore_buildable,
+            is_dry_run: invocation.dry_run,
+        };
+        let work = async |context: &Context<'_>| pull_all(&project, context, &options).await;
+        let quiet = Quiet::of(invocation, self.quiet);
+        let failures = on_fleet(invocation, &project, quiet, console, work).await??;
+        let label = if self.ignore_pull_failures { "Warning" } else { "Error" };
+        for failure in &failures {
+            console.print_error(format_args!("{label}: {failure}"))?;
+        }
+        Ok(if failures.is_empty() || self.ignore_pull_failures { DONE } else { FAILED })
+    }
+}

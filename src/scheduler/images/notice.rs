@@ -1,0 +1,32 @@
+//! What the user reads while images are pulled, built and copied.
+
+/// One line of progress.
+#[derive(Clone, Copy, Debug)]
+pub enum Notice<'a> {
+    /// Something happens to an image.
+    Step {
+        /// The image's name.
+        image: &'a str,
+        /// What happens.
+        text: &'a str,
+    },
+    /// A build has printed a line.
+    Output {
+        /// The service whose image is built.
+        service: &'a str,
+        /// The line, without control characters.
+        line: &'a str,
+    },
+    /// Something is wrong, but the command goes on.
+    Warning(&'a str),
+}
+
+impl std::fmt::Display for Notice<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Step { image, text } => write!(f, "Image {image}: {text}"),
+            Self::Output { service, line } => write!(f, "{service} | {line}"),
+            Self::Warning(text) => write!(f, "Warning: {text}"),
+        }
+    }
+}
