@@ -72,6 +72,10 @@ pub(super) fn host_is_down(container: &ContainerView) -> anyhow::Error {
 pub(super) fn engine_error(error: bollard::errors::Error) -> anyhow::Error {
     let text = match error {
         bollard::errors::Error::DockerResponseServerError { message, .. } => message,
+        // The client reports an answer that was cut off with this kind, and drops the cause.
+        bollard::errors::Error::IOError { err } if err.kind() == std::io::ErrorKind::Other => {
+            "the connection to the host was lost".to_owned()
+        }
         other => anyhow::Error::from(other).root_cause().to_string(),
     };
     anyhow!(printable(&text).collect::<String>())

@@ -187,7 +187,7 @@ impl Watch<'_, '_> {
         if is_one_off || !self.selection.has_service(&service) {
             return None;
         }
-        attributes.retain(|name, _| !name.starts_with(LABELS));
+        attributes.retain(|name, _| !name.starts_with(LABELS) && !name.starts_with("portolan."));
         let id = actor.id?;
         if self.flags.json {
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);

@@ -125,7 +125,10 @@ impl Fleet {
 
     /// Opens a stream to the Engine of a host.
     pub(super) async fn open(self, host: String) -> io::Result<Stream> {
-        let failed = |error| io::Error::other(format!("{:#}", plain_error(error)));
+        let failed = |error| {
+            let reason = format!("{:#}", plain_error(error));
+            io::Error::new(io::ErrorKind::ConnectionRefused, reason)
+        };
         self.link().await.map_err(failed)?.open(&host).await
     }
 }

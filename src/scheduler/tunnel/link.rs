@@ -109,7 +109,7 @@ impl Link {
     /// # Errors
     ///
     /// The connection is lost ([`io::ErrorKind::ConnectionAborted`]), or the other end says why it can't
-    /// reach the Engine.
+    /// reach the Engine ([`io::ErrorKind::ConnectionRefused`]).
     pub async fn open(&self, host: &str) -> io::Result<Stream> {
         let request = Request::post("http://engine/").header(HOST, encode(host));
         let request = request.body(()).map_err(io::Error::other)?;
@@ -117,7 +117,8 @@ impl Link {
         let (response, send) = sender.send_request(request, false).map_err(lost)?;
         let response = response.await.map_err(lost)?;
         if response.status() != StatusCode::OK {
-            return Err(io::Error::other(decode(response.headers(), REASON)));
+            let reason = decode(response.headers(), REASON);
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason));
         }
         Ok(Stream::new(send, response.into_body()))
     }

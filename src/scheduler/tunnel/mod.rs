@@ -11,6 +11,8 @@
 mod engine_client;
 mod link;
 mod stream;
+#[cfg(test)]
+mod tests;
 
 pub use engine_client::engine_client;
 pub use link::{Link, PROTOCOL, Pings, Relay};
