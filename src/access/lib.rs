@@ -11,7 +11,7 @@
 //! | each host | `identity`, `stored`, `follow` | this host's key and certificate, and keeping them current |
 //! | | `wire` | TLS on the servers' port, beside the encryption with the gossip key |
 //! | servers | `registry` | the records, and the caller of a connection |
-//! | | `policy` | [`decide`]: whether a caller may send a request |
+//! | | `policy`, `scheduled` | [`decide`]: whether a caller may send a request |
 //! | | `enrol`, `manage` | plans: the answer to a new host, and what an administrator changes |
 //!
 //! Start reading at [`Registry`], then [`decide`].
@@ -35,6 +35,7 @@ pub mod manage;
 mod policy;
 mod registry;
 mod report;
+mod scheduled;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -48,5 +49,6 @@ pub use keys::{PrivateKey, fingerprint, random_secret};
 pub use policy::{Denied, Facts, decide};
 pub use registry::{Caller, ClusterRecord, Edit, HostRecord, Presented, Registry, Stage, State};
 pub use report::{Problem, Report};
+pub use scheduled::leave_scheduler;
 pub use stored::{IDENTITY_FILE, SECRET_CHARS_MIN, StoredRole, stored_role};
 pub use wire::Wire;

@@ -1,7 +1,8 @@
 //! Decides whether a caller on the servers' port may send a request (pure).
 //!
 //! Every caller but a removed one may do what the open HTTP port may: read and write Consul's data. A
-//! host with an identity may also read the records of the networks, and write its own ([`KINDS`]). Nobody
+//! host with an identity may also read the records of the networks, and write its own ([`KINDS`]), and it
+//! may reach its own records of the scheduler (`scheduled`). Nobody
 //! may reach any other reserved key from outside a server. The matches have no wildcard, so that a new
 //! request, command or query does not compile until it is decided here.
 #![deny(clippy::wildcard_enum_match_arm)]
@@ -11,12 +12,13 @@ use std::sync::Arc;
 use base::codec;
 use base::model::{
     ACCESS_PREFIX, Backup, Command, Index, KvEntry, KvOp, KvVerb, Query, RESERVED_PREFIX,
-    SessionId, TxnOp,
+    SCHEDULER_PREFIX, SessionId, TxnOp,
 };
 use client::Request;
 use serde::Deserialize;
 
 use super::registry::Caller;
+use super::scheduled::{self, Use};
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -144,6 +146,12 @@ impl Check<'_> {
         match query {
             // This would name the reserved keys that were deleted.
             Query::KvChanges { prefix, .. } if prefix.is_empty() => Err(Denied::OfServers),
+            Query::Kv(key) if key.starts_with(SCHEDULER_PREFIX) => self.scheduled(key, Use::Read),
+            Query::KvTree(prefix) | Query::KvChanges { prefix, .. }
+                if prefix.starts_with(SCHEDULER_PREFIX) =>
+            {
+                self.scheduled(prefix, Use::List)
+            }
             Query::Kv(prefix)
             | Query::KvTree(prefix)
             | Query::KvKeys { prefix, .. }
@@ -199,7 +207,8 @@ impl Check<'_> {
     /// of the record, if they limit what the caller may write.
     fn reserved<'k>(&self, key: &'k str) -> Result<Option<(Writers, &'k str)>, Denied> {
         let Some(rest) = key.strip_prefix(RESERVED_PREFIX) else { return Ok(None) };
-        if key.starts_with(ACCESS_PREFIX) || ACCESS_PREFIX.starts_with(key) {
+        let overlaps = |prefix: &str| key.starts_with(prefix) || prefix.starts_with(key);
+        if overlaps(ACCESS_PREFIX) || overlaps(SCHEDULER_PREFIX) {
             return Err(Denied::OfServers);
         }
         if self.caller == Caller::Trusted {
@@ -211,6 +220,11 @@ impl Check<'_> {
     }
 
     fn operation(&self, KvOp { key, verb }: &KvOp) -> Decision {
+        if key.starts_with(SCHEDULER_PREFIX)
+            && matches!(verb, KvVerb::Set { .. } | KvVerb::Lock { .. } | KvVerb::Delete)
+        {
+            return self.scheduled(key, Use::Write);
+        }
         let Some((writers, name)) = self.reserved(key)? else { return Ok(()) };
         let (value, index) = match verb {
             KvVerb::Get
@@ -233,6 +247,11 @@ impl Check<'_> {
             }
             Writers::Owner => self.block(key, value, index.ok_or(Denied::OfAnotherHost)?),
         }
+    }
+
+    /// Even a cluster that is not secure demands an identity for the records of the scheduler.
+    fn scheduled(&self, key: &str, wanted: Use) -> Decision {
+        scheduled::decide(self.name()?, key, wanted)
     }
 
     /// A host may take a block that is free, or whose owner has no lease, and give up its own.
@@ -287,9 +306,10 @@ impl Check<'_> {
 }
 
 /// The store of a secure cluster ignores all reserved keys in such a restore. Another one would take an
-/// authority from it.
+/// authority or a deployment from it.
 fn restore(records: &Backup) -> Decision {
-    if records.has_keys_under(ACCESS_PREFIX) { Err(Denied::OfServers) } else { Ok(()) }
+    let has_rights = [ACCESS_PREFIX, SCHEDULER_PREFIX].iter().any(|it| records.has_keys_under(it));
+    if has_rights { Err(Denied::OfServers) } else { Ok(()) }
 }
 
 /// The key of the record with which a host takes part in networks.

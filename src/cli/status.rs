@@ -90,6 +90,8 @@ struct Report {
     refused: Vec<String>,
     /// What hosts report to be wrong with the networks, each with its cure.
     of_networks: Vec<String>,
+    /// What is wrong in Compose projects. Only the admin socket of a server says.
+    of_projects: Vec<String>,
     /// The agent's identity, in a secure cluster.
     identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -250,8 +252,11 @@ impl Report {
         } else {
             super::network::problems(api).await
         };
+        let of_projects =
+            if leader.is_empty() { Vec::new() } else { super::compose::problems(api).await };
         Ok(Self {
             of_networks,
+            of_projects,
             datacenter: agent.config.datacenter,
             leader,
             members,
@@ -428,7 +433,7 @@ impl Report {
 
     fn problems_of_networks(&self) -> impl Iterator<Item = Problem> {
         let problem = |what: &String| Problem { urgency: Urgency::Critical, what: what.clone() };
-        self.of_networks.iter().map(problem)
+        self.of_networks.iter().chain(&self.of_projects).map(problem)
     }
 
     /// The living members whose name belongs to a node with another id.

@@ -98,6 +98,12 @@ pub struct Guards {
     pub replica: Option<Replica>,
     /// The identity of this host.
     pub identity: Option<Identity>,
+    /// Whether this is `agent -dev`, which runs Compose projects although it is not secure.
+    pub is_dev: bool,
+    /// Carries out the commands for Compose projects, on a server.
+    pub scheduler: Option<scheduler::Admin>,
+    /// Connects administrators to the Docker Engines of all hosts.
+    pub engines: Option<scheduler::tunnel::Relay>,
 }
 
 /// The modules that do the work of the handlers. Cheap to clone.
@@ -127,8 +133,6 @@ pub struct Backends {
     pub monitor: LogMonitor,
     /// One permit for each client that may stream metrics.
     pub streams: Arc<Semaphore>,
-    /// Connects administrators to the Docker Engines of all hosts.
-    pub engines: scheduler::tunnel::Relay,
 }
 
 /// A request to leave the cluster. This node sends the answer when it has left.

@@ -14,7 +14,8 @@ pub(super) fn connect(call: &Call) -> Outcome {
     if call.headers.get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Failure::bad(format!("This needs the header \"Upgrade: {PROTOCOL}\"")));
     }
-    let relay = call.backends.engines.clone();
+    let relay = call.common.guards.engines.clone();
+    let relay = relay.ok_or_else(|| Failure::internal("This server reaches no Docker Engine"))?;
     let mut output = Output::empty().status(StatusCode::SWITCHING_PROTOCOLS);
     // The command line may be suspended, so it gets no pings.
     output.takeover =

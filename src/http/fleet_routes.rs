@@ -5,7 +5,7 @@ use axum::http::Method;
 use super::caller::Right;
 use super::routes::Handler::{self, Async, Immediate};
 use super::routes::Route;
-use super::{engines, nodes};
+use super::{compose, engines, nodes};
 
 const GET: Method = Method::GET;
 const PUT: Method = Method::PUT;
@@ -59,6 +59,42 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "/v1/internal/join-line",
         Async(|call| Box::pin(nodes::join_line(call, true))),
         "replaces the join secret",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/compose/projects",
+        Async(|call| Box::pin(compose::projects(call))),
+        "all Compose projects",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/compose/project/",
+        Async(|call| Box::pin(compose::project(call))),
+        "a project with its containers",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/project/",
+        Async(|call| Box::pin(compose::change(call))),
+        "deploys, changes or removes a project",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/compose/summary",
+        Async(|call| Box::pin(compose::summary(call))),
+        "what is wrong in all projects",
+    ),
+    fleet(
+        GET,
+        "/v1/internal/compose/hosts",
+        Async(|call| Box::pin(compose::hosts(call))),
+        "the hosts that run containers",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/host/",
+        Async(|call| Box::pin(compose::change_host(call))),
+        "sets the labels and the capacity of a host, or drains it",
     ),
     fleet(
         POST,

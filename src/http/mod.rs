@@ -15,6 +15,7 @@ mod cache;
 mod call;
 mod caller;
 mod catalog;
+mod compose;
 mod context;
 mod coordinate;
 mod definitions;

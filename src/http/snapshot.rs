@@ -89,6 +89,7 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
             backup.remove_reserved();
         } else if is_all.is_none() {
             backup.remove_identities();
+            backup.remove_deployments();
         }
         Ok::<_, Failure>((backup.parts(BACKUP_PART_BYTES), left_out, is_all == Some(true), is_cut))
     });

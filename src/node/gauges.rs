@@ -1,6 +1,9 @@
 //! Gauges of the cluster's status. They are read from Raft and gossip only when a client reads the
 //! metrics, which costs less than updating them on every change.
 
+use scheduler::Summary;
+use tokio::sync::watch;
+
 use crate::gossip::Gossip;
 use crate::model::{MemberStatus, ServerHealth};
 use crate::replica::Replica;
@@ -41,6 +44,20 @@ fn register_raft(metrics: &Metrics, replica: Replica) {
         });
         metrics.set(Gauge::AutopilotHealthy, healthy);
         metrics.set(Gauge::AutopilotTolerance, tolerance);
+    });
+}
+
+/// Sets the gauges of Compose projects. `summary` has them while this server leads the scheduler.
+pub(super) fn register_scheduler(metrics: &Metrics, summary: watch::Receiver<Option<Summary>>) {
+    metrics.before_reading(move |metrics| {
+        let summary = summary.borrow();
+        let set = |gauge, figure: fn(&Summary) -> usize| {
+            metrics.set(gauge, summary.as_ref().map_or(f64::NAN, |it| count(length(figure(it)))));
+        };
+        set(Gauge::ContainersRunning, |it| it.running);
+        set(Gauge::ContainersUnplaced, |it| it.unplaced);
+        set(Gauge::ContainersFailing, |it| it.failing);
+        set(Gauge::ContainersRestarting, |it| it.restarting);
     });
 }
 

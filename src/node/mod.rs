@@ -38,6 +38,7 @@ mod reload;
 mod remove_networks;
 mod role;
 mod run;
+mod scheduling;
 mod secure;
 mod serve;
 mod signals;

@@ -389,6 +389,9 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
     let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
     http::Guards {
         is_admin_socket: false,
+        is_dev: local.config.dev,
+        scheduler: None,
+        engines: None,
         replica: replica.cloned(),
         identity: Some(local.identity.clone()),
         allowed_hosts: local.config.http_allowed_hosts.clone(),

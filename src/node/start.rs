@@ -19,7 +19,8 @@ use super::own_api::OwnAddresses;
 use super::role::Role;
 use super::tunnels::Tunnels;
 use super::{
-    NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, systemd,
+    NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, scheduling,
+    systemd,
 };
 use crate::agent::{Agent, Watches, publish_coordinates};
 use crate::client::{Client, Remote};
@@ -155,7 +156,6 @@ impl Node {
             .with_outdated(outdated(core.gossip.clone()));
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
-        let tunnels = Tunnels::start(local, &core);
         let backends = Backends {
             client: client.clone(),
             networks: networks.clone(),
@@ -169,13 +169,16 @@ impl Node {
             tasks: api_tasks.clone(),
             monitor,
             streams: Arc::new(Semaphore::new(METRIC_STREAMS_MAX)),
-            engines: tunnels.relay(),
         };
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
-        let (guards, own_api) =
-            (options::guards(local, core.role.replica()), OwnAddresses::default());
+        let mut guards = options::guards(local, core.role.replica());
+        let tunnels = Tunnels::start(local, &core);
+        guards.scheduler =
+            scheduling::start_server(local, &core, (&networks, &tunnels), &api_tasks);
+        guards.engines = Some(tunnels.relay());
+        let own_api = OwnAddresses::default();
         let servers = Servers { http, guards, backends, dns: dns.clone(), own_api };
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         if let Some(admin) = admin {
@@ -219,7 +222,9 @@ fn register_containers(
     let agent = core.agent.clone();
     agent.allow_container_commands(local.config.docker_command_checks);
     if local.config.docker.register {
+        let api_tasks = dns.tasks.clone();
         let networking = start_networking(local, core, networks, dns);
+        scheduling::start_host(local, core, networking.overlay.clone(), &api_tasks);
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());
         core.tasks.spawn(docker::follow_engine(agent, options, networking, shutdown));
     } else {

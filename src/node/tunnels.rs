@@ -239,13 +239,7 @@ impl Tunnels {
     /// Connects to each server that calls this host.
     async fn answer_calls(self, servers: ServerClient) {
         let Inner { identity, client, name, .. } = &*self.0;
-        loop {
-            let epoch = identity.epoch();
-            if identity.claim().is_some() {
-                break;
-            }
-            identity.changed(epoch).await;
-        }
+        super::scheduling::certified(identity).await;
         let this = self.clone();
         let relay = Relay::new(HOST_STREAMS_MAX, move |_| this.clone().open_own().boxed());
         let (mut watcher, mut callbacks) = (calls(client, name).watch(), FuturesUnordered::new());

@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | `GET /v1/internal/compose/projects` | | a [`ProjectView`] for each project |
 //! | `GET /v1/internal/compose/project/NAME` | | [`ProjectView`], or 404 |
-//! | `PUT /v1/internal/compose/project/NAME`, also with `?dry-run` | [`Change`] | [`Accepted`] |
+//! | `PUT /v1/internal/compose/project/NAME`, also with [`Manner`] as parameters | [`Change`] | [`Accepted`] |
+//! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::Summary) |
 //! | `GET /v1/internal/compose/hosts` | | [`FleetView`] |
 //! | `PUT /v1/internal/compose/host/NAME` | [`HostChange`] | [`HostView`] |
 //!
@@ -46,6 +47,15 @@ pub enum Change {
         /// Whether its named and anonymous volumes are deleted.
         volumes: bool,
     },
+}
+
+/// How a [`Change`] is carried out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Manner {
+    /// `?dry-run`: the answer only says what would happen.
+    pub is_dry_run: bool,
+    /// `?timeout=SECONDS`: the grace period of all containers that the change stops.
+    pub timeout: Option<u32>,
 }
 
 /// What `up` sends. Services of the stored project that it doesn't name stay as they are.

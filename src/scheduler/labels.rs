@@ -18,6 +18,8 @@ pub(crate) const COMPOSE_REPLACE: &str = "com.docker.compose.replace";
 pub(crate) const COMPOSE_NETWORK: &str = "com.docker.compose.network";
 pub(crate) const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
 
+/// The id of the node that has created a container. No other agent on this Engine touches it.
+pub(crate) const NODE: &str = "portolan.node";
 pub(crate) const PROJECT: &str = "portolan.project";
 pub(crate) const INSTANCE: &str = "portolan.instance";
 pub(crate) const INCARNATION: &str = "portolan.incarnation";

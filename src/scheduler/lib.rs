@@ -1,24 +1,66 @@
-//! Runs Compose projects on all hosts.
+//! Runs Compose projects on all hosts. The scheduler is a client of the store.
+//!
+//! ```text
+//! command line          any server       the leader             each host
+//! files → translate  →  Admin         →  plan → check        →  HostAgent → Runtime
+//!         images        the project      the assignments        the reports
+//! ```
+//!
+//! The command line fixes the bytes of each image ([`images`]) and turns the files into a deployment
+//! ([`translate()`]). A server stores it ([`Admin`]). One server leads ([`Leader`]): it compares the
+//! projects with the hosts' reports, and gives each host its orders ([`plan()`]). An independent [`check()`]
+//! stands between a plan and the store. Each host makes its Engine match its orders ([`HostAgent`],
+//! [`Docker`]). Logs, `exec` and images don't pass the store, but a [`tunnel`].
+//!
+//! Start reading at `records`, then `plan`.
+//!
+//! # Invariants
+//!
+//! - **All users of a volume are on the host that has it**, and wait for that host.
+//! - **A name has one container**, except on a host that is lost. A singleton has one even then.
+//! - **The store refuses the writes of an earlier leader.**
+//! - **An order that is carried out twice starts nothing twice.**
+//! - **Without the store, containers are left alone**, except for singletons.
+//! - **A host reads only the secrets of its own containers.**
+//! - **An idle fleet writes nothing but the renewals of leases.**
 
+mod admin;
 pub mod api;
+mod batch;
+mod check;
 mod docker;
 mod engines;
+mod host;
 pub mod images;
 mod labels;
+mod leader;
+mod lease;
+mod limits;
+mod networks;
 mod placeholders;
+mod plan;
 mod records;
 mod runtime;
+mod state;
+mod summary;
 mod template;
 mod translate;
 pub mod tunnel;
 
+pub use admin::{Admin, AdminError};
+pub use check::{Violation, check};
 pub use docker::{Docker, DockerOptions};
 pub use engines::Engines;
+pub use host::HostAgent;
+pub use leader::Leader;
+pub use plan::{Plan, plan};
 pub use records::{
     Assignment, Attribute, Condition, Constraint, Dependency, Goal, Health, Host, HostSettings,
-    Image, Instance, Network, Phase, Placement, Platform, Port, Progress, Project, Report,
-    Resources, Restart, Service, Status, Volume, Wanted,
+    Image, Instance, Loss, Network, Phase, Placement, Platform, Port, Progress, Project, Report,
+    Resources, Restart, Service, Status, Volume, VolumeHost, Wanted,
 };
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+pub use state::{ByProject, Standing, State};
+pub use summary::{Summary, Trouble};
 pub use template::{Credentials, Template};
 pub use translate::{Context, KEYS, TranslateError, Translated, translate};

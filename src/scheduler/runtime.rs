@@ -105,8 +105,13 @@ pub trait Runtime: Send + Sync + 'static {
         template: &Template,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// Stops a container within its grace period. One that doesn't run or is gone is no error.
-    fn stop(&self, id: &str) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+    /// Stops a container within its grace period, or within `timeout` seconds. One that doesn't run or
+    /// is gone is no error.
+    fn stop(
+        &self,
+        id: &str,
+        timeout: Option<u32>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
     /// Removes a stopped container, its secrets, and the travelling files that nothing has changed or
     /// still uses. Its anonymous volumes are deleted only `with_volumes`. One that is gone is no error.

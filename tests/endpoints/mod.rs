@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 8] = [
+pub(crate) const FLEET_ROUTES: [&str; 13] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -35,6 +35,11 @@ pub(crate) const FLEET_ROUTES: [&str; 8] = [
     "/v1/internal/secure",
     "/v1/internal/join-line",
     "/v1/internal/compose/engines",
+    "/v1/internal/compose/projects",
+    "/v1/internal/compose/project/",
+    "/v1/internal/compose/summary",
+    "/v1/internal/compose/hosts",
+    "/v1/internal/compose/host/",
 ];
 /// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists
 /// only the important endpoints of each group.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::autopilot::Autopilot;
 use super::catalog::{Check, Node, Service};
 use super::coordinate::NodeCoordinate;
-use super::kv::{ACCESS_PREFIX, KvEntry, RESERVED_PREFIX};
+use super::kv::{ACCESS_PREFIX, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX};
 use super::prepared::PreparedQuery;
 use super::session::Session;
 
@@ -87,6 +87,11 @@ impl Backup {
     pub fn remove_identities(&mut self) {
         self.kv.retain(|entry| !entry.key.starts_with(ACCESS_PREFIX));
         self.sessions.retain(|session| !session.spec.id.is_lease());
+    }
+
+    /// Removes the records of the scheduler, which have secrets and start containers.
+    pub fn remove_deployments(&mut self) {
+        self.kv.retain(|entry| !entry.key.starts_with(SCHEDULER_PREFIX));
     }
 
     /// Whether any key begins with `prefix`.

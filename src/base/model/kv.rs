@@ -13,6 +13,9 @@ pub const RESERVED_PREFIX: &str = "\0";
 /// The reserved keys with the authority of a secure cluster and the identities of its hosts. They never
 /// leave the servers, except in the backup of an administrator.
 pub const ACCESS_PREFIX: &str = "\0access/";
+/// The reserved keys of the scheduler. They have secrets and start containers, so in every cluster only
+/// an administrator's backup has them.
+pub const SCHEDULER_PREFIX: &str = "\0sched/";
 /// The key that makes a cluster secure.
 pub const AUTHORITY_KEY: &str = "\0access/cluster";
 

@@ -169,10 +169,18 @@ pub enum Gauge {
     AutopilotTolerance,
     /// The health score of this member in the failure detector. 0 is healthy.
     HealthScore,
+    /// The number of containers of projects that run. Only the scheduler's leader has a value.
+    ContainersRunning,
+    /// The number of containers that have no host, or whose host is down. Only the scheduler's leader has a value.
+    ContainersUnplaced,
+    /// The number of containers that cannot start, are unhealthy, or have exited with an error. Only the scheduler's leader has a value.
+    ContainersFailing,
+    /// The number of containers that keep exiting and starting. Only the scheduler's leader has a value.
+    ContainersRestarting,
 }
 
 /// The gauges, in the order of [`Gauge`].
-pub(super) const GAUGES: [(Gauge, MetricDescription); 20] = [
+pub(super) const GAUGES: [(Gauge, MetricDescription); 24] = [
     (
         Gauge::RaftLeader,
         text(
@@ -353,6 +361,46 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 20] = [
             &[],
             "",
             "health score of this member in the failure detector; 0 is healthy",
+        ),
+    ),
+    (
+        Gauge::ContainersRunning,
+        text(
+            "portolan_containers_running",
+            "consul.scheduler.running",
+            &[],
+            "containers",
+            "containers of projects that run; NaN except on the leader of the scheduler",
+        ),
+    ),
+    (
+        Gauge::ContainersUnplaced,
+        text(
+            "portolan_containers_unplaced",
+            "consul.scheduler.unplaced",
+            &[],
+            "containers",
+            "containers that have no host, or whose host is down; NaN except on the leader of the scheduler",
+        ),
+    ),
+    (
+        Gauge::ContainersFailing,
+        text(
+            "portolan_containers_failing",
+            "consul.scheduler.failing",
+            &[],
+            "containers",
+            "containers that cannot start, are unhealthy, or have exited with an error; NaN except on the leader of the scheduler",
+        ),
+    ),
+    (
+        Gauge::ContainersRestarting,
+        text(
+            "portolan_containers_restarting",
+            "consul.scheduler.restarting",
+            &[],
+            "containers",
+            "containers that keep exiting and starting; NaN except on the leader of the scheduler",
         ),
     ),
 ];

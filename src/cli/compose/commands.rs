@@ -32,10 +32,19 @@ macro_rules! commands {
 commands! {
     Build(super::build::Build), dry_run: true;
     Cp(super::cp::Cp), dry_run: false;
+    Down(super::lifecycle::Down), dry_run: true;
     Events(super::events::Events), dry_run: false;
     Exec(super::exec::Exec), dry_run: false;
     Logs(super::logs::Logs), dry_run: false;
+    Ls(super::ps::Ls), dry_run: false;
+    Ps(super::ps::Ps), dry_run: false;
     Pull(super::pull::Pull), dry_run: true;
+    Restart(super::lifecycle::Restart), dry_run: true;
+    Run(super::run::Run), dry_run: true;
+    Scale(super::lifecycle::Scale), dry_run: true;
+    Start(super::lifecycle::Start), dry_run: true;
+    Stop(super::lifecycle::Stop), dry_run: true;
+    Up(super::up::Up), dry_run: true;
     Version(super::version::Version), dry_run: false;
 }
 

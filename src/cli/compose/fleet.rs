@@ -11,7 +11,7 @@ use bollard::Docker;
 use futures::future::BoxFuture;
 use reqwest::Method;
 use scheduler::Engines;
-use scheduler::api::{Accepted, Change, FleetView, HostChange, HostView, ProjectView};
+use scheduler::api::{Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView};
 use scheduler::images::EngineStreams;
 use scheduler::tunnel::{self, Link, Pings, Socket, Stream};
 
@@ -55,12 +55,7 @@ impl Fleet {
 
     /// Reads a project that must exist.
     pub(in crate::cli) async fn deployed(&self, name: &str) -> Result<ProjectView> {
-        self.project(name).await?.ok_or_else(|| {
-            anyhow!(
-                "The project {name} is not deployed. \"portolan compose up\" deploys it, and \
-                 \"portolan compose ls\" lists the projects"
-            )
-        })
+        self.project(name).await?.ok_or_else(|| not_deployed(name))
     }
 
     /// Reads a project when its index is above `index`, or after a few seconds.
@@ -85,16 +80,23 @@ impl Fleet {
         answer.expect_ok()?.json()
     }
 
-    /// Changes a project. With `dry_run`, the answer only says what would happen.
+    /// Changes a project. `None` if the fleet doesn't have it, and the change needs it.
     pub(in crate::cli) async fn change(
         &self,
         name: &str,
         change: &Change,
-        dry_run: bool,
-    ) -> Result<Accepted> {
-        let query: &[_] = if dry_run { &[("dry-run", "")] } else { &[] };
-        let body = serde_json::to_vec(change)?;
-        self.api.put(ApiPath::named(PROJECT, name), query, body).await?.json()
+        Manner { is_dry_run, timeout }: Manner,
+    ) -> Result<Option<Accepted>> {
+        let timeout = timeout.map(|seconds| seconds.to_string());
+        let query =
+            [is_dry_run.then_some(("dry-run", "")), timeout.as_deref().map(|it| ("timeout", it))];
+        let query: Vec<_> = query.into_iter().flatten().collect();
+        let (path, body) = (ApiPath::named(PROJECT, name), serde_json::to_vec(change)?);
+        let answer = self.api.send(Method::PUT, path, &query, body).await?;
+        if answer.status == 404 && !answer.is_unknown_path() {
+            return Ok(None);
+        }
+        answer.expect_ok()?.json()
     }
 
     /// Reads the hosts that can run containers.
@@ -131,6 +133,26 @@ impl Fleet {
         };
         self.link().await.map_err(failed)?.open(&host).await
     }
+}
+
+/// The error for a command that needs a project which the fleet doesn't have.
+pub(super) fn not_deployed(name: &str) -> anyhow::Error {
+    anyhow!(
+        "The project {name} is not deployed. \"portolan compose up\" deploys it, and \
+         \"portolan compose ls\" lists the projects"
+    )
+}
+
+/// What is wrong in the projects. Only the admin socket of a server says; others get an empty list.
+pub(in crate::cli) async fn problems(api: &Api) -> Vec<String> {
+    let read = async {
+        let answer = api.send(Method::GET, "internal/compose/summary", &[], Vec::new()).await?;
+        if matches!(answer.status, 403 | 404 | 409) {
+            return Ok(Vec::new());
+        }
+        anyhow::Ok(answer.expect_ok()?.json::<scheduler::Summary>()?.problems)
+    };
+    read.await.unwrap_or_else(|error| vec![format!("the projects can't be read: {error:#}")])
 }
 
 impl Engines for Fleet {

@@ -3,6 +3,7 @@
 mod list;
 mod node;
 mod secure;
+mod settings;
 
 pub(super) use node::Node;
 pub(super) use secure::Secure;

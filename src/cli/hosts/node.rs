@@ -1,4 +1,4 @@
-//! `node`: lists, approves, promotes, demotes and removes hosts.
+//! `node`: lists, approves, promotes, demotes and removes hosts, and leads to their `settings`.
 
 use std::time::Duration;
 
@@ -7,8 +7,10 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::list::{Host, Hosts};
+use super::settings::{Capacity, Label, activate, drain};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
+use crate::cli::compose::Fleet;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
@@ -20,17 +22,25 @@ const ROLE_MAX: Duration = Duration::from_mins(1);
 const RESTART_TIME: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Lists, approves, promotes, demotes and removes the hosts of the cluster.
+/// Lists, approves, promotes, demotes, labels, drains and removes the hosts of the cluster.
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum Node {
+    /// Lets a drained host get containers again.
+    Activate(OfHost),
     /// Gives an identity to a host that has joined without the join secret.
     ///
     /// First compare its key: "node inspect" shows it here, and "status" on that host.
     Approve(OfHost),
+    Capacity(Capacity),
     /// Makes a server an agent. It starts again by itself, and deletes its copy of the data.
     Demote(OfHost),
+    /// Moves the containers of Compose projects off a host, and keeps new ones away.
+    ///
+    /// Containers whose data is on the host stay. The command names them, and then ends with 1.
+    Drain(OfHost),
     /// Shows all that is known of a host, as JSON.
     Inspect(OfHost),
+    Label(Label),
     Ls(Ls),
     /// Makes a host a server. It starts again by itself, and gets all secrets of the cluster.
     Promote(OfHost),
@@ -65,7 +75,11 @@ impl Node {
     pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let OfHost { target, args } = match &self {
             Self::Ls(ls) => return ls.run(console).await,
-            Self::Approve(it)
+            Self::Label(label) => return label.run(console).await,
+            Self::Capacity(capacity) => return capacity.run(console).await,
+            Self::Activate(it)
+            | Self::Approve(it)
+            | Self::Drain(it)
             | Self::Demote(it)
             | Self::Inspect(it)
             | Self::Promote(it)
@@ -94,7 +108,11 @@ impl Node {
                 await_role(&api, &host, false, console).await
             }
             Self::Rm(_) => remove(&api, name, console).await,
-            Self::Inspect(_) | Self::Ls(_) => inspect(&api, name, console).await,
+            Self::Activate(_) => activate(&Fleet::new(api, false), name, console).await,
+            Self::Drain(_) => drain(&Fleet::new(api, false), name, console).await,
+            Self::Inspect(_) | Self::Ls(_) | Self::Label(_) | Self::Capacity(_) => {
+                inspect(&api, name, console).await
+            }
         }
     }
 }

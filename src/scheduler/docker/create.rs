@@ -86,7 +86,7 @@ impl Docker {
         if let Some(id) = holder.as_ref().filter(is_same).and_then(|it| it.id.clone()) {
             return Ok(id);
         }
-        let is_taken = is_conflict(&error) && holder.is_some_and(|it| !Self::is_own(&it));
+        let is_taken = is_conflict(&error) && holder.is_some_and(|it| !self.is_own(&it));
         let error = failure(error);
         // Without an answer, the container may still appear.
         if matches!(error, RuntimeError::Failed(_)) {

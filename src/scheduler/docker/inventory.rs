@@ -24,7 +24,7 @@ impl Docker {
         };
         let mut inventory = match cached {
             Some((inventory, read_at)) if read_at == changes => inventory,
-            _ => read(&engine).await?,
+            _ => read(&engine, &self.options.node_id).await?,
         };
         let mut cache = self.cache.lock();
         inventory.used = cache.usage.of(inventory.capacity);
@@ -33,7 +33,7 @@ impl Docker {
     }
 }
 
-async fn read(engine: &Engine) -> Result<Inventory> {
+async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let (platform, capacity) = (engine.platform.clone(), engine.capacity);
     let mut inventory = Inventory { platform, capacity, ..Inventory::default() };
     let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
@@ -46,7 +46,7 @@ async fn read(engine: &Engine) -> Result<Inventory> {
     let mut inspections = Vec::new();
     for container in engine.list(None).await? {
         let mut all = container.labels.unwrap_or_default();
-        if all.contains_key(labels::INSTANCE) {
+        if all.get(labels::NODE).is_some_and(|id| id == node) {
             continue;
         }
         // The other names are those of links, such as `/web/db`.

@@ -122,6 +122,7 @@ pub(super) fn build(
     let all = body.labels.get_or_insert_default();
     let is_one_off = all.get(labels::COMPOSE_ONE_OFF).is_some_and(|value| value == "True");
     let mut set = |name: &str, value: &str| all.insert(name.to_owned(), value.to_owned());
+    set(labels::NODE, placeholders.node_id);
     set(labels::PROJECT, creation.project);
     set(labels::INSTANCE, creation.instance);
     set(labels::INCARNATION, creation.incarnation);

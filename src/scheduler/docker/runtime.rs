@@ -9,7 +9,7 @@ use std::time::Duration;
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::{
-    RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
+    RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions, StopContainerOptions,
 };
 use overlay::Overlay;
 use parking_lot::Mutex;
@@ -70,8 +70,11 @@ impl Docker {
         Self { options, cache: Mutex::new(Cache::new()), wake, connecting, refreshing, disk }
     }
 
-    pub(super) fn is_own(found: &ContainerInspectResponse) -> bool {
-        label(found, labels::INSTANCE).is_some() && label(found, labels::INCARNATION).is_some()
+    /// The name counts too, because `docker commit` passes the labels on to other containers.
+    pub(super) fn is_own(&self, found: &ContainerInspectResponse) -> bool {
+        label(found, labels::NODE) == Some(&self.options.node_id)
+            && label(found, labels::INSTANCE)
+                .is_some_and(|name| observe::name(found).ends_with(name))
     }
 
     /// Inspects a container that the scheduler may touch. Returns `None` if it is gone.
@@ -84,7 +87,7 @@ impl Docker {
             self.touch(Some(id));
             return Ok(None);
         };
-        if Self::is_own(&found) || self.cache.lock().taken_over.contains(id) {
+        if self.is_own(&found) || self.cache.lock().taken_over.contains(id) {
             return Ok(Some(found));
         }
         let name = observe::name(&found);
@@ -146,10 +149,12 @@ impl Docker {
         &self,
         engine: &Engine,
         container: &ContainerInspectResponse,
+        timeout: Option<u32>,
     ) -> Result {
         let observed = Observed::new(container, time::wall_seconds()).container;
         let id = &observed.report.id;
-        let grace = container.config.as_ref().and_then(|config| config.stop_timeout);
+        let grace =
+            timeout.map(i64::from).or(container.config.as_ref().and_then(|it| it.stop_timeout));
         let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
         if observed.report.phase == crate::records::Phase::Running
             && let Ok(stored) = tokio::fs::read(self.folders(&observed).hooks()).await
@@ -161,8 +166,10 @@ impl Docker {
             }
         }
         let client = engine.client.clone().with_timeout(grace + KILL_MAX);
-        let stopped = client.stop_container(id, None).await;
-        self.touch(Self::is_own(container).then_some(id));
+        let t = timeout.map(|seconds| i32::try_from(seconds).unwrap_or(i32::MAX));
+        let options = StopContainerOptions { t, signal: None };
+        let stopped = client.stop_container(id, Some(options)).await;
+        self.touch(self.is_own(container).then_some(id));
         found(stopped).map(drop).map_err(failure)
     }
 
@@ -237,10 +244,10 @@ impl Runtime for Docker {
         self.wait_for_names(&engine, id).await
     }
 
-    async fn stop(&self, id: &str) -> Result {
+    async fn stop(&self, id: &str, timeout: Option<u32>) -> Result {
         let engine = self.engine().await?;
         let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
-        self.stop_found(&engine, &found).await
+        self.stop_found(&engine, &found, timeout).await
     }
 
     async fn remove(&self, id: &str, with_volumes: bool) -> Result {
@@ -249,7 +256,7 @@ impl Runtime for Docker {
         let Observed { container, notes, .. } = Observed::new(&old, time::wall_seconds());
         let options = RemoveContainerOptions { v: with_volumes, ..Default::default() };
         let removed = engine.client.remove_container(id, Some(options)).await;
-        self.touch(Self::is_own(&old).then_some(id));
+        self.touch(self.is_own(&old).then_some(id));
         found(removed).map_err(failure)?;
         self.cache.lock().taken_over.remove(id);
         let anonymous = anonymous_volumes(&old).into_iter();

@@ -17,7 +17,7 @@ impl Docker {
         let mut running = Vec::new();
         for id in listed.into_iter().filter_map(|container| container.id) {
             running.extend(engine.inspect(&id).await?.filter(|it| {
-                !Self::is_own(it) && label(it, labels::COMPOSE_ONE_OFF) == Some("False")
+                !self.is_own(it) && label(it, labels::COMPOSE_ONE_OFF) == Some("False")
             }));
         }
         let id = |found: &ContainerInspectResponse| found.id.clone().unwrap_or_default();
@@ -30,7 +30,7 @@ impl Docker {
             if next.is_empty() {
                 next.append(&mut later);
             }
-            try_join_all(next.iter().map(|it| self.stop_found(&engine, it))).await?;
+            try_join_all(next.iter().map(|it| self.stop_found(&engine, it, None))).await?;
             running = later;
         }
         for network in ask(engine.client.list_networks(None)).await? {

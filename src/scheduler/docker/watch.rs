@@ -218,7 +218,7 @@ impl Docker {
         mark: u64,
         outage: Option<Outage>,
     ) -> Result {
-        let found = engine.inspect(&id).await?.filter(Self::is_own);
+        let found = engine.inspect(&id).await?.filter(|it| self.is_own(it));
         let mut cache = self.cache.lock();
         if cache.outdated.get(&id) == Some(&mark) {
             cache.outdated.remove(&id);

@@ -35,7 +35,8 @@ pub struct Instance {
     pub template: String,
     /// The id of the registry's credentials.
     pub credentials: Option<String>,
-    /// A random text that the container has as a label. A container with another one is replaced.
+    /// The version of the service, a dot and a random part. The container has it as a label, and one with
+    /// another text is replaced.
     pub incarnation: String,
     /// A container whose last start was at this time is started again. So a host that repeats an order
     /// doesn't repeat the start.
@@ -44,9 +45,17 @@ pub struct Instance {
     pub is_singleton: bool,
     /// What happens when the container exits. The agent does this for a singleton, and else the Engine.
     pub restart: Restart,
+    /// How long the container may take to stop, in seconds.
+    pub stop_seconds: u32,
+    /// Takes the place of the grace period for this order, in seconds.
+    pub timeout: Option<u32>,
+    /// Whether it was ever ordered to run.
+    pub has_run: bool,
+    /// The exit code with which it has ended by itself, for [`Wanted::Keep`].
+    pub ended: Option<i64>,
     /// The revision of the project whose commands this order includes.
     pub revision: u64,
-    /// The incarnations of the containers whose replacement restarts or replaces this one, as a hash.
+    /// A hash of the versions of the services whose replacement or restart restarts this container.
     pub follows: u64,
     /// Why it is on this host.
     pub reason: String,
@@ -56,8 +65,10 @@ pub struct Instance {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wanted {
-    /// Create it if there is none, but neither start nor stop it. An outdated one goes on.
+    /// Only get its image.
     #[default]
+    Pull,
+    /// Create it, or replace an outdated one, but neither start nor stop it.
     Prepare,
     /// Create it, or replace an outdated one, and start it once.
     Run,
@@ -69,6 +80,18 @@ pub enum Wanted {
     Remove,
     /// The same, with its anonymous volumes.
     Purge,
+}
+
+impl Wanted {
+    /// Whether the container runs or is about to, and so needs its ports and its reservation.
+    pub fn is_active(self) -> bool {
+        matches!(self, Self::Pull | Self::Prepare | Self::Run)
+    }
+
+    /// Whether the container is being removed.
+    pub fn is_leaving(self) -> bool {
+        matches!(self, Self::Remove | Self::Purge)
+    }
 }
 
 /// What a host reports of one project.
@@ -132,6 +155,13 @@ pub enum Phase {
     Exited,
 }
 
+impl Phase {
+    /// Whether the container has processes, or will get some without being asked.
+    pub fn is_alive(self) -> bool {
+        matches!(self, Self::Running | Self::Paused | Self::Restarting)
+    }
+}
+
 /// The result of a health check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -151,14 +181,24 @@ pub enum Health {
 pub struct Progress {
     /// The revision of the project that the assignments follow.
     pub revision: u64,
-    /// The containers that have no host, each with the reason.
+    /// The containers that have no host, each with the reason; of each service only the first few.
     pub unplaced: BTreeMap<String, String>,
+    /// The services of these containers.
+    pub unplaced_services: BTreeSet<String>,
+    /// The number of all containers that have no host.
+    pub unplaced_count: usize,
     /// The services that wait, each with what for.
     pub waiting: BTreeMap<String, String>,
-    /// The services that can't start, because a dependency has failed, each with that dependency.
+    /// The services that can't go on because a dependency or a new copy has failed, each with the reason.
     pub blocked: BTreeMap<String, String>,
     /// The containers that should leave a drained or lost host and can't, each with the reason.
     pub stuck: BTreeMap<String, String>,
+    /// Those of them that are not updated either, because their service's data is elsewhere.
+    pub held_back: BTreeSet<String>,
+    /// The services for which the leader still has something to do.
+    pub busy_services: BTreeSet<String>,
+    /// What the leader has failed to do, such as to copy an image. It keeps trying.
+    pub errors: BTreeSet<String>,
     /// Whether the leader still has something to do.
     pub is_busy: bool,
 }

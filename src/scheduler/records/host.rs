@@ -46,6 +46,26 @@ pub struct HostSettings {
     pub capacity: Resources,
 }
 
+/// The leader's finding that a host is gone, so that its containers run elsewhere.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Loss {
+    /// The version of the host's record. The host writes a new one when it comes back.
+    pub version: u64,
+}
+
+/// The host that has the data of a named volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeHost {
+    /// Its name.
+    pub host: String,
+    /// Its node id. A later host with the same name doesn't have the data.
+    pub id: String,
+    /// The project whose `down -v` deletes it; empty for an external volume.
+    pub project: String,
+}
+
 /// Processor time and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

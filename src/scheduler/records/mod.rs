@@ -5,20 +5,23 @@
 //! | `project/PROJECT` | [`Project`] | an administrator | |
 //! | `blob/PROJECT/ID` | a template, or credentials | an administrator | hosts that know the id |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |
-//! | `host/HOST` | [`Host`] | the host | |
-//! | `live/HOST` | nothing, under the host's lease | the host | |
-//! | `status/HOST/PROJECT` | [`Status`] | the host | |
+//! | `host/HOST` | [`Host`] | the host | the host |
+//! | `live/HOST` | nothing, under the host's lease | the host | the host |
+//! | `status/HOST/PROJECT` | [`Status`] | the host | the host |
 //! | `assign/HOST/PROJECT` | [`Assignment`] | the leader | the host |
 //! | `progress/PROJECT` | [`Progress`] | the leader | |
-//! | `volume/NAME` | the host that has the volume | the leader | |
+//! | `volume/NAME` | [`VolumeHost`] | the leader | |
+//! | `lost/HOST` | [`Loss`] | the leader | |
+//! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
 //! | `leader` | the leader's name, under its lease | the leader | |
 
 mod assignment;
 mod host;
+pub(crate) mod keys;
 mod placement;
 mod project;
 
 pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
-pub use host::{Host, HostSettings, Platform, Resources};
+pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use placement::{Attribute, Constraint, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};

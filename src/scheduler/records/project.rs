@@ -23,6 +23,8 @@ pub struct Project {
     pub services: BTreeMap<String, Service>,
     /// The Portolan networks of the services, by their full names.
     pub networks: BTreeMap<String, Network>,
+    /// The external networks that only some Engines have.
+    pub local_networks: BTreeSet<String>,
     /// The named volumes of the services, by their full names.
     pub volumes: BTreeMap<String, Volume>,
     /// The host on which Docker Compose ran the project before. Its containers there are replaced.
@@ -31,6 +33,10 @@ pub struct Project {
     pub is_ending: bool,
     /// Whether `down` also deletes the volumes.
     pub deletes_volumes: bool,
+    /// The grace period that the last command has given all containers (`--timeout`), in seconds.
+    pub timeout: Option<u32>,
+    /// The removed services whose anonymous volumes are deleted.
+    pub purged: BTreeSet<String>,
     /// A random text that goes into the ids of templates, so that no host can guess one.
     pub salt: String,
 }
@@ -72,6 +78,13 @@ pub struct Service {
     pub restarted: u64,
     /// The revision of the last command that replaces all containers, even unchanged ones.
     pub recreated: u64,
+}
+
+impl Service {
+    /// The name of the container with this number.
+    pub fn container(&self, project: &str, service: &str, number: u32) -> String {
+        self.container_name.clone().unwrap_or_else(|| format!("{project}-{service}-{number}"))
+    }
 }
 
 /// What a command asks of the containers of a service.

@@ -144,6 +144,12 @@ pub struct Relay {
     permits: Arc<Semaphore>,
 }
 
+impl std::fmt::Debug for Relay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Relay").finish_non_exhaustive()
+    }
+}
+
 impl Relay {
     /// `open` gets the name of a stream's host. More than `streams_max` streams, or than a thousand, are
     /// refused with a reason.

@@ -310,6 +310,8 @@ fn copy_all(tables: RwLockReadGuard<'_, Tables>, scope: Scope) -> (Backup, Index
     let mut backup = gathered.copy();
     if is_limited {
         backup.remove_reserved();
+    } else if scope == Scope::Consul {
+        backup.remove_deployments();
     }
     (backup, index)
 }

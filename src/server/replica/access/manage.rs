@@ -6,7 +6,8 @@ use std::time::Duration;
 use access::manage::{self, ManageError, Restorer};
 use access::{HostRecord, Registry, Stage, State};
 use base::model::{
-    Backup, Command, Deregistration, Index, Member, MemberStatus, Server, Unavailable,
+    Backup, Command, Deregistration, Index, KvOp, KvVerb, Member, MemberStatus, SCHEDULER_PREFIX,
+    Server, TxnOp, Unavailable,
 };
 use base::time;
 use client::{Role, Secret};
@@ -116,6 +117,9 @@ impl Replica {
                 lost.name
             )));
         }
+        // The open port of an earlier version may have planted a deployment with a restore.
+        let planted = KvOp { key: SCHEDULER_PREFIX.to_owned(), verb: KvVerb::DeleteTree };
+        self.write(&Command::Kv(planted)).await?;
         let members = self.announced();
         self.inner.edit(|registry| manage::begin(registry, &members, confirmed)).await
     }
@@ -188,12 +192,15 @@ impl Replica {
         Ok(node)
     }
 
-    /// Ends the leases of a name that no host has any more, and takes it out of the networks.
+    /// Ends the leases of a name that no host has any more, and takes it out of the networks and the
+    /// scheduler.
     pub(super) async fn release_name(&self, name: &str) -> std::result::Result<(), Unavailable> {
         for lease in self.inner.view.leases_of(name) {
             self.write(&Command::SessionDestroy(lease)).await?;
         }
-        self.write(&Command::Kv(manage::leave_networks(name))).await.map(drop)
+        let operations =
+            access::leave_scheduler(name).into_iter().chain([manage::leave_networks(name)]);
+        self.write(&Command::Txn(operations.map(TxnOp::Kv).collect())).await.map(drop)
     }
 
     /// All records, with the secrets of the cluster, and the store's index. The caller has waited for the

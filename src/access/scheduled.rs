@@ -1,0 +1,81 @@
+//! Which records of the scheduler a host may reach (pure). Source: `scheduler::records`.
+//!
+//! A host reads its own orders and writes its own reports. The description of a container has secrets,
+//! and its key has a part that nobody can guess. A host may read such a key, but not list any, so it
+//! gets only the descriptions that its orders name.
+
+use base::model::{KvOp, KvVerb, SCHEDULER_PREFIX};
+
+use super::policy::Denied;
+
+/// What a host wants to do with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Use {
+    /// Read exactly this key.
+    Read,
+    /// Read all keys that begin with it.
+    List,
+    /// Set or delete exactly this key.
+    Write,
+}
+
+pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
+    let rest = key.strip_prefix(SCHEDULER_PREFIX).unwrap_or_default();
+    let (kind, name) = rest.split_once('/').unwrap_or_default();
+    let is_own = match (kind, wanted) {
+        ("blob", Use::Read) => true,
+        ("host" | "live", Use::Read | Use::Write) => name == host,
+        ("status", _) | ("assign" | "call", Use::Read | Use::List) => {
+            name.split_once('/').is_some_and(|(owner, rest)| owner == host && !rest.contains('/'))
+        }
+        _ => return Err(Denied::OfServers),
+    };
+    if is_own && !host.contains('/') { Ok(()) } else { Err(Denied::OfAnotherHost) }
+}
+
+/// The operations that take a host out of the scheduler. A later host with its name gets neither its
+/// labels nor its reports.
+pub fn leave_scheduler(name: &str) -> [KvOp; 3] {
+    let operation = |key: String, verb| KvOp { key: format!("{SCHEDULER_PREFIX}{key}"), verb };
+    [
+        operation(format!("host/{name}"), KvVerb::Delete),
+        operation(format!("settings/{name}"), KvVerb::Delete),
+        operation(format!("status/{name}/"), KvVerb::DeleteTree),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_reaches_only_its_own_records_and_the_descriptions_that_it_can_name() {
+        for (key, expected) in [
+            ("assign/h1/", "read list"),
+            ("assign/h1/shop", "read list"),
+            ("call/h1/", "read list"),
+            ("status/h1/shop", "read list write"),
+            ("host/h1", "read write"),
+            ("live/h1", "read write"),
+            ("blob/shop/0123", "read"),
+            ("assign/h1", ""),
+            ("assign/h10/", ""),
+            ("status/h1/h2/shop", ""),
+            ("status/h2/shop", ""),
+            ("host/h2", ""),
+            ("settings/h1", ""),
+            ("project/shop", ""),
+            ("volume/data", ""),
+            ("lost/h1", ""),
+            ("leader", ""),
+            ("", ""),
+        ] {
+            let uses = [("read", Use::Read), ("list", Use::List), ("write", Use::Write)];
+            let is_allowed =
+                |it: Use| decide("h1", &format!("{SCHEDULER_PREFIX}{key}"), it).is_ok();
+            let allowed: Vec<_> =
+                uses.iter().filter(|it| is_allowed(it.1)).map(|it| it.0).collect();
+            assert_eq!(allowed.join(" "), expected, "{key}");
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! What `up` and `run` share: turns a loaded project into what a server gets.
+
+use std::io::IsTerminal as _;
+
+use anyhow::{Result, bail};
+use compose::Project;
+use scheduler::api::{Deployment, FleetView, ProjectView};
+use scheduler::{Context, translate};
+
+use super::fleet::Fleet;
+use super::images::{Destination, ImageFlags, for_up};
+use super::invocation::Invocation;
+use crate::cli::columns::printable;
+use crate::cli::console::Console;
+
+/// What the fleet has before a deployment.
+pub(super) struct Ground {
+    pub(super) fleet: Fleet,
+    pub(super) hosts: FleetView,
+    pub(super) stored: Option<ProjectView>,
+    /// The host on which Docker Compose runs a project with this name, if the fleet has none.
+    pub(super) former_host: Option<String>,
+}
+
+impl Ground {
+    pub(super) async fn read(invocation: &Invocation, name: &str) -> Result<Self> {
+        let fleet = invocation.fleet()?;
+        let (stored, hosts) = (fleet.project(name).await?, fleet.hosts().await?);
+        if !hosts.hosts.values().any(|host| host.is_up) && !invocation.dry_run {
+            bail!(
+                "No host can run containers. Each needs a running Docker Engine, and an agent with \
+                 -docker; \"portolan status\" there shows what is wrong"
+            );
+        }
+        let has_it =
+            hosts.hosts.iter().filter(|(_, it)| it.host.foreign_projects.contains_key(name));
+        let former: Vec<_> = has_it.map(|(host, _)| host).filter(|_| stored.is_none()).collect();
+        let former_host = match former.as_slice() {
+            [] => None,
+            [only] => Some((*only).clone()),
+            several if several.contains(&&hosts.server) => Some(hosts.server.clone()),
+            [one, other, ..] => bail!(
+                "Docker Compose runs a project {name} on {} and on {}. Run this command on the host whose \
+                 data counts, or choose another name with -p",
+                shown(one),
+                shown(other)
+            ),
+        };
+        Ok(Self { fleet, hosts, stored, former_host })
+    }
+
+    /// Shows what restarts if the project of Docker Compose is taken over, and asks unless `is_agreed`.
+    pub(super) fn confirm_take_over(
+        &self,
+        project: &Project,
+        is_agreed: bool,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        let Some((host, view)) =
+            self.former_host.as_ref().and_then(|it| self.hosts.hosts.get_key_value(it))
+        else {
+            return Ok(());
+        };
+        let (name, host) = (&project.name, shown(host));
+        console.print_error(format_args!(
+            "Docker Compose runs the project {name} on {host}. If the fleet takes it over:"
+        ))?;
+        for (container, service) in view.host.foreign_projects.get(name).into_iter().flatten() {
+            let fate = if project.services.contains_key(service) {
+                "restarts with its volumes"
+            } else {
+                "stops"
+            };
+            console.print_error(format_args!("  {} {fate}", shown(container)))?;
+        }
+        if is_agreed {
+            return Ok(());
+        }
+        let mut answer = String::new();
+        if std::io::stdin().is_terminal() {
+            console.print_error("Take it over? [y/N]")?;
+            std::io::stdin().read_line(&mut answer)?;
+        }
+        if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+            bail!("Nothing has changed. --yes takes the project over, and -p chooses another name");
+        }
+        Ok(())
+    }
+
+    /// Gets the images of a project, and translates it. `context` has what concerns `run`.
+    pub(super) async fn prepare(
+        &self,
+        (invocation, flags): (&Invocation, &ImageFlags),
+        project: &Project,
+        mut context: Context,
+        console: &mut Console<'_>,
+    ) -> Result<Deployment> {
+        // The images that Docker Compose has run count, and not others with the same tags.
+        let former = self.former_host.clone().map(|home| ProjectView {
+            project: scheduler::Project { home, ..scheduler::Project::default() },
+            ..ProjectView::default()
+        });
+        let stored = self.stored.as_ref().or(former.as_ref());
+        context.home.clone_from(stored.map_or(&self.hosts.server, |view| &view.project.home));
+        context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
+        // A mistake in the files shows before a long build.
+        translate(project, &context)?;
+        let mut with_images = project.clone();
+        with_images.services.retain(|name, _| Some(name) != context.one_off.as_ref());
+        if let Some((name, service)) =
+            context.one_off_of.as_ref().and_then(|it| project.disabled_services.get_key_value(it))
+        {
+            with_images.services.insert(name.clone(), service.clone());
+        }
+        let destination = Destination { fleet: &self.fleet, hosts: &self.hosts, stored };
+        for (name, resolved) in
+            for_up(invocation, flags, &with_images, destination, console).await?
+        {
+            context.credentials.extend(resolved.credentials.map(|it| (name.clone(), it)));
+            context.images.insert(name, resolved.image);
+        }
+        let translated = translate(project, &context)?;
+        for warning in &translated.warnings {
+            console.print_error(format_args!("Warning: {warning}"))?;
+        }
+        Ok(Deployment { take_over: self.former_host.clone(), ..translated.deployment })
+    }
+}
+
+/// The named services, with their dependencies unless `no_deps`. Then they don't wait for these either.
+pub(super) fn select(all: &Project, services: &[String], no_deps: bool) -> Result<Project> {
+    let mut project = all.select(services, !no_deps)?;
+    // The entries stay, because they also say what restarts together, and in which order all stops.
+    for (name, service) in &mut project.services {
+        for (other, dependency) in all.services.get(name).into_iter().flat_map(|it| &it.depends_on)
+        {
+            let (condition, restart) = (compose::Condition::ServiceStarted, dependency.restart);
+            let lenient = compose::Dependency { condition, restart, required: false };
+            service.depends_on.entry(other.clone()).or_insert(lenient);
+        }
+    }
+    Ok(project)
+}
+
+/// Reads `SERVICE=NUMBER`.
+pub(super) fn parse_count(text: &str) -> Result<(String, u32), &'static str> {
+    let pair =
+        text.split_once('=').and_then(|(name, it)| Some((name.to_owned(), it.parse().ok()?)));
+    pair.ok_or("write a service and its number of containers, such as web=3")
+}
+
+/// Text from a host, as it may be printed.
+pub(super) fn shown(text: &str) -> String {
+    printable(text).collect()
+}

@@ -1,0 +1,172 @@
+//! `compose down`, `start`, `stop`, `restart` and `scale`. They need only the project's name.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use scheduler::api::Change;
+
+use super::containers::check_services;
+use super::deployment::parse_count;
+use super::fleet::not_deployed;
+use super::invocation::Invocation;
+use super::progress::Errand;
+use crate::cli::console::{Console, DONE};
+
+/// Stops and removes the containers and the networks of the project. Its volumes stay.
+#[derive(Debug, clap::Args)]
+pub(super) struct Down {
+    /// Delete the project's named and anonymous volumes too, on all hosts.
+    #[arg(short, long)]
+    volumes: bool,
+    /// Remove the services that the files no longer have. The whole project goes anyway.
+    #[arg(long, conflicts_with = "services")]
+    remove_orphans: bool,
+    #[command(flatten)]
+    grace: Grace,
+    /// Remove only these services.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+struct Grace {
+    /// How long a container may take to stop, in place of its `stop_grace_period`.
+    #[arg(short, long, value_name = "seconds")]
+    timeout: Option<u32>,
+}
+
+/// Starts the stopped containers of the project.
+#[derive(Debug, clap::Args)]
+pub(super) struct Start {
+    /// End with 0 only when all containers run and are healthy.
+    #[arg(long)]
+    wait: bool,
+    /// Fail if the containers are not ready in this time.
+    #[arg(long, value_name = "seconds")]
+    wait_timeout: Option<u64>,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Stops the containers of the project, and keeps them.
+#[derive(Debug, clap::Args)]
+pub(super) struct Stop {
+    #[command(flatten)]
+    grace: Grace,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Restarts the containers of the project. Changes in the files need "up".
+#[derive(Debug, clap::Args)]
+pub(super) struct Restart {
+    #[command(flatten)]
+    grace: Grace,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Sets the number of containers of services, until the next "up".
+#[derive(Debug, clap::Args)]
+pub(super) struct Scale {
+    /// Start no other service. This command never does.
+    #[arg(long)]
+    no_deps: bool,
+    /// Such as web=3.
+    #[arg(required = true, value_name = "service=number", value_parser = parse_count)]
+    counts: Vec<(String, u32)>,
+}
+
+impl Down {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let (mut errand, volumes) = (Errand::new(invocation, &fleet, &name), self.volumes);
+        errand.grace = self.grace.timeout;
+        let change = if self.services.is_empty() {
+            Change::Down { volumes }
+        } else {
+            check_services(&fleet.deployed(&name).await?, &self.services)?;
+            errand.expectation.services = self.services.iter().cloned().collect();
+            Change::Remove { services: self.services.into_iter().collect(), volumes }
+        };
+        if let Some(ending) = errand.run(&change, console).await? {
+            return Ok(ending.code);
+        }
+        console.print_error(format_args!("Warning: the fleet has no project {name}")).map(|()| DONE)
+    }
+}
+
+impl Start {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let adjust = |errand: &mut Errand<'_>| {
+            errand.expectation.needs_health = self.wait;
+            errand.limit =
+                self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        };
+        send(invocation, Change::Start(self.services.iter().cloned().collect()), adjust, console)
+            .await
+    }
+}
+
+impl Stop {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let change = Change::Stop(self.services.into_iter().collect());
+        send(invocation, change, |errand| errand.grace = self.grace.timeout, console).await
+    }
+}
+
+impl Restart {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let change = Change::Restart(self.services.into_iter().collect());
+        send(invocation, change, |errand| errand.grace = self.grace.timeout, console).await
+    }
+}
+
+impl Scale {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        send(invocation, Change::Scale(self.counts.into_iter().collect()), |_| (), console).await
+    }
+}
+
+async fn send(
+    invocation: &Invocation,
+    change: Change,
+    adjust: impl FnOnce(&mut Errand<'_>),
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+    let mut errand = Errand::new(invocation, &fleet, &name);
+    errand.expectation.services = match &change {
+        Change::Start(services) | Change::Stop(services) | Change::Restart(services) => {
+            services.clone()
+        }
+        Change::Scale(counts) => counts.keys().cloned().collect(),
+        _ => BTreeSet::new(),
+    };
+    adjust(&mut errand);
+    Ok(errand.run(&change, console).await?.ok_or_else(|| not_deployed(&name))?.code)
+}

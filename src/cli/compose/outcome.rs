@@ -1,0 +1,140 @@
+//! Decides from a project's view whether a command is done or has failed (pure).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use scheduler::api::{ContainerView, ProjectView};
+use scheduler::{Health, Phase, Trouble, Wanted};
+
+/// How long an error must last. It may be one from before the command, or a race that the host wins next.
+const ERROR_PATIENCE: Duration = Duration::from_millis(1500);
+/// How long a container may keep restarting. Many programs exit until their database answers.
+const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a container waits for a host that has just gone down. It may move then.
+const HOST_PATIENCE: Duration = Duration::from_secs(5);
+
+/// What a command waits for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Expectation {
+    /// The revision that the command has made.
+    pub(super) revision: u64,
+    /// The services that it concerns; empty for all.
+    pub(super) services: BTreeSet<String>,
+    /// Whether the containers must also be healthy.
+    pub(super) needs_health: bool,
+}
+
+/// A reason to fail, if it lasts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Obstacle {
+    pub(super) text: String,
+    pub(super) patience: Duration,
+}
+
+impl Expectation {
+    pub(super) fn concerns(&self, service: &str) -> bool {
+        self.services.is_empty() || self.services.contains(service)
+    }
+
+    pub(super) fn containers<'a>(
+        &'a self,
+        view: &'a ProjectView,
+    ) -> impl Iterator<Item = &'a ContainerView> {
+        view.containers.iter().filter(|container| self.concerns(&container.instance.service))
+    }
+
+    /// Whether all is done, provided that there is no obstacle.
+    pub(super) fn is_met(&self, view: &ProjectView) -> bool {
+        let is_ready = |container: &ContainerView| {
+            let (instance, report) = (&container.instance, &container.report);
+            instance.wanted != Wanted::Run
+                || report.phase != Phase::Running
+                || report.health.is_none_or(|health| health == Health::Healthy)
+        };
+        let is_healthy = || self.containers(view).filter(|it| it.is_host_up).all(is_ready);
+        self.is_planned(view) && !self.is_busy(view) && (!self.needs_health || is_healthy())
+    }
+
+    fn is_planned(&self, view: &ProjectView) -> bool {
+        view.progress.revision >= self.revision
+    }
+
+    /// A service that the command doesn't concern may be busy for ever.
+    fn is_busy(&self, view: &ProjectView) -> bool {
+        let busy = &view.progress.busy_services;
+        let is_own = self.services.is_empty() || busy.iter().any(|name| self.concerns(name));
+        let is_undone = |it: &ContainerView| {
+            let is_open =
+                it.instance.wanted != Wanted::Keep && it.report.order != it.instance.order;
+            it.is_host_up && (is_open || it.instance.wanted.is_leaving())
+        };
+        view.project.is_ending
+            || view.progress.is_busy && is_own
+            || self.containers(view).any(is_undone)
+    }
+
+    pub(super) fn obstacles(&self, view: &ProjectView) -> BTreeSet<Obstacle> {
+        let (mut all, progress) = (BTreeSet::new(), &view.progress);
+        if !self.is_planned(view) {
+            return all;
+        }
+        let mut add = |text, patience| all.insert(Obstacle { text, patience });
+        let of_hosts = view.errors.iter().map(|(host, error)| format!("{host}: {error}"));
+        for text in progress.errors.iter().cloned().chain(of_hosts) {
+            add(text, ERROR_PATIENCE);
+        }
+        let is_idle = !progress.is_busy || !view.project.is_ending && !self.is_busy(view);
+        for container in self.containers(view) {
+            let ContainerView { name, host, instance, report, .. } = container;
+            let is_new = is_idle || instance.revision >= self.revision;
+            let is_running = instance.wanted.is_active() || instance.wanted.is_leaving();
+            let is_global =
+                view.project.services.get(&instance.service).is_some_and(|it| it.is_global);
+            match Trouble::of(instance, report) {
+                _ if !container.is_host_up
+                    && (is_global && !instance.wanted.is_leaving() || !is_idle) =>
+                {
+                    false
+                }
+                _ if !container.is_host_up && (is_running || report.order != instance.order) => {
+                    let why = progress
+                        .stuck
+                        .get(name)
+                        .cloned()
+                        .unwrap_or_else(|| format!("{host} is down"));
+                    add(format!("{name}: {why}"), HOST_PATIENCE)
+                }
+                Some(it @ Trouble::Error(_)) => {
+                    add(format!("{name} on {host} {it}"), ERROR_PATIENCE)
+                }
+                Some(it @ Trouble::Restarting) if is_new => {
+                    add(format!("{name} on {host} {it}"), RESTART_PATIENCE)
+                }
+                Some(it) if self.needs_health && is_new => {
+                    add(format!("{name} on {host} {it}"), Duration::ZERO)
+                }
+                _ => false,
+            };
+        }
+        if is_idle {
+            let is_own = progress.unplaced_services.iter().any(|name| self.concerns(name));
+            for (name, why) in progress.unplaced.iter().filter(|_| is_own) {
+                add(format!("{name} has no place: {why}"), Duration::ZERO);
+            }
+            for (name, why) in progress.blocked.iter().filter(|(name, _)| self.concerns(name)) {
+                add(format!("{name} can't go on: {why}"), Duration::ZERO);
+            }
+            let is_container = |name: &String| view.containers.iter().any(|it| it.name == *name);
+            for (name, why) in &progress.stuck {
+                if progress.held_back.contains(name) || !is_container(name) {
+                    add(format!("{name}: {why}"), Duration::ZERO);
+                }
+            }
+        }
+        // Without --wait, a container that has started may do what it likes.
+        if !self.needs_health && self.is_met(view) {
+            all.retain(|obstacle| obstacle.patience != RESTART_PATIENCE);
+        }
+        all
+    }
+}

@@ -1,0 +1,271 @@
+//! `compose ps` and `compose ls`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use scheduler::api::{ContainerView, ProjectView};
+use scheduler::{Phase, Trouble, Wanted};
+use serde_json::{Value, json};
+
+use super::containers::{Selection, check_services};
+use super::deployment::shown;
+use super::invocation::Invocation;
+use super::progress::state;
+use crate::cli::columns::{row, table};
+use crate::cli::console::{Console, DONE};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    Table,
+    Json,
+}
+
+/// Docker's states of a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Status {
+    Created,
+    Running,
+    Paused,
+    Restarting,
+    Removing,
+    Exited,
+    Dead,
+}
+
+/// Lists the containers of the project: where each is and why, or why it has no place.
+#[derive(Debug, clap::Args)]
+pub(super) struct Ps {
+    /// Also list the containers that have ended or were stopped, and those of "run".
+    #[arg(short, long)]
+    all: bool,
+    /// With json, each line is an object.
+    #[arg(long, value_name = "format", default_value = "table")]
+    format: Format,
+    /// Print only the ids of the containers.
+    #[arg(short, long, conflicts_with_all = ["format", "only_services"])]
+    quiet: bool,
+    /// Print only the names of the services.
+    #[arg(long = "services", conflicts_with = "format")]
+    only_services: bool,
+    /// List only the containers in this state.
+    #[arg(long, value_name = "state")]
+    status: Vec<Status>,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Lists the projects of the fleet.
+#[derive(Debug, clap::Args)]
+pub(super) struct Ls {
+    /// Also list the projects that are stopped.
+    #[arg(short, long)]
+    all: bool,
+    /// With json, the output is a list of objects.
+    #[arg(long, value_name = "format", default_value = "table")]
+    format: Format,
+    /// Print only the names.
+    #[arg(short, long, conflicts_with = "format")]
+    quiet: bool,
+}
+
+impl Ps {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let view = fleet.project(&name).await?;
+        if let Some(view) = &view {
+            check_services(view, &self.services)?;
+        }
+        let view = view.unwrap_or_default();
+        let selection =
+            Selection { services: self.services.clone(), index: None, has_one_offs: self.all };
+        let mut containers = selection.of(&view);
+        containers.retain(|it| {
+            if self.status.is_empty() {
+                self.all || is_wanted(it)
+            } else {
+                self.status.contains(&status(it))
+            }
+        });
+        let is_listed = self.status.is_empty()
+            && view.progress.unplaced_services.iter().any(|it| selection.has_service(it));
+        let unplaced = view.progress.unplaced.iter().filter(|_| is_listed);
+        let lines: Vec<String> = if self.quiet {
+            containers.iter().map(|it| shown(&it.report.id)).filter(|id| !id.is_empty()).collect()
+        } else if self.only_services {
+            Vec::from_iter(
+                containers.iter().map(|it| it.instance.service.clone()).collect::<BTreeSet<_>>(),
+            )
+        } else if self.format == Format::Json {
+            let unplaced = unplaced.map(|(name, why)| json!({"Name": name, "Project": view.name, "State": "unplaced", "Reason": why}));
+            containers
+                .iter()
+                .map(|it| as_json(&view, it))
+                .chain(unplaced)
+                .map(|it| it.to_string())
+                .collect()
+        } else {
+            let mut rows =
+                vec![row(["NAME", "IMAGE", "SERVICE", "HOST", "STATUS", "PORTS", "WHY"])];
+            for it in containers {
+                let (service, why) = (service_of(&view, it), reason(&view, it));
+                rows.push(
+                    [&it.name, image(&view, it), service, &it.host, &state(it), &ports(it), &why]
+                        .map(shown)
+                        .to_vec(),
+                );
+            }
+            rows.extend(
+                unplaced.map(|(name, why)| {
+                    [name, "", "", "-", "no place", "", why].map(shown).to_vec()
+                }),
+            );
+            let more = view.progress.unplaced_count.saturating_sub(view.progress.unplaced.len());
+            let more = (is_listed && more > 0).then(|| format!("{more} more have no place."));
+            [table(&rows)].into_iter().chain(more).collect()
+        };
+        lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
+    }
+}
+
+/// Whether a container runs or should.
+fn is_wanted(container: &ContainerView) -> bool {
+    let (instance, report) = (&container.instance, &container.report);
+    let is_over = report.phase == Phase::Exited && report.order == instance.order;
+    instance.wanted.is_active() && !is_over
+        || report.phase.is_alive()
+        || instance.wanted == Wanted::Run && Trouble::of(instance, report).is_some()
+}
+
+fn status(container: &ContainerView) -> Status {
+    match container.report.phase {
+        _ if container.instance.ended.is_some() && !container.report.phase.is_alive() => {
+            Status::Exited
+        }
+        _ if !container.is_host_up => Status::Dead,
+        _ if container.instance.wanted.is_leaving() => Status::Removing,
+        Phase::Absent | Phase::Pulling | Phase::Created => Status::Created,
+        Phase::Running => Status::Running,
+        Phase::Paused => Status::Paused,
+        Phase::Restarting => Status::Restarting,
+        Phase::Exited => Status::Exited,
+    }
+}
+
+fn status_name(container: &ContainerView) -> String {
+    format!("{:?}", status(container)).to_lowercase()
+}
+
+fn service_of<'a>(view: &'a ProjectView, container: &'a ContainerView) -> &'a str {
+    let own = &container.instance.service;
+    view.project.services.get(own).and_then(|service| service.one_off_of.as_ref()).unwrap_or(own)
+}
+
+fn image<'a>(view: &'a ProjectView, container: &ContainerView) -> &'a str {
+    view.project.services.get(&container.instance.service).map_or("", |service| &service.image.name)
+}
+
+/// What keeps a container from running or moving, or else why it is on its host.
+fn reason(view: &ProjectView, container: &ContainerView) -> String {
+    let (progress, instance) = (&view.progress, &container.instance);
+    let waiting = || {
+        let what = progress.waiting.get(&instance.service).map(|what| format!("waits for {what}"));
+        what.or_else(|| progress.blocked.get(&instance.service).cloned())
+    };
+    let why =
+        container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
+    why.or_else(waiting).unwrap_or_else(|| instance.reason.clone())
+}
+
+/// The published ports, with the host's address in place of "all addresses".
+pub(super) fn ports(container: &ContainerView) -> String {
+    let ports = container
+        .report
+        .ports
+        .iter()
+        .filter(|port| !port.starts_with("[::]") && !port.starts_with(":::"));
+    let at_host = |port: &String| {
+        port.strip_prefix("0.0.0.0")
+            .map_or_else(|| port.clone(), |rest| format!("{}{rest}", container.address))
+    };
+    ports.map(at_host).collect::<Vec<_>>().join(", ")
+}
+
+/// Docker's fields, and those of the fleet.
+fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
+    let report = &container.report;
+    let publisher = |port: &String| {
+        let (outside, inside) = port.split_once("->")?;
+        let ((address, published), (target, protocol)) =
+            (outside.rsplit_once(':')?, inside.split_once('/')?);
+        let (published, target) = (published.parse::<u16>().ok()?, target.parse::<u16>().ok()?);
+        Some(
+            json!({"URL": address.trim_matches(['[', ']']), "TargetPort": target, "PublishedPort": published, "Protocol": protocol}),
+        )
+    };
+    json!({
+        "ID": report.id,
+        "Name": container.name,
+        "Image": image(view, container),
+        "Project": view.name,
+        "Service": service_of(view, container),
+        "State": status_name(container),
+        "Status": state(container),
+        "Health": report.health.map_or_else(|| json!(""), |health| json!(health)),
+        "ExitCode": container.instance.ended.unwrap_or(report.exit_code),
+        "Ports": ports(container),
+        "Publishers": report.ports.iter().filter_map(publisher).collect::<Vec<_>>(),
+        "StartedAt": report.started_at,
+        "Host": container.host,
+        "Address": container.address,
+        "Reason": reason(view, container),
+    })
+}
+
+impl Ls {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let mut projects = invocation.fleet()?.projects().await?;
+        projects.retain(|it| {
+            self.all || it.progress.unplaced_count > 0 || it.containers.iter().any(is_wanted)
+        });
+        let cells = projects.iter().map(|view| {
+            let mut counts = BTreeMap::<_, usize>::new();
+            for container in &view.containers {
+                *counts.entry(status_name(container)).or_default() += 1;
+            }
+            counts.extend(
+                Some(("unplaced".to_owned(), view.progress.unplaced_count))
+                    .filter(|(_, count)| *count > 0),
+            );
+            let counts: Vec<_> =
+                counts.iter().map(|(state, count)| format!("{state}({count})")).collect();
+            [
+                &view.name,
+                &counts.join(", "),
+                &view.project.home,
+                &view.project.config_files.join(","),
+            ]
+            .map(|it| shown(it))
+        });
+        if self.quiet {
+            projects.iter().try_for_each(|view| console.print(&view.name))?;
+        } else if self.format == Format::Json {
+            let object = |[name, status, home, files]: [String; 4]| json!({"Name": name, "Status": status, "Home": home, "ConfigFiles": files});
+            console.print(cells.map(object).collect::<Value>())?;
+        } else {
+            let head = row(["NAME", "STATUS", "HOME", "CONFIG FILES"]);
+            console.print(table(
+                &[head].into_iter().chain(cells.map(Vec::from)).collect::<Vec<_>>(),
+            ))?;
+        }
+        Ok(DONE)
+    }
+}

@@ -1,0 +1,224 @@
+//! `compose run`.
+//!
+//! The container is a service of its own in the stored project, so it gets a host, its image, its files
+//! and its secrets as all others do. The host only creates it. This command attaches to it and starts it.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use compose::{Options, Project, Service};
+use scheduler::api::{Change, ContainerView, Manner};
+use scheduler::{Context, Engines as _};
+use serde_json::json;
+
+use super::attach::Process;
+use super::containers::engine_error;
+use super::deployment::{Ground, select};
+use super::fleet::Fleet;
+use super::images::ImageFlags;
+use super::invocation::Invocation;
+use super::progress::{Ending, Errand};
+use super::terminal::{Streams, TerminalFlags};
+use crate::cli::console::{Console, DONE, FAILED};
+use crate::time::random;
+
+/// Runs a command in a new container of a service, and ends with its exit code.
+///
+/// The service's dependencies start first. The container runs where the service's volumes are.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Run {
+    /// Start the container, print its name, and don't wait for it.
+    #[arg(short, long)]
+    detach: bool,
+    /// Remove the container and its anonymous volumes when it has exited.
+    #[arg(long, conflicts_with = "detach")]
+    rm: bool,
+    /// Name of the container.
+    #[arg(long, value_name = "name")]
+    name: Option<String>,
+    /// Don't start the dependencies.
+    #[arg(long)]
+    no_deps: bool,
+    /// Program that takes the place of the entry point.
+    #[arg(long, value_name = "command")]
+    entrypoint: Option<String>,
+    /// Variable, as NAME=VALUE. A name alone takes the value from this shell.
+    #[arg(short, long, value_name = "variable")]
+    env: Vec<String>,
+    /// File with variables.
+    #[arg(long, value_name = "path")]
+    env_from_file: Vec<PathBuf>,
+    /// Label, as NAME=VALUE.
+    #[arg(short, long, value_name = "label")]
+    label: Vec<String>,
+    /// Port to publish.
+    #[arg(short, long, value_name = "port", conflicts_with = "service_ports")]
+    publish: Vec<String>,
+    /// Publish the ports of the service.
+    #[arg(short = 'P', long)]
+    service_ports: bool,
+    /// Answer to the names of the service.
+    #[arg(long)]
+    use_aliases: bool,
+    /// User, as NAME, UID or UID:GID.
+    #[arg(short, long, value_name = "user")]
+    user: Option<String>,
+    /// Further path or existing volume to mount.
+    #[arg(short, long, value_name = "mount")]
+    volume: Vec<String>,
+    /// Folder in which the command runs.
+    #[arg(short, long, value_name = "path")]
+    workdir: Option<String>,
+    /// Capability to add.
+    #[arg(long, value_name = "name")]
+    cap_add: Vec<String>,
+    /// Capability to drop.
+    #[arg(long, value_name = "name")]
+    cap_drop: Vec<String>,
+    #[command(flatten)]
+    images: ImageFlags,
+    #[command(flatten)]
+    terminal: TerminalFlags,
+    service: String,
+    #[arg(trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+impl Run {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (streams, named) = (self.terminal.streams(self.detach)?, [self.service.clone()]);
+        let mut project = select(&invocation.load(&named, console)?, &named, self.no_deps)?;
+        let key = format!("{}-run-{:012x}", self.service, random() >> 16);
+        self.add_one_off(invocation, &mut project, &key, streams)?;
+        let ground = Ground::read(invocation, &project.name).await?;
+        if ground.former_host.is_some() {
+            bail!(
+                "Docker Compose runs the project {}; \"portolan compose up\" takes it over",
+                project.name
+            );
+        }
+        let context = Context {
+            one_off: Some(key.clone()),
+            one_off_of: Some(self.service.clone()),
+            one_off_has_aliases: self.use_aliases,
+            ..Context::default()
+        };
+        let mut deployment =
+            ground.prepare((invocation, &self.images), &project, context, console).await?;
+        deployment.keep =
+            deployment.services.keys().filter(|name| **name != key).cloned().collect();
+        deployment.create_only = BTreeSet::from([key.clone()]);
+        let (fleet, name) = (&ground.fleet, &project.name);
+        let mut errand = Errand::new(invocation, fleet, name);
+        errand.expectation.services = deployment.services.keys().cloned().collect();
+        let ending = errand.run(&Change::Up(Box::new(deployment)), console).await?;
+        let Ending { code, view } = ending.unwrap_or(Ending { code: FAILED, view: None });
+        let containers = view.iter().flat_map(|view| &view.containers);
+        let container =
+            containers.clone().find(|it| it.instance.service == key).filter(|_| code == DONE);
+        let ended = match container {
+            Some(container) => self.start(fleet, container, streams, console).await,
+            None if invocation.dry_run => return Ok(code),
+            None => Ok(Some(code.max(FAILED))),
+        };
+        if container.is_none() || self.rm && !matches!(ended, Ok(None)) {
+            let change = Change::Remove { services: BTreeSet::from([key]), volumes: true };
+            fleet
+                .change(name, &change, Manner::default())
+                .await
+                .context("Error removing the container")?;
+        }
+        Ok(ended?.unwrap_or(DONE))
+    }
+
+    /// Returns the exit code; `None` if the container goes on.
+    async fn start(
+        &self,
+        fleet: &Fleet,
+        ContainerView { name, host, report, .. }: &ContainerView,
+        streams: Streams,
+        console: &mut Console<'_>,
+    ) -> Result<Option<u8>> {
+        if !self.detach {
+            return Process { fleet, host, id: &report.id, streams }.run_container(console).await;
+        }
+        let engine = fleet.connect(host).await.map_err(engine_error)?;
+        engine.start_container(&report.id, None).await.map_err(engine_error)?;
+        console.print(name).map(|()| None)
+    }
+
+    /// Puts the container in the place of its service, which this command leaves as it is.
+    fn add_one_off(
+        &self,
+        invocation: &Invocation,
+        project: &mut Project,
+        key: &str,
+        streams: Streams,
+    ) -> Result<()> {
+        let origin = project
+            .services
+            .remove(&self.service)
+            .ok_or_else(|| anyhow!("no such service: {}", self.service))?;
+        let mut flags = self.read_flags(invocation, project)?;
+        let extra = flags.services.remove(&self.service).unwrap_or_default();
+        let mut service = Service {
+            container_name: self.name.clone().unwrap_or_else(|| format!("{}-{key}", project.name)),
+            image: origin.image_name(&project.name),
+            tty: streams.has_terminal,
+            stdin_open: streams.has_input,
+            ..origin.clone()
+        };
+        if !self.command.is_empty() || self.entrypoint.is_some() {
+            service.command = Some(self.command.clone());
+        }
+        service.entrypoint = extra.entrypoint.or(service.entrypoint);
+        if !self.service_ports {
+            service.ports = extra.ports;
+        }
+        service.volumes.retain(|own| extra.volumes.iter().all(|it| it.target != own.target));
+        service.volumes.extend(extra.volumes);
+        service.environment.extend(extra.environment);
+        service.labels.extend(extra.labels);
+        service.cap_add.extend(self.cap_add.iter().cloned());
+        service.cap_drop.extend(self.cap_drop.iter().cloned());
+        service.user = self.user.clone().unwrap_or(service.user);
+        service.working_dir = self.workdir.clone().unwrap_or(service.working_dir);
+        for (name, volume) in flags.volumes {
+            project.volumes.entry(name).or_insert(volume);
+        }
+        project.disabled_services.insert(self.service.clone(), origin);
+        project.services.insert(key.to_owned(), service);
+        Ok(())
+    }
+
+    /// Reads the flags that have the short forms of a Compose file, as such a file.
+    fn read_flags(&self, invocation: &Invocation, project: &Project) -> Result<Project> {
+        let sources = self.volume.iter().filter_map(|mount| Some(mount.split_once(':')?.0));
+        let named = sources.filter(|source| !source.starts_with(['.', '/', '~']));
+        let volumes: serde_json::Map<_, _> =
+            named.map(|name| (name.to_owned(), json!({"external": true}))).collect();
+        let mut service = json!({
+            "image": "none", "network_mode": "none", "environment": self.env, "env_file": self.env_from_file,
+            "labels": self.label, "ports": self.publish, "volumes": self.volume,
+        });
+        if let Some(entrypoint) = &self.entrypoint {
+            service["entrypoint"] = json!(entrypoint);
+        }
+        let file = json!({"services": {&self.service: service}, "volumes": volumes});
+        let options = Options {
+            files: vec!["-".into()],
+            stdin: Some(file.to_string().replace('$', "$$")),
+            project_name: Some(project.name.clone()),
+            project_directory: None,
+            services: Vec::new(),
+            ..invocation.options(&[])?
+        };
+        compose::load(&options).context("Error in the flags")
+    }
+}

@@ -1,0 +1,346 @@
+//! `compose up`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use compose::Project;
+use scheduler::api::{Change, Deployment, ProjectView};
+use scheduler::{Context, Phase, Wanted};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::containers::Selection;
+use super::deployment::{Ground, parse_count, select, shown};
+use super::fleet::Fleet;
+use super::images::ImageFlags;
+use super::invocation::{Invocation, ProgressStyle};
+use super::log_printer::Style;
+use super::log_reader::Range;
+use super::logs::{LogOptions, follow};
+use super::moment;
+use super::progress::{Ending, Errand, GOES_ON, INTERRUPTED};
+use crate::cli::console::{Console, DONE, FAILED};
+
+/// Deploys the project, or brings it up to date, and shows its logs.
+///
+/// Ctrl-C ends this command, and leaves the deployment running.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Up {
+    /// End when the containers have started, and show no logs.
+    #[arg(short, long)]
+    detach: bool,
+    /// Like --detach, but end with 0 only when all containers run and are healthy.
+    #[arg(long)]
+    wait: bool,
+    /// Fail if the containers are not ready in this time.
+    #[arg(long, value_name = "seconds")]
+    wait_timeout: Option<u64>,
+    /// Leave out the services that the named ones depend on.
+    #[arg(long)]
+    no_deps: bool,
+    /// Replace the containers of the named services even if nothing has changed.
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Do the same for the services that they depend on.
+    #[arg(long, conflicts_with = "no_recreate")]
+    always_recreate_deps: bool,
+    /// Leave the services as they are that the fleet has already.
+    #[arg(long)]
+    no_recreate: bool,
+    /// Create the containers, but don't start them.
+    #[arg(long, conflicts_with = "wait")]
+    no_start: bool,
+    /// Remove the services that the files no longer have; also `COMPOSE_REMOVE_ORPHANS`.
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Number of containers of a service, in place of that in the file.
+    #[arg(long, value_name = "service=number", value_parser = parse_count)]
+    scale: Vec<(String, u32)>,
+    /// How long a container that is replaced may take to stop.
+    #[arg(short, long, value_name = "seconds")]
+    timeout: Option<u32>,
+    /// Take the project over from Docker Compose without a question.
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    images: ImageFlags,
+    #[command(flatten)]
+    attached: Attached,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// The flags that need `up` to stay.
+#[derive(Debug, clap::Args)]
+#[group(conflicts_with_all = ["detach", "wait", "no_start"])]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+struct Attached {
+    /// Stop all containers when one exits, and end with its exit code.
+    #[arg(long)]
+    abort_on_container_exit: bool,
+    /// The same, but only if its exit code is not 0.
+    #[arg(long)]
+    abort_on_container_failure: bool,
+    /// Like --abort-on-container-exit, but end with the exit code of this service.
+    #[arg(long, value_name = "service")]
+    exit_code_from: Option<String>,
+    /// Show only the logs of this service.
+    #[arg(long, value_name = "service")]
+    attach: Vec<String>,
+    /// Show no logs of this service.
+    #[arg(long, value_name = "service")]
+    no_attach: Vec<String>,
+    /// Show the logs of the dependencies of the named services too.
+    #[arg(long)]
+    attach_dependencies: bool,
+    /// Show logs without colours.
+    #[arg(long)]
+    no_color: bool,
+    /// Show logs without the names of containers.
+    #[arg(long)]
+    no_log_prefix: bool,
+    /// Show logs with their times.
+    #[arg(long)]
+    timestamps: bool,
+}
+
+impl Up {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let all = invocation.load(&self.services, console)?;
+        let project = self.scaled(select(&all, &self.services, self.no_deps)?)?;
+        let (name, began) = (&project.name, moment::now());
+        let ground = Ground::read(invocation, name).await?;
+        if ground.former_host.is_some() && !self.services.is_empty() {
+            bail!(
+                "Docker Compose runs the project {name}. Name no service, to take all of it over"
+            );
+        }
+        ground.confirm_take_over(&project, self.yes || invocation.dry_run, console)?;
+        let mut deployment = ground
+            .prepare((invocation, &self.images), &project, Context::default(), console)
+            .await?;
+        self.apply_flags(&mut deployment);
+        deployment.orphans = self.orphans(&all, ground.stored.as_ref(), console)?;
+        let mut errand = Errand::new(invocation, &ground.fleet, name);
+        let concerned = deployment.services.keys().chain(&deployment.orphans);
+        errand.expectation.services = concerned.cloned().collect();
+        errand.expectation.needs_health = self.wait;
+        errand.grace = self.timeout;
+        errand.limit = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        let Some(ending) = errand.run(&Change::Up(Box::new(deployment)), console).await? else {
+            return Ok(FAILED);
+        };
+        let Ending { code: DONE, view: Some(view) } = ending else { return Ok(ending.code) };
+        if invocation.progress() != ProgressStyle::Quiet {
+            print_addresses(&view, &project, console)?;
+        }
+        if self.detach || self.wait || self.no_start {
+            return Ok(DONE);
+        }
+        let options = LogOptions {
+            selection: Selection {
+                services: self.attached_services(&project),
+                ..Selection::default()
+            },
+            range: Range { since: ground.stored.is_some().then_some(began), ..Range::default() },
+            style: Style {
+                has_colours: invocation.has_colours() && !self.attached.no_color,
+                has_prefix: !self.attached.no_log_prefix,
+                has_timestamps: self.attached.timestamps,
+            },
+        };
+        Box::pin(self.stay((invocation, &ground.fleet), view, &options, console)).await
+    }
+
+    fn scaled(&self, mut project: Project) -> Result<Project> {
+        let Attached { exit_code_from, attach, no_attach, .. } = &self.attached;
+        let mut named = self
+            .scale
+            .iter()
+            .map(|(name, _)| name)
+            .chain(exit_code_from)
+            .chain(attach)
+            .chain(no_attach);
+        if let Some(name) = named.find(|name| !project.services.contains_key(*name)) {
+            bail!("no such service: {name}");
+        }
+        for (name, count) in &self.scale {
+            let Some(service) = project.services.get_mut(name) else { continue };
+            service.scale = Some((*count).into());
+            if let Some(deploy) = &mut service.deploy {
+                deploy.replicas = service.scale;
+            }
+        }
+        Ok(project)
+    }
+
+    fn apply_flags(&self, deployment: &mut Deployment) {
+        let those = |is_one: &dyn Fn(&String) -> bool| -> BTreeSet<_> {
+            deployment.services.keys().filter(|name| is_one(name)).cloned().collect()
+        };
+        let is_named = |name: &String| self.services.is_empty() || self.services.contains(name);
+        (deployment.recreate, deployment.keep, deployment.create_only) = (
+            those(&|name| {
+                if is_named(name) { self.force_recreate } else { self.always_recreate_deps }
+            }),
+            those(&|_| self.no_recreate),
+            those(&|_| self.no_start),
+        );
+    }
+
+    /// The stored services to remove. Those that stay although the files don't have them get a warning.
+    fn orphans(
+        &self,
+        project: &Project,
+        stored: Option<&ProjectView>,
+        console: &mut Console<'_>,
+    ) -> Result<BTreeSet<String>> {
+        let Some(view) = stored else { return Ok(BTreeSet::new()) };
+        let is_set = |name: &str| {
+            project
+                .environment
+                .get(name)
+                .is_some_and(|it| matches!(it.to_lowercase().as_str(), "1" | "t" | "true"))
+        };
+        let runs = |name: &String| {
+            view.containers
+                .iter()
+                .any(|it| it.instance.service == *name && it.report.phase != Phase::Exited)
+        };
+        let is_orphan = |(name, service): &(&String, &scheduler::Service)| {
+            let is_known = project.services.contains_key(*name)
+                || project.disabled_services.contains_key(*name);
+            !is_known && (service.one_off_of.is_none() || !runs(name))
+        };
+        let orphans: BTreeSet<_> =
+            view.project.services.iter().filter(is_orphan).map(|(it, _)| it.clone()).collect();
+        if self.remove_orphans || is_set("COMPOSE_REMOVE_ORPHANS") {
+            return Ok(orphans);
+        }
+        if !orphans.is_empty() && !is_set("COMPOSE_IGNORE_ORPHANS") {
+            let names = Vec::from_iter(orphans).join(", ");
+            console.print_error(format_args!(
+                "Warning: the fleet has services that the files don't: {names}. --remove-orphans removes them"
+            ))?;
+        }
+        Ok(BTreeSet::new())
+    }
+
+    fn attached_services(&self, project: &Project) -> Vec<String> {
+        let Attached { attach, no_attach, attach_dependencies, .. } = &self.attached;
+        let is_shown = |(name, service): &(&String, &compose::Service)| {
+            let is_named =
+                self.services.is_empty() || *attach_dependencies || self.services.contains(name);
+            let is_usual = is_named && service.attach != Some(false);
+            (if attach.is_empty() { is_usual } else { attach.contains(name) })
+                && !no_attach.contains(name)
+        };
+        // An empty list would mean all services, and no service has an empty name.
+        project
+            .services
+            .iter()
+            .filter(is_shown)
+            .map(|(name, _)| name.clone())
+            .chain([String::new()])
+            .collect()
+    }
+
+    /// Shows the logs until all containers have ended, or one has that ends the project.
+    async fn stay(
+        &self,
+        (invocation, fleet): (&Invocation, &Fleet),
+        view: ProjectView,
+        options: &LogOptions,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (mut interrupt, mut terminate) =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let both = async {
+            tokio::try_join!(
+                follow(fleet, view.clone(), options, console),
+                self.abort(invocation, fleet, &view)
+            )
+        };
+        tokio::select! {
+            ended = both => return ended.map(|((), code)| code),
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        console.print_error(GOES_ON).map(|()| INTERRUPTED)
+    }
+
+    /// Stops the project when a container has exited, if the flags ask for that. Returns the exit code.
+    async fn abort(
+        &self,
+        invocation: &Invocation,
+        fleet: &Fleet,
+        first: &ProjectView,
+    ) -> Result<u8> {
+        let Attached {
+            abort_on_container_exit, abort_on_container_failure, exit_code_from, ..
+        } = &self.attached;
+        let at_any_exit = *abort_on_container_exit || exit_code_from.is_some();
+        let mut view = Some(first.clone()).filter(|_| at_any_exit || *abort_on_container_failure);
+        while let Some(current) = view {
+            let dependencies = current.project.services.values().flat_map(|it| &it.depends_on);
+            let jobs: BTreeSet<_> = dependencies
+                .filter(|(_, it)| it.condition == scheduler::Condition::Completed)
+                .map(|(name, _)| name)
+                .collect();
+            let started = current
+                .containers
+                .iter()
+                .filter(|it| matches!(it.instance.wanted, Wanted::Run | Wanted::Keep));
+            let ended = started.clone().filter(|it| {
+                it.report.order == it.instance.order && it.report.phase == Phase::Exited
+            });
+            let counts = |service, code| {
+                code != 0
+                    || at_any_exit
+                        && (!jobs.contains(service) || exit_code_from.as_ref() == Some(service))
+            };
+            if let Some(exited) =
+                ended.clone().find(|it| counts(&it.instance.service, it.report.exit_code))
+            {
+                let mut silent = (std::io::sink(), std::io::sink());
+                let (errand, mut console) = (
+                    Errand::new(invocation, fleet, &first.name),
+                    Console::new(&mut silent.0, &mut silent.1),
+                );
+                let last = errand
+                    .run(&Change::Stop(BTreeSet::new()), &mut console)
+                    .await?
+                    .and_then(|it| it.view);
+                let all = last.iter().flat_map(|view| &view.containers);
+                let chosen =
+                    all.clone().find(|it| Some(&it.instance.service) == exit_code_from.as_ref());
+                return Ok(
+                    u8::try_from(chosen.unwrap_or(exited).report.exit_code).unwrap_or(FAILED)
+                );
+            }
+            if ended.count() == started.count() {
+                break;
+            }
+            view = fleet.project_after(&first.name, current.index).await?;
+        }
+        Ok(DONE)
+    }
+}
+
+/// Says where the published ports are, because that may be any host.
+fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<'_>) -> Result<()> {
+    const LINES_MAX: usize = 20;
+    let own =
+        view.containers.iter().filter(|it| project.services.contains_key(&it.instance.service));
+    for container in own.filter(|it| it.is_host_up && !it.report.ports.is_empty()).take(LINES_MAX) {
+        let (name, host, ports) = (&container.name, &container.host, super::ps::ports(container));
+        console.print_error(shown(&format!("{name} on {host} is at {ports}")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! The routes with which an administrator runs Compose projects. [`scheduler::api`] describes them.
+
+use axum::http::StatusCode;
+use scheduler::api::Manner;
+use scheduler::{Admin, AdminError};
+use serde::de::DeserializeOwned;
+
+use super::call::{Call, Outcome};
+use super::error::Failure;
+use super::load::offload;
+
+/// Maximum length of a deployment with all its files and secrets, in bytes.
+const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// `GET /v1/internal/compose/projects`.
+pub(super) async fn projects(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.projects().await?))
+}
+
+/// `GET /v1/internal/compose/summary`.
+pub(super) async fn summary(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.summary().await?))
+}
+
+/// `GET /v1/internal/compose/project/<name>`.
+pub(super) async fn project(mut call: Call) -> Outcome {
+    let after = number(&call, "index")?;
+    if after.is_some() {
+        call.permit = None; // it waits most of the time
+    }
+    Ok(call.json(&admin(&call)?.project(call.required("Missing project name")?, after).await?))
+}
+
+/// `PUT /v1/internal/compose/project/<name>`.
+pub(super) async fn change(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let manner =
+        Manner { is_dry_run: call.params.has("dry-run"), timeout: number(&call, "timeout")? };
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change(call.required("Missing project name")?, &change, manner).await?))
+}
+
+/// `GET /v1/internal/compose/hosts`.
+pub(super) async fn hosts(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.fleet().await?))
+}
+
+/// `PUT /v1/internal/compose/host/<name>`.
+pub(super) async fn change_host(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_host(call.required("Missing node name")?, &change).await?))
+}
+
+fn admin(call: &Call) -> Result<&Admin, Failure> {
+    call.check_datacenter()?;
+    let guards = &call.common.guards;
+    let may_deploy = guards.fleet()?.is_secure() || guards.is_dev;
+    let why = "Compose projects need a secure cluster; \"portolan secure\" converts this one";
+    let admin = guards.scheduler.as_ref().filter(|_| may_deploy);
+    admin.ok_or_else(|| Failure::new(StatusCode::CONFLICT, why))
+}
+
+fn number<T: std::str::FromStr>(call: &Call, name: &str) -> Result<Option<T>, Failure> {
+    let parse = |text: &str| text.parse().map_err(|_error| Failure::bad(format!("Invalid {name}")));
+    call.params.get(name).map(parse).transpose()
+}
+
+async fn body<T: DeserializeOwned + Send + 'static>(call: &mut Call) -> Result<T, Failure> {
+    let body = call.body(BODY_BYTES_MAX, "limits").await?;
+    offload::run(&call.quota, move || serde_json::from_slice(&body)).await?.map_err(Failure::decode)
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Unavailable(error) => error.into(),
+            AdminError::NotFound(why) => Self::new(StatusCode::NOT_FOUND, why),
+            AdminError::Refused(why) => Self::new(StatusCode::CONFLICT, why),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Starts the scheduler's parts: the leader on a server, and the host's part beside a Docker Engine.
+//!
+//! A deployment is root on every host, so both wait until this host has an identity. Only `agent -dev`
+//! does without one, for itself alone.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use access::Identity;
+use scheduler::{Admin, Docker, DockerOptions, HostAgent, Leader, Summary};
+use tokio::sync::watch;
+
+use super::gauges;
+use super::local::LocalNode;
+use super::start::Core;
+use super::tunnels::Tunnels;
+use crate::lifecycle::{Shutdown, Tasks};
+use crate::overlay::{Directory, Overlay};
+
+/// On a server, starts the leader and returns what carries out the commands of administrators. `tasks`
+/// must end before the store does.
+pub(super) fn start_server(
+    local: &LocalNode,
+    core: &Core,
+    (networks, tunnels): (&Directory, &Tunnels),
+    tasks: &Tasks,
+) -> Option<Admin> {
+    let replica = core.role.replica()?.clone();
+    let servers =
+        move || -> BTreeSet<_> { replica.status().servers.into_iter().map(|it| it.name).collect() };
+    let admin = Admin {
+        client: core.client.clone(),
+        name: local.config.node_name.clone(),
+        servers: Arc::new(servers),
+        networks: Some(networks.clone()),
+    };
+    let (summary, figures) = watch::channel(None::<Summary>);
+    gauges::register_scheduler(&core.metrics, figures);
+    let leader = Leader { admin: admin.clone(), engines: Some(Arc::new(tunnels.clone())), summary };
+    spawn_with_identity(local, tasks, |shutdown| leader.run(shutdown));
+    Some(admin)
+}
+
+/// Lets this host run the containers of projects. `tasks` must end before the store does.
+pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay>, tasks: &Tasks) {
+    let (name, id) = (local.config.node_name.clone(), local.id.to_string());
+    // Both folders are in memory.
+    let is_root = nix::unistd::geteuid().is_root();
+    let secrets = if is_root {
+        format!("/run/portolan/secrets/{id}")
+    } else {
+        format!("/dev/shm/portolan-{id}")
+    };
+    let data_dir = std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
+    let docker = Docker::new(DockerOptions {
+        socket: None,
+        files: data_dir.join("compose"),
+        secrets: PathBuf::from(secrets),
+        node_id: id.clone(),
+        node_name: name.clone(),
+        overlay,
+    });
+    let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };
+    spawn_with_identity(local, tasks, |shutdown| host.run(docker, shutdown));
+}
+
+fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
+    local: &LocalNode,
+    tasks: &Tasks,
+    work: impl FnOnce(Shutdown) -> F + Send + 'static,
+) {
+    let (identity, is_dev, mut shutdown) =
+        (local.identity.clone(), local.config.dev, tasks.shutdown());
+    tasks.spawn(async move {
+        tokio::select! {
+            () = certified(&identity), if !is_dev => {}
+            () = std::future::ready(()), if is_dev => {}
+            () = shutdown.wait() => return,
+        }
+        Box::pin(work(shutdown)).await;
+    });
+}
+
+/// Returns when this host has a certificate.
+pub(super) async fn certified(identity: &Identity) {
+    loop {
+        let epoch = identity.epoch();
+        if identity.claim().is_some() {
+            return;
+        }
+        identity.changed(epoch).await;
+    }
+}

@@ -1,0 +1,17 @@
+//! The scheduler's part on each host: it makes the Engine match the host's assignments.
+//!
+//! `link` talks to the store: it holds the host's lease, reads the assignments and writes the reports.
+//! `reconcile` compares them with the Engine, `steps` decides the next thing to do for one container, and
+//! `images` and `work` do it. That
+//! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
+//! that was killed at any moment goes on where it was.
+//!
+//! Without the store, the containers are left alone. Only a singleton is stopped then.
+
+mod images;
+mod link;
+mod reconcile;
+mod steps;
+mod work;
+
+pub use link::HostAgent;

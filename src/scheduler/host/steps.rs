@@ -1,0 +1,168 @@
+//! The next thing to do for one container (pure).
+
+use crate::records::{Instance, Phase, Restart, Wanted};
+use crate::runtime::Container;
+
+/// One call to the engine. The texts are ids of containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Only get the image.
+    Pull,
+    Create {
+        predecessor: Option<String>,
+    },
+    Rename(String),
+    Start(String),
+    /// Start a singleton that has exited, as the engine does for other containers.
+    Revive(String),
+    Stop(String),
+    Remove {
+        id: String,
+        with_volumes: bool,
+    },
+}
+
+impl Step {
+    pub(super) fn needs_template(&self) -> bool {
+        matches!(self, Self::Pull | Self::Create { .. } | Self::Start(_) | Self::Revive(_))
+    }
+}
+
+/// The container that an instance means.
+pub(super) fn current<'a>(
+    instance: &Instance,
+    containers: &[&'a Container],
+) -> Option<&'a Container> {
+    containers.iter().copied().find(|container| container.incarnation == instance.incarnation)
+}
+
+/// `None` if the order is carried out. `containers` are all that have the instance's name. `was_fenced`
+/// says that this host has stopped the container for lack of a lease.
+pub(super) fn next_step(
+    instance: Option<&Instance>,
+    containers: &[&Container],
+    was_fenced: bool,
+) -> Option<Step> {
+    let Some(instance) = instance else { return containers.first().map(|it| remove(it, false)) };
+    match instance.wanted {
+        Wanted::Keep => None,
+        Wanted::Pull => Some(Step::Pull),
+        Wanted::Remove | Wanted::Purge => {
+            containers.first().map(|it| remove(it, instance.wanted == Wanted::Purge))
+        }
+        Wanted::Stop => {
+            let alive = containers.iter().find(|it| it.report.phase.is_alive());
+            alive.map(|it| Step::Stop(it.report.id.clone()))
+        }
+        Wanted::Prepare | Wanted::Run => {
+            let Some(current) = current(instance, containers) else {
+                return Some(create(containers));
+            };
+            // The replacement exists and has the volumes, so nothing is lost with the old one.
+            if let Some(old) = containers.iter().find(|it| it.report.id != current.report.id) {
+                return Some(remove(old, false));
+            }
+            if current.has_temporary_name {
+                return Some(Step::Rename(current.report.id.clone()));
+            }
+            start(instance, current, was_fenced).filter(|_| instance.wanted == Wanted::Run)
+        }
+    }
+}
+
+fn create(outdated: &[&Container]) -> Step {
+    // Of a replacement that was interrupted, one container is enough: both have the same volumes.
+    let unfinished = outdated.iter().find(|it| it.has_temporary_name);
+    match (unfinished, outdated) {
+        (Some(unfinished), [_]) => Step::Rename(unfinished.report.id.clone()),
+        (Some(unfinished), _) => remove(unfinished, false),
+        (None, _) => Step::Create { predecessor: outdated.first().map(|it| it.report.id.clone()) },
+    }
+}
+
+fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option<Step> {
+    let (report, id) = (&container.report, || container.report.id.clone());
+    let is_stale = instance.stale_start.as_ref() == Some(&report.started_at);
+    if report.phase.is_alive() {
+        return is_stale.then(|| Step::Stop(id()));
+    }
+    if report.phase == Phase::Created || is_stale || container.was_interrupted || was_fenced {
+        return Some(Step::Start(id()));
+    }
+    let restarts = match instance.restart {
+        Restart::Never => false,
+        Restart::OnFailure => report.exit_code != 0,
+        Restart::Always => true,
+    };
+    (instance.is_singleton && restarts).then(|| Step::Revive(id()))
+}
+
+fn remove(container: &Container, with_volumes: bool) -> Step {
+    let id = container.report.id.clone();
+    if container.report.phase.is_alive() {
+        Step::Stop(id)
+    } else {
+        Step::Remove { id, with_volumes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::Report;
+
+    /// `ID:INCARNATION:PHASE`, and `:temporary` or `:interrupted`.
+    fn container(text: &str) -> Container {
+        let parts: Vec<_> = text.split(':').collect();
+        let phase = serde_json::from_value(parts[2].into()).unwrap();
+        let started_at = if phase == Phase::Created { "" } else { "noon" }.to_owned();
+        Container {
+            incarnation: parts[1].to_owned(),
+            has_temporary_name: parts.contains(&"temporary"),
+            was_interrupted: parts.contains(&"interrupted"),
+            report: Report { id: parts[0].to_owned(), phase, started_at, ..Report::default() },
+            ..Container::default()
+        }
+    }
+
+    #[test]
+    fn each_state_of_the_engine_has_one_next_step() {
+        let order =
+            |wanted| Instance { wanted, incarnation: "new".to_owned(), ..Instance::default() };
+        let run = order(Wanted::Run);
+        let again = Instance { stale_start: Some("noon".to_owned()), ..run.clone() };
+        let done = Instance { stale_start: Some("morning".to_owned()), ..run.clone() };
+        let singleton = Instance { is_singleton: true, restart: Restart::Always, ..run.clone() };
+        for (instance, containers, expected) in [
+            (&run, "", "Some(Create { predecessor: None })"),
+            (&run, "a:old:running", r#"Some(Create { predecessor: Some("a") })"#),
+            (&run, "a:old:running b:new:created:temporary", r#"Some(Stop("a"))"#),
+            (
+                &run,
+                "a:old:exited b:new:created:temporary",
+                r#"Some(Remove { id: "a", with_volumes: false })"#,
+            ),
+            (&run, "b:new:created:temporary", r#"Some(Rename("b"))"#),
+            (&run, "b:newer:created:temporary", r#"Some(Rename("b"))"#),
+            (&run, "b:new:created", r#"Some(Start("b"))"#),
+            (&run, "b:new:running", "None"),
+            (&run, "b:new:exited", "None"),
+            (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
+            (&again, "b:new:running", r#"Some(Stop("b"))"#),
+            (&again, "b:new:exited", r#"Some(Start("b"))"#),
+            (&done, "b:new:exited", "None"),
+            (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
+            (&order(Wanted::Prepare), "b:new:created", "None"),
+            (&order(Wanted::Keep), "", "None"),
+            (
+                &order(Wanted::Purge),
+                "b:new:exited",
+                r#"Some(Remove { id: "b", with_volumes: true })"#,
+            ),
+        ] {
+            let all: Vec<_> = containers.split_whitespace().map(container).collect();
+            let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), false);
+            assert_eq!(format!("{step:?}"), expected, "{containers}");
+        }
+    }
+}

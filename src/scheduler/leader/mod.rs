@@ -1,0 +1,13 @@
+//! The one server that plans.
+//!
+//! The leader follows all records (`mirror`), plans the projects that a change concerns, and writes the
+//! plans (`commit`). Each write has the condition that its leadership still lasts, so a leader that has
+//! stood still can do no harm. It plans again only when its copy has its own last write. What takes
+//! longer, such as copying an image, runs beside this (`chores`). Start reading at `run`.
+
+mod chores;
+mod commit;
+mod mirror;
+mod run;
+
+pub use run::Leader;

@@ -1,0 +1,251 @@
+//! Which services stay together, and on which host.
+//!
+//! Services that share a volume, or that name each other in `with`, are one group, and all their copies
+//! run on one host. Data fixes that host: a volume, a path on the home host, or a container's own data.
+//! A global service is in no group, because each host has its own volumes for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fit::{Loads, admits, explain, has_room, suits};
+use super::survey::{Survey, mix};
+use crate::records::{Service, VolumeHost};
+use crate::state::{Standing, State};
+
+/// The one host of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Anchor<'a> {
+    /// `None` if the group can have none.
+    pub host: Option<&'a str>,
+    /// Why it is this host, or none.
+    pub reason: String,
+    /// Whether data decides it. A container on any other host would work on other data.
+    pub is_fixed: bool,
+}
+
+/// The volumes that earlier plans of the same round have given a host.
+pub(super) type Claims<'a> = BTreeMap<&'a str, &'a str>;
+
+type Group<'a> = Vec<(&'a str, &'a Service)>;
+/// The containers that the earlier groups will add to each host.
+type Added<'a> = BTreeMap<&'a str, Group<'a>>;
+/// A host that data demands, with the reason.
+type Pin<'a> = (&'a str, String);
+
+/// The anchors of all services that have one.
+pub(super) fn anchors<'a>(
+    survey: &Survey<'a>,
+    loads: &mut Loads<'a>,
+    claims: &Claims<'a>,
+    seed: u64,
+) -> BTreeMap<&'a str, Anchor<'a>> {
+    let (mut anchors, mut added) = (BTreeMap::new(), Added::new());
+    for group in groups(survey) {
+        let is_together =
+            group.len() > 1 || group.iter().any(|(_, it)| volumes(survey, it).next().is_some());
+        let anchor = match pins(survey, &group, claims, is_together) {
+            Err(reason) => Anchor { host: None, reason, is_fixed: true },
+            Ok(Some((host, reason))) => Anchor { host: Some(host), reason, is_fixed: true },
+            Ok(None) if is_together => choose(survey, &group, (loads, &added), seed),
+            Ok(None) => continue,
+        };
+        for &(name, service) in &group {
+            let new =
+                (survey.copies(name).len()..service.replicas as usize).map(|_| (name, service));
+            added.entry(anchor.host.unwrap_or_default()).or_default().extend(new);
+        }
+        anchors.extend(group.iter().map(|(name, _)| (*name, anchor.clone())));
+    }
+    anchors
+}
+
+/// The named volumes of a service whose data is on one host.
+pub(super) fn volumes<'a>(
+    survey: &Survey<'a>,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let known = &survey.project.volumes;
+    let is_local = |name: &&String| known.get(*name).is_none_or(|volume| !volume.is_remote);
+    service.placement.volumes.iter().filter(is_local).map(String::as_str)
+}
+
+fn groups<'a>(survey: &Survey<'a>) -> Vec<Group<'a>> {
+    let services = survey.project.services.iter().filter(|(_, service)| !service.is_global);
+    let services: BTreeMap<_, _> = services.map(|(name, it)| (name.as_str(), it)).collect();
+    let (mut edges, mut first_users) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for (&name, &service) in &services {
+        let users = volumes(survey, service).map(|it| *first_users.entry(it).or_insert(name));
+        for other in users.chain(service.placement.with.keys().map(String::as_str)) {
+            edges.entry(name).or_default().push(other);
+            edges.entry(other).or_default().push(name);
+        }
+    }
+    let (mut seen, mut groups) = (BTreeSet::new(), Vec::new());
+    for &first in services.keys() {
+        let (mut group, mut next) = (Vec::new(), vec![first]);
+        while let Some(name) = next.pop() {
+            if let Some(&service) = services.get(name).filter(|_| seen.insert(name)) {
+                group.push((name, service));
+                next.extend(edges.get(name).into_iter().flatten());
+            }
+        }
+        groups.extend((!group.is_empty()).then_some(group));
+    }
+    groups
+}
+
+/// The host that the data of a group demands. An error says why there is none.
+fn pins<'a>(
+    survey: &Survey<'a>,
+    group: &Group<'a>,
+    claims: &Claims<'a>,
+    is_together: bool,
+) -> Result<Option<Pin<'a>>, String> {
+    let mut pins: Vec<Pin<'a>> = Vec::new();
+    for &(name, service) in group {
+        let subject = if group.len() > 1 { name } else { "it" };
+        for volume in volumes(survey, service) {
+            let host = match claims.get(volume) {
+                Some(host) => Some(*host),
+                None => volume_host(survey, group, volume)?,
+            };
+            pins.extend(host.map(|host| (host, format!("volume {volume} is on {host}"))));
+        }
+        if let Some(why) = &service.placement.home {
+            let home = survey.project.home.as_str();
+            pins.push((home, format!("{subject} needs the home host {home}: {why}")));
+        }
+        for placed in survey.copies(name).iter().filter(|_| is_together) {
+            let Some(why) = survey.own_data(service, placed) else { continue };
+            pins.push((placed.host, format!("{} has data on {}: {why}", placed.name, placed.host)));
+        }
+        if let Some(host) = taken_over(survey, name).filter(|_| is_together) {
+            pins.push((host, format!("Docker Compose has run {name} on {host}")));
+        }
+    }
+    let mut pins = pins.into_iter();
+    let Some(first) = pins.next() else { return Ok(None) };
+    match pins.find(|(host, _)| *host != first.0) {
+        Some((_, other)) => Err(format!("{}, but {other}", first.1)),
+        None => Ok(Some(first)),
+    }
+}
+
+/// The host on which Docker Compose still has containers of a service.
+fn taken_over<'a>(survey: &Survey<'a>, service: &str) -> Option<&'a str> {
+    let host = survey.project.taken_over.as_deref()?;
+    let containers = survey.state.hosts.get(host)?.foreign_projects.get(survey.name)?;
+    containers.values().any(|of| of == service).then_some(host)
+}
+
+/// The host that has a volume; `None` if the volume is new.
+fn volume_host<'a>(
+    survey: &Survey<'a>,
+    group: &Group<'a>,
+    volume: &str,
+) -> Result<Option<&'a str>, String> {
+    let state = survey.state;
+    let has_it =
+        |host: &str| state.hosts.get(host).is_some_and(|it| it.volumes.contains_key(volume));
+    let mut lost_with = None;
+    if let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) {
+        let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
+        // A user may have deleted it. Then the next one may be anywhere.
+        let is_deleted = || state.standing(host) == Standing::Up && !is_used(state, host, volume);
+        if has_it(host) || is_same && !is_deleted() {
+            return Ok(Some(host));
+        }
+        lost_with = Some(host).filter(|_| !is_same);
+    }
+    let mut found: Vec<_> =
+        state.hosts.keys().map(String::as_str).filter(|it| has_it(it)).collect();
+    let suit = |host: &&str| group.iter().all(|(_, it)| suits(survey, it, host).is_ok());
+    if found.iter().any(suit) {
+        found.retain(suit);
+    }
+    let project = survey.project;
+    let usual = project.taken_over.as_deref().unwrap_or(&project.home);
+    match (found.as_slice(), lost_with) {
+        ([only], _) => Ok(Some(only)),
+        (several, _) if several.contains(&usual) => Ok(Some(usual)),
+        ([one, other, ..], _) => Err(format!(
+            "both {one} and {other} have a volume {volume}; delete one, or choose with a constraint"
+        )),
+        ([], Some(host)) => Err(format!(
+            "volume {volume} was on {host}, which has left the fleet; restore it on any host, or \
+             create an empty one there with \"docker volume create {volume}\""
+        )),
+        ([], None) if project.volumes.get(volume).is_some_and(|it| it.is_external) => {
+            Err(format!("no host has the external volume {volume}"))
+        }
+        ([], None) => Ok(None),
+    }
+}
+
+/// Whether a container of any project on this host has the volume, or is about to create it.
+fn is_used(state: &State, host: &str, volume: &str) -> bool {
+    state.projects.iter().any(|(name, project)| {
+        let assignment = state.assignments.get(name).and_then(|all| all.get(host));
+        assignment.iter().flat_map(|it| it.instances.values()).any(|instance| {
+            let service = project.services.get(&instance.service);
+            service.is_some_and(|service| service.placement.volumes.contains(volume))
+        })
+    })
+}
+
+/// The host of a group that no data binds: the one where it is, or else the best one for all of it.
+fn choose<'a>(
+    survey: &Survey<'a>,
+    group: &Group<'a>,
+    (loads, added): (&mut Loads<'a>, &Added<'a>),
+    seed: u64,
+) -> Anchor<'a> {
+    let state = survey.state;
+    let reason = reason_of(survey, group);
+    let copies = || group.iter().flat_map(|(name, _)| survey.copies(name));
+    let is_good = |host: &str| {
+        !state.is_drained(host) && group.iter().all(|(_, it)| suits(survey, it, host).is_ok())
+    };
+    if let Some(placed) = copies().find(|it| !survey.may_abandon(it) && is_good(it.host)) {
+        return Anchor { host: Some(placed.host), reason, is_fixed: false };
+    }
+    let has_ports = group.iter().any(|(_, service)| !service.placement.ports.is_empty());
+    let packs = group.iter().any(|(_, service)| service.placement.packs);
+    let (mut ranks, mut refusals) = (Vec::new(), Vec::new());
+    for host in state.hosts.keys().map(String::as_str) {
+        let mut load = loads.of(host).clone();
+        for (name, service) in added.get(host).into_iter().flatten() {
+            load.add(name, service);
+        }
+        let fullness = load.fullness(state, host);
+        let fits = group.iter().try_for_each(|&(name, service)| {
+            admits(survey, service, host)?;
+            (0..service.replicas).try_for_each(|_| {
+                has_room(survey, service, host, &load).map(|()| load.add(name, service))
+            })
+        });
+        let is_away_from_home = has_ports && host != survey.project.home;
+        let fullness = if packs { u64::MAX - fullness } else { fullness };
+        match fits {
+            Ok(()) => ranks.push((is_away_from_home, fullness, mix(seed, host), host)),
+            Err(unfit) => refusals.push((host, unfit)),
+        }
+    }
+    match ranks.into_iter().min() {
+        Some((.., host)) => Anchor { host: Some(host), reason, is_fixed: false },
+        None => Anchor { host: None, reason: explain(refusals), is_fixed: false },
+    }
+}
+
+fn reason_of(survey: &Survey<'_>, group: &Group<'_>) -> String {
+    let volume = group.iter().find_map(|(_, service)| volumes(survey, service).next());
+    let with = || {
+        group.iter().find_map(|(name, service)| {
+            let (other, why) = service.placement.with.first_key_value()?;
+            Some(format!("{name} stays with {other}: {why}"))
+        })
+    };
+    volume
+        .map(|volume| format!("volume {volume} is created here"))
+        .or_else(with)
+        .unwrap_or_default()
+}

@@ -1,0 +1,131 @@
+//! Plans the next step of projects.
+
+use std::collections::BTreeMap;
+
+use super::anchors::{Anchor, Claims, anchors, volumes};
+use super::draft::{Draft, Plan};
+use super::fit::Loads;
+use super::removal::{end, finish_removals, remove_unwanted};
+use super::service::ServicePlanner;
+use super::survey::Survey;
+use crate::records::{Goal, Project, VolumeHost};
+use crate::state::{Standing, State};
+
+/// Plans the next step of these projects. A later plan counts on the earlier ones. `seed` decides between
+/// equal hosts and gives the numbers of orders, so each call needs another one.
+pub fn plan<'a>(
+    state: &'a State,
+    projects: impl IntoIterator<Item = &'a str>,
+    seed: u64,
+) -> Vec<Plan> {
+    plan_all(state, projects, seed, false)
+}
+
+pub(super) fn plan_all<'a>(
+    state: &'a State,
+    projects: impl IntoIterator<Item = &'a str>,
+    seed: u64,
+    is_rehearsal: bool,
+) -> Vec<Plan> {
+    let (mut loads, mut claims) = (Loads::new(state), Claims::new());
+    let projects = projects.into_iter().filter_map(|name| state.projects.get_key_value(name));
+    let plan_one = |(name, project): (&'a String, &'a Project)| {
+        let survey = Survey::new(state, name, project);
+        let mut draft = Draft::new(state, name, seed, is_rehearsal);
+        plan_project(&survey, &mut loads, &mut claims, &mut draft);
+        let mut plan = draft.plan;
+        plan.progress.revision = project.revision;
+        plan
+    };
+    projects.map(plan_one).collect()
+}
+
+fn plan_project<'a>(
+    survey: &Survey<'a>,
+    loads: &mut Loads<'a>,
+    claims: &mut Claims<'a>,
+    draft: &mut Draft<'a>,
+) {
+    let gone = finish_removals(survey, draft);
+    remove_unwanted(survey, draft);
+    if survey.project.is_ending {
+        draft.plan.progress.is_busy |= !gone.is_empty();
+        if survey.staying.is_empty() && survey.leaving.is_empty() {
+            end(survey, draft);
+        }
+        return;
+    }
+    let anchors = anchors(survey, loads, claims, draft.random());
+    let mut services: Vec<_> = survey.project.services.iter().collect();
+    services.sort_by_key(|(name, it)| !it.is_global && !anchors.contains_key(name.as_str()));
+    for (name, service) in services {
+        let anchor = anchors.get(name.as_str());
+        let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
+        ServicePlanner::new(survey, (name, service), anchor, loads, draft).plan(&gone);
+        let progress = &mut draft.plan.progress;
+        let mut leaving = survey.leaving.iter().filter(|it| it.standing == Standing::Up);
+        if progress.is_busy || leaving.any(|placed| placed.instance.service == *name) {
+            progress.busy_services.insert(name.clone());
+        }
+        progress.is_busy |= was_busy;
+    }
+    claim_volumes(survey, &anchors, claims, draft);
+    take_over(survey, draft);
+    let mut placed = survey.staying.values().flatten();
+    let is_working = placed.any(|it| it.standing == Standing::Up && !it.is_done());
+    draft.plan.progress.is_busy |= is_working || !gone.is_empty();
+}
+
+/// Records the host of each volume whose users are there.
+fn claim_volumes<'a>(
+    survey: &Survey<'a>,
+    anchors: &BTreeMap<&'a str, Anchor<'a>>,
+    claims: &mut Claims<'a>,
+    draft: &mut Draft<'a>,
+) {
+    for (name, service) in &survey.project.services {
+        let Some(host) = anchors.get(name.as_str()).and_then(|anchor| anchor.host) else {
+            continue;
+        };
+        let Some(record) = survey.state.hosts.get(host) else { continue };
+        let planned = draft.plan.assignments.get(host);
+        let is_there = survey.copies(name).iter().any(|placed| placed.host == host)
+            || planned.is_some_and(|it| it.instances.values().any(|it| it.service == *name));
+        for volume in volumes(survey, service).filter(|_| is_there) {
+            if survey
+                .state
+                .volumes
+                .get(volume)
+                .is_none_or(|it| it.host != host || it.id != record.id)
+            {
+                let is_own = survey.project.volumes.get(volume).is_some_and(|it| !it.is_external);
+                let project = if is_own { survey.name } else { "" }.to_owned();
+                let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
+                claims.insert(volume, host);
+                draft.plan.volumes.insert(volume.to_owned(), Some(claim));
+            }
+        }
+    }
+}
+
+/// Lets a host replace the containers of Docker Compose for as long as it has some of the project's.
+fn take_over(survey: &Survey<'_>, draft: &mut Draft<'_>) {
+    let (state, project) = (survey.state, survey.project);
+    let Some((host, record)) =
+        project.taken_over.as_ref().and_then(|it| state.hosts.get_key_value(it))
+    else {
+        return;
+    };
+    let is_replaced = |service: &String| {
+        project.services.get(service).is_some_and(|service| service.goal != Goal::Stopped)
+    };
+    let stored = state.assignments.get(survey.name).and_then(|all| all.get(host));
+    let assigned = draft.plan.assignments.get(host).or(stored);
+    let mut foreign = record.foreign_projects.get(survey.name).into_iter().flatten();
+    let takes_over = foreign.any(|(name, service)| {
+        is_replaced(service) && assigned.is_some_and(|it| it.instances.contains_key(name))
+    });
+    if takes_over != stored.is_some_and(|assignment| assignment.takes_over) {
+        draft.assignment(host).takes_over = takes_over;
+    }
+}

@@ -1,0 +1,116 @@
+//! Containers that leave, and the end of a project.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::draft::Draft;
+use super::order::is_still_needed;
+use super::survey::{Placed, Survey};
+use crate::api::Action;
+use crate::records::{Instance, Wanted};
+use crate::state::Standing;
+
+/// Orders the removal of a container.
+pub(super) fn remove(survey: &Survey<'_>, placed: &Placed<'_>, why: &str, draft: &mut Draft<'_>) {
+    let project = survey.project;
+    let purges = project.deletes_volumes || project.purged.contains(&placed.instance.service);
+    let wanted = if purges { Wanted::Purge } else { Wanted::Remove };
+    draft.decide(Action::Remove, placed.name, placed.host, why);
+    draft.order(placed.host, placed.name, Instance { wanted, ..placed.instance.clone() });
+}
+
+/// Forgets the containers whose removal is over, and returns them by name.
+pub(super) fn finish_removals<'a>(
+    survey: &Survey<'a>,
+    draft: &mut Draft<'_>,
+) -> BTreeMap<&'a str, Placed<'a>> {
+    let mut gone = BTreeMap::new();
+    for placed in &survey.leaving {
+        // A host removes by itself what it is not assigned, but it keeps the volumes then.
+        let may_wait = placed.instance.wanted == Wanted::Purge && placed.standing == Standing::Lost;
+        if placed.is_done() && placed.standing == Standing::Up
+            || survey.may_abandon(placed) && !may_wait
+        {
+            draft.forget(placed);
+            gone.insert(placed.name, *placed);
+        } else if placed.standing == Standing::Up {
+            draft.plan.progress.is_busy = true;
+        } else {
+            draft.plan.waits_for_time |= placed.instance.is_singleton;
+            draft.stuck(placed, &format!("it is to be removed, but {} is down", placed.host));
+        }
+    }
+    gone
+}
+
+/// Removes the containers that the project no longer has.
+pub(super) fn remove_unwanted(survey: &Survey<'_>, draft: &mut Draft<'_>) {
+    for (name, copies) in &survey.staying {
+        let why = match survey.project.services.get(*name) {
+            _ if survey.project.is_ending => "the project is removed".to_owned(),
+            Some(service) => {
+                format!("{name} has {} containers now, or other names", service.replicas)
+            }
+            None => format!("the project no longer has {name}"),
+        };
+        if survey.project.is_ending && is_still_needed(survey, name) {
+            draft.plan.progress.is_busy = true;
+            continue;
+        }
+        for placed in copies.iter().filter(|it| survey.project.is_ending || !survey.is_wanted(it)) {
+            remove(survey, placed, &why, draft);
+        }
+    }
+}
+
+/// Deletes the volumes of a project without containers if `down` asks for that, and then ends it.
+pub(super) fn end(survey: &Survey<'_>, draft: &mut Draft<'_>) {
+    let (state, project) = (survey.state, survey.project);
+    let mut by_host = BTreeMap::<&str, BTreeSet<String>>::new();
+    let own = project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+    for (name, volume) in own {
+        // Global services and file servers give several hosts a volume. In all other cases, a volume
+        // with this name on another host is not ours.
+        let mut users = project.services.values().filter(|it| it.placement.volumes.contains(name));
+        let is_spread = volume.is_remote || users.any(|service| service.is_global);
+        let is_labelled = |of: &Option<String>| is_spread && of.as_deref() == Some(survey.name);
+        let recorded = state.volumes.get(name);
+        let hosts = state.hosts.iter().filter(|(host, record)| {
+            recorded.is_some_and(|it| it.host == **host && it.id == record.id)
+                || record.volumes.get(name).is_some_and(is_labelled)
+        });
+        for (host, _) in hosts {
+            by_host.entry(host).or_default().insert(name.clone());
+        }
+    }
+    let assignments = state.assignments.get(survey.name);
+    let mut is_done = true;
+    for (&host, names) in &by_host {
+        let asked = assignments.and_then(|all| all.get(host)).map(|it| &it.delete_volumes);
+        let status = state.statuses.get(survey.name).and_then(|all| all.get(host));
+        if asked.is_none_or(|asked| !asked.is_superset(names)) {
+            draft.assignment(host).delete_volumes.extend(names.clone());
+            for name in names {
+                draft.decide(Action::DeleteVolume, name, host, "down deletes the volumes");
+            }
+        } else if status.is_some_and(|status| status.deleted_volumes.is_superset(names)) {
+            continue;
+        }
+        is_done = false;
+        if state.standing(host) == Standing::Up {
+            draft.plan.progress.is_busy = true;
+        } else {
+            let why = || format!("it is to be deleted, but {host} is down");
+            draft.plan.progress.stuck.extend(names.iter().map(|name| (name.clone(), why())));
+        }
+    }
+    if !is_done {
+        return;
+    }
+    for host in assignments.into_iter().flatten().map(|(host, _)| host) {
+        *draft.assignment(host) = crate::records::Assignment::default();
+    }
+    let deleted =
+        project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+    draft.plan.volumes.extend(deleted.map(|(name, _)| (name.clone(), None)));
+    draft.plan.has_ended = true;
+}

@@ -1,0 +1,347 @@
+//! The containers that a service gets, and those that leave their hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::anchors::Anchor;
+use super::choose::Chooser;
+use super::draft::Draft;
+use super::fit::{Loads, Unfit, admits, has_room, suits};
+use super::order::{Gate, gate, is_still_needed};
+use super::removal::remove;
+use super::survey::{Placed, Survey};
+use super::update::Rollout;
+use crate::api::Action;
+use crate::records::{Goal, Instance, Service, Wanted};
+use crate::state::Standing;
+use crate::summary::Trouble;
+
+/// A container that needs a host.
+struct Missing<'a> {
+    name: String,
+    number: u32,
+    /// The container whose place it takes.
+    instead_of: Option<Placed<'a>>,
+}
+
+/// Plans one service.
+pub(super) struct ServicePlanner<'p, 's, 'a> {
+    rollout: Rollout<'s, 'a>,
+    anchor: Option<&'p Anchor<'a>>,
+    loads: &'p mut Loads<'a>,
+    draft: &'p mut Draft<'a>,
+    /// Whether any host would take one more container; an error says why none does.
+    vacancy: Option<Result<(), String>>,
+}
+
+impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
+    pub(super) fn new(
+        survey: &'s Survey<'a>,
+        (name, service): (&'a str, &'a Service),
+        anchor: Option<&'p Anchor<'a>>,
+        loads: &'p mut Loads<'a>,
+        draft: &'p mut Draft<'a>,
+    ) -> Self {
+        let copies = survey.copies(name);
+        let is_in_flux = |placed: &Placed<'_>| {
+            let is_new = !survey.is_outdated(placed.instance) && placed.instance.wanted.is_active();
+            let has_failed =
+                !survey.is_outdated(placed.instance) && placed.instance.ended.is_some();
+            placed.standing == Standing::Up && (is_new || has_failed) && !placed.is_ready()
+        };
+        let is_leaving =
+            |it: &Placed<'_>| it.instance.service == name && it.standing == Standing::Up;
+        let failure = copies.iter().filter(|it| is_in_flux(it)).find_map(|placed| {
+            let trouble = Trouble::of(placed.instance, placed.report)?;
+            Some(format!("{} {trouble}, so the other copies stay as they are", placed.name))
+        });
+        let rollout = Rollout {
+            survey,
+            name,
+            service,
+            gate: gate(survey, service),
+            is_needed: service.goal == Goal::Stopped && is_still_needed(survey, name),
+            may_disturb: service.goal == Goal::Created
+                || !copies.iter().any(is_in_flux) && !survey.leaving.iter().any(is_leaving),
+            failure,
+            is_gated: false,
+        };
+        Self { rollout, anchor, loads, draft, vacancy: None }
+    }
+
+    /// `gone` has the containers that were removed in this plan, by name.
+    pub(super) fn plan(mut self, gone: &BTreeMap<&str, Placed<'a>>) {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let (mut numbers, mut missing) = (BTreeSet::new(), Vec::new());
+        for placed in survey.copies(name).iter().filter(|placed| survey.is_wanted(placed)) {
+            numbers.insert(placed.instance.number);
+            if service.is_global {
+                self.review_global(placed);
+            } else if self.review(placed) {
+                let (name, number) = (placed.name.to_owned(), placed.instance.number);
+                missing.push(Missing { name, number, instead_of: Some(*placed) });
+            }
+        }
+        // A name is free when its last container is gone.
+        let unwanted = survey.staying.values().flatten().filter(|it| !survey.is_wanted(it));
+        let leaving = survey.leaving.iter().filter(|it| !gone.contains_key(it.name));
+        let mut taken = None;
+        let mut is_taken = |name: &str| {
+            let all = || unwanted.clone().chain(leaving.clone()).map(|it| it.name).collect();
+            taken.get_or_insert_with(|| -> BTreeSet<_> { all() }).contains(name)
+        };
+        let last = if service.is_global { u32::MAX } else { service.replicas };
+        let free = (1..=last).filter(|number| !numbers.contains(number)).filter_map(|number| {
+            let name = service.container(survey.name, name, number);
+            let instead_of = gone.get(name.as_str()).copied();
+            (!is_taken(&name)).then_some(Missing { name, number, instead_of })
+        });
+        if service.goal == Goal::Stopped {
+            // A stopped service gets its missing containers when it starts.
+        } else if service.is_global {
+            self.add_global(free);
+        } else {
+            missing.extend(free);
+            self.add(&missing);
+        }
+        let progress = &mut self.draft.plan.progress;
+        match self.rollout.gate {
+            Gate::Waiting(what) if self.rollout.is_gated => {
+                progress.is_busy = true;
+                progress.waiting.insert(name.to_owned(), what);
+            }
+            Gate::Blocked(why) if self.rollout.is_gated => {
+                progress.blocked.insert(name.to_owned(), why);
+            }
+            _ => {}
+        }
+    }
+
+    /// Decides about a container that has a host. Returns whether it needs another one now.
+    fn review(&mut self, placed: &Placed<'a>) -> bool {
+        let Rollout { survey, service, .. } = self.rollout;
+        let instance = placed.instance;
+        let is_at_rest = instance.wanted == Wanted::Keep && survey.is_current(service, instance);
+        let is_abandoned = survey.may_abandon(placed);
+        let has_begun = service.one_off_of.is_some() && instance.wanted != Wanted::Pull;
+        if is_at_rest || service.goal == Goal::Stopped || has_begun {
+            self.rollout.update(placed, self.draft);
+            return false;
+        }
+        let Some(why) = self.why_leave(placed) else {
+            self.rollout.update(placed, self.draft);
+            return false;
+        };
+        let is_gone = matches!(placed.standing, Standing::Lost | Standing::Removed);
+        let obstacle = self.obstacle(placed).or_else(|| {
+            (is_gone && !is_abandoned).then(|| "this singleton may still run there".to_owned())
+        });
+        self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
+        if let Some(obstacle) = obstacle {
+            self.draft.stuck(placed, &format!("{why}, but {obstacle}"));
+            let is_with_its_data =
+                self.anchor.is_none_or(|it| !it.is_fixed || it.host == Some(placed.host));
+            if is_with_its_data {
+                self.rollout.update(placed, self.draft);
+            } else {
+                self.draft.plan.progress.held_back.insert(placed.name.to_owned());
+            }
+        } else if is_abandoned {
+            self.draft.decide(Action::Remove, placed.name, placed.host, &why);
+            self.draft.forget(placed);
+            return true;
+        } else if placed.standing == Standing::Up && self.rollout.disturb(placed, self.draft) {
+            remove(survey, placed, &why, self.draft);
+        }
+        false
+    }
+
+    /// Why a container should not stay on its host.
+    fn why_leave(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { survey, service, .. } = self.rollout;
+        let (host, instance) = (placed.host, placed.instance);
+        let unfit = match placed.standing {
+            Standing::Lost => Err(Unfit::Down),
+            Standing::Removed => Err(Unfit::Unknown),
+            Standing::Down => return None,
+            Standing::Up if survey.state.is_drained(host) => Err(Unfit::Drained),
+            Standing::Up => suits(survey, service, host),
+        };
+        // While it was stopped, or with its former settings, others may have taken the room.
+        let needs_room = survey.is_outdated(instance) || !instance.wanted.is_active();
+        let unfit = unfit.and_then(|()| {
+            if !needs_room {
+                return Ok(());
+            }
+            let load = self.loads.of(host);
+            let others =
+                if instance.wanted.is_active() { load.without(service) } else { load.clone() };
+            has_room(survey, service, host, &others)
+        });
+        if let Err(unfit) = unfit {
+            return Some(format!("{host} {unfit}"));
+        }
+        let elsewhere =
+            self.anchor.filter(|it| it.host != Some(host) && (it.is_fixed || it.host.is_some()));
+        elsewhere.map(|anchor| anchor.reason.clone())
+    }
+
+    /// Why a container can't go to another host.
+    fn obstacle(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        if placed.standing == Standing::Removed {
+            return None;
+        }
+        if let Some(why) = survey.own_data(service, placed) {
+            return Some(format!("it has data on {}: {why}", placed.host));
+        }
+        match self.anchor {
+            Some(Anchor { host: Some(host), reason, .. }) if *host != placed.host => {
+                let unfit = self.check_anchor(host).err()?;
+                Some(format!("{reason}, and {host} {unfit}"))
+            }
+            Some(anchor) => Some(anchor.reason.clone()),
+            None => {
+                let vacancy = self.vacancy.get_or_insert_with(|| {
+                    let chooser = Chooser::new(survey, (name, service), self.loads, 0);
+                    if chooser.has_host() { Ok(()) } else { Err(chooser.why_none()) }
+                });
+                vacancy.clone().err()
+            }
+        }
+    }
+
+    /// Checks a host that is not a matter of choice. It may be drained, because there is no other one.
+    fn check_anchor(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
+        let Rollout { survey, service, .. } = self.rollout;
+        match admits(survey, service, host) {
+            Ok(()) | Err(Unfit::Drained) => has_room(survey, service, host, self.loads.of(host)),
+            unfit => unfit,
+        }
+    }
+
+    fn add(&mut self, missing: &[Missing<'a>]) {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let mut chooser = None;
+        let copies = survey.copies(name).len() - missing.iter().filter(|it| it.is_lost()).count();
+        for (at, container) in missing.iter().enumerate() {
+            let found = if let Some((host, reason)) = self.fixed_host(container) {
+                let most =
+                    service.placement.copies_a_host.filter(|most| copies + at >= *most as usize);
+                let is_fit =
+                    most.map_or_else(|| self.check_anchor(host), |it| Err(Unfit::Copies(it)));
+                let is_fit = is_fit.map_err(|unfit| format!("{reason}, but {host} {unfit}"));
+                is_fit.map(|()| self.loads.of(host).add(name, service)).map(|()| (host, reason))
+            } else if let Some(anchor) = self.anchor {
+                Err(anchor.reason.clone())
+            } else {
+                let seed = self.draft.random();
+                let chooser = chooser
+                    .get_or_insert_with(|| Chooser::new(survey, (name, service), self.loads, seed));
+                chooser.take(self.loads).ok_or_else(|| chooser.why_none())
+            };
+            match found {
+                Ok((host, reason)) => self.create(container, host, reason),
+                Err(why) => {
+                    let names = missing[at..].iter().map(|it| it.name.as_str());
+                    return self.draft.unplaced(name, names, &why);
+                }
+            }
+        }
+    }
+
+    /// The host of a new container, if there is no choice.
+    fn fixed_host(&self, container: &Missing<'a>) -> Option<(&'a str, String)> {
+        if let Some(anchor) = self.anchor {
+            return anchor.host.map(|host| (host, anchor.reason.clone()));
+        }
+        let survey = self.rollout.survey;
+        let host = survey.project.taken_over.as_deref()?;
+        let foreign = survey.state.hosts.get(host)?.foreign_projects.get(survey.name)?;
+        let was_there = foreign.contains_key(&container.name);
+        was_there.then(|| (host, "Docker Compose has run it here".to_owned()))
+    }
+
+    fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
+        let Rollout { survey, service, .. } = self.rollout;
+        let before = container.instead_of.filter(|placed| placed.host != host);
+        if let Some(before) = before {
+            reason = format!("was on {}; {reason}", before.host);
+        }
+        // Conditions hold for `up`. A container that has only lost its host doesn't wait for them again.
+        let goes_on = container.instead_of.is_some_and(|Placed { instance, .. }| {
+            instance.has_run
+                && service.goal == Goal::Running
+                && survey.is_current(service, instance)
+        });
+        let is_free = self.anchor.is_none();
+        let wanted = if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
+        self.draft.decide(Action::Create, &container.name, host, &reason);
+        let fresh = self.rollout.fresh(container.number, reason, self.draft);
+        self.draft.order(host, &container.name, Instance { wanted, ..fresh });
+    }
+
+    /// A container of a global service never moves, and waits for its host.
+    fn review_global(&mut self, placed: &Placed<'a>) {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let unfit = match suits(survey, service, placed.host) {
+            Ok(()) if survey.state.is_drained(placed.host) => Err(Unfit::Drained),
+            other => other,
+        };
+        // The service may have had several copies on a host before it was global.
+        let of_host = survey.state.assignments.get(survey.name).and_then(|it| it.get(placed.host));
+        let is_second = of_host.iter().flat_map(|it| it.instances.values()).any(|other| {
+            other.service == name
+                && other.number < placed.instance.number
+                && !other.wanted.is_leaving()
+        });
+        match (
+            unfit.map_err(|it| format!("{} {it}", placed.host)),
+            survey.own_data(service, placed),
+        ) {
+            (Ok(()), _) if is_second => remove(survey, placed, "each host runs one", self.draft),
+            (Ok(()), _) => self.rollout.update(placed, self.draft),
+            (Err(why), None) => remove(survey, placed, &why, self.draft),
+            (Err(why), Some(data)) => {
+                self.draft.stuck(placed, &format!("{why}, but it has data there: {data}"));
+                self.rollout.update(placed, self.draft);
+            }
+        }
+    }
+
+    fn add_global(&mut self, mut free: impl Iterator<Item = Missing<'a>>) {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let leaving = survey.leaving.iter().filter(|placed| placed.instance.service == name);
+        let served: BTreeSet<_> =
+            survey.copies(name).iter().chain(leaving).map(|it| it.host).collect();
+        let mut refusals = Vec::new();
+        for host in survey.state.hosts.keys().filter(|host| !served.contains(host.as_str())) {
+            if let Err(unfit) = admits(survey, service, host) {
+                refusals.push((host.as_str(), unfit));
+                continue;
+            }
+            let Some(container) = free.next() else { return };
+            if let Err(unfit) = has_room(survey, service, host, self.loads.of(host)) {
+                self.draft.unplaced(
+                    name,
+                    [&*container.name].into_iter(),
+                    &format!("{host} {unfit}"),
+                );
+                continue;
+            }
+            self.loads.of(host).add(name, service);
+            let container = Missing { instead_of: None, ..container };
+            self.create(&container, host, "each host runs one".to_owned());
+        }
+        if refusals.len() == survey.state.hosts.len() && served.is_empty() {
+            let first = service.container(survey.name, name, 1);
+            self.draft.unplaced(name, [&*first].into_iter(), &super::fit::explain(refusals));
+        }
+    }
+}
+
+impl Missing<'_> {
+    /// Whether its predecessor still counts among the copies of the survey.
+    fn is_lost(&self) -> bool {
+        self.instead_of.is_some_and(|placed| !placed.instance.wanted.is_leaving())
+    }
+}

@@ -1,0 +1,185 @@
+//! A project as it is, arranged for the planner's questions.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use crate::limits::SINGLETON_DELAY;
+use crate::records::{Health, Instance, Phase, Project, Report, Service, Wanted};
+use crate::state::{Standing, State};
+
+static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
+
+/// A container that has a host.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Placed<'a> {
+    pub name: &'a str,
+    pub host: &'a str,
+    pub standing: Standing,
+    pub instance: &'a Instance,
+    pub report: &'a Report,
+}
+
+impl Placed<'_> {
+    /// Whether the host has carried out the order.
+    pub(super) fn is_done(&self) -> bool {
+        self.instance.wanted == Wanted::Keep || self.report.order == self.instance.order
+    }
+
+    /// The exit code, if it was started as ordered and has ended.
+    pub(super) fn exit_code(&self) -> Option<i64> {
+        let has_run = self.instance.wanted == Wanted::Run && self.is_done();
+        let reported =
+            (has_run && self.report.phase == Phase::Exited).then_some(self.report.exit_code);
+        self.instance.ended.or(reported)
+    }
+
+    /// Whether it does its work, or has done it.
+    pub(super) fn is_ready(&self) -> bool {
+        let Report { phase, health, is_crashing, .. } = *self.report;
+        let runs = self.instance.wanted == Wanted::Run && self.is_done() && phase == Phase::Running;
+        runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
+            || self.exit_code() == Some(0)
+    }
+}
+
+/// What all containers of a service should have.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Target {
+    /// The first part of [`Instance::incarnation`].
+    pub version: String,
+    /// See [`Instance::follows`].
+    pub follows: u64,
+}
+
+/// One project with its containers.
+pub(super) struct Survey<'a> {
+    pub state: &'a State,
+    pub name: &'a str,
+    pub project: &'a Project,
+    /// The containers that are being removed.
+    pub leaving: Vec<Placed<'a>>,
+    /// All others, by service, and then by number.
+    pub staying: BTreeMap<&'a str, Vec<Placed<'a>>>,
+    targets: BTreeMap<&'a str, Target>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) fn new(state: &'a State, name: &'a str, project: &'a Project) -> Self {
+        let (mut leaving, mut staying) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
+            let status = state.statuses.get(name).and_then(|statuses| statuses.get(host));
+            let standing = state.standing(host);
+            for (name, instance) in &assignment.instances {
+                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(&NO_REPORT);
+                let placed = Placed { name, host, standing, instance, report };
+                if instance.wanted.is_leaving() {
+                    leaving.push(placed);
+                } else {
+                    staying.entry(instance.service.as_str()).or_default().push(placed);
+                }
+            }
+        }
+        for copies in staying.values_mut() {
+            copies.sort_by_key(|placed| placed.instance.number);
+        }
+        let mut targets = BTreeMap::new();
+        for service in project.services.keys() {
+            add_target(project, service, &mut targets);
+        }
+        Self { state, name, project, leaving, staying, targets }
+    }
+
+    /// The containers of a service that are not being removed.
+    pub(super) fn copies(&self, service: &str) -> &[Placed<'a>] {
+        self.staying.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn target(&self, service: &str) -> &Target {
+        static NONE: LazyLock<Target> = LazyLock::new(Target::default);
+        self.targets.get(service).unwrap_or(&NONE)
+    }
+
+    /// Whether the project has a service with such a container.
+    pub(super) fn is_wanted(&self, placed: &Placed<'_>) -> bool {
+        let Instance { service: name, number, .. } = placed.instance;
+        self.project.services.get(name).is_some_and(|service| {
+            (service.is_global || *number <= service.replicas)
+                && service.container(self.name, name, *number) == placed.name
+        })
+    }
+
+    /// Whether a container has to be replaced.
+    pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
+        let version = instance.incarnation.split('.').next().unwrap_or_default();
+        version != self.target(&instance.service).version
+    }
+
+    /// Whether a container has to be restarted.
+    pub(super) fn needs_restart(&self, service: &Service, instance: &Instance) -> bool {
+        service.restarted > instance.revision
+            || instance.wanted == Wanted::Run
+                && instance.follows != self.target(&instance.service).follows
+    }
+
+    /// Whether the order of a container includes all commands for its service.
+    pub(super) fn is_current(&self, service: &Service, instance: &Instance) -> bool {
+        service.started <= instance.revision
+            && !self.is_outdated(instance)
+            && !self.needs_restart(service, instance)
+    }
+
+    /// Whether a container may be forgotten without a word from its host.
+    pub(super) fn may_abandon(&self, placed: &Placed<'_>) -> bool {
+        let Placed { host, instance, standing, .. } = *placed;
+        let grace = std::time::Duration::from_secs(instance.stop_seconds.into());
+        let has_stopped = || {
+            let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
+            !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
+        };
+        matches!(standing, Standing::Lost | Standing::Removed)
+            && (!instance.is_singleton || has_stopped())
+    }
+
+    /// Why a container can't be created anew on another host.
+    pub(super) fn own_data(&self, service: &'a Service, placed: &Placed<'a>) -> Option<&'a str> {
+        // One that was never ordered to start has no data, unless it has replaced another one.
+        let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
+        let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
+        let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
+        reason.filter(|_| placed.standing != Standing::Removed && (!is_new || is_taken_over))
+    }
+}
+
+/// Adds the target of a service after those of its dependencies.
+fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'a str, Target>) {
+    let Some(service) = project.services.get(name).filter(|_| !targets.contains_key(name)) else {
+        return;
+    };
+    // Two files can give a cycle together. It ends at this entry.
+    targets.insert(name, Target::default());
+    let own = service.recreated << 1 | u64::from(service.is_singleton);
+    let (mut version, mut follows) = (mix(own, &service.template), 0);
+    for (other, dependency) in &service.depends_on {
+        add_target(project, other, targets);
+        let Some((target, other)) = targets.get(&**other).zip(project.services.get(other)) else {
+            continue;
+        };
+        if dependency.is_attached {
+            version = mix(version, &target.version);
+        }
+        if dependency.restarts {
+            follows = mix(follows ^ other.restarted, &target.version);
+        }
+    }
+    targets.insert(name, Target { version: format!("{version:016x}"), follows });
+}
+
+/// A hash that is the same in every release: FNV-1a, and then the last step of SplitMix64.
+pub(super) fn mix(seed: u64, text: &str) -> u64 {
+    let bytes = seed.to_le_bytes().into_iter().chain(text.bytes());
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
+    let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
+}

@@ -1,0 +1,142 @@
+//! What is wrong in the fleet, for `status` and the metrics.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::plan::vanished_together;
+use super::records::{Health, Instance, Phase, Report, Wanted};
+use super::state::{Standing, State};
+
+/// Maximum number of problems that a summary names.
+const PROBLEMS_MAX: usize = 20;
+
+/// The figures of all projects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    /// The number of projects.
+    pub projects: usize,
+    /// The containers that run.
+    pub running: usize,
+    /// The containers that have no host, or whose host is down.
+    pub unplaced: usize,
+    /// The containers that can't be started, are unhealthy, or have exited with an error.
+    pub failing: usize,
+    /// The containers that keep exiting and starting.
+    pub restarting: usize,
+    /// The first problems, each in a sentence.
+    pub problems: Vec<String>,
+}
+
+/// What is wrong with a container.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Trouble {
+    /// Its host can't carry out the order.
+    #[error("can't start: {0}")]
+    Error(String),
+    /// It has exited, and should run.
+    #[error("has exited with code {0}")]
+    Exited(i64),
+    /// Its health check fails.
+    #[error("is unhealthy")]
+    Unhealthy,
+    /// It exits again and again.
+    #[error("keeps restarting")]
+    Restarting,
+}
+
+impl Trouble {
+    /// What is wrong with a container on a host that is up.
+    pub fn of(instance: &Instance, report: &Report) -> Option<Self> {
+        if report.order != instance.order && instance.wanted != Wanted::Keep {
+            return report.error.clone().filter(|_| !report.lacks_image).map(Self::Error);
+        }
+        match (instance.wanted, report.phase) {
+            (Wanted::Keep, phase) if !phase.is_alive() => {
+                instance.ended.filter(|code| *code != 0).map(Self::Exited)
+            }
+            (Wanted::Run, Phase::Exited)
+                if report.exit_code != 0 || instance.restart == super::Restart::Always =>
+            {
+                Some(Self::Exited(report.exit_code))
+            }
+            (Wanted::Run, Phase::Restarting) => Some(Self::Restarting),
+            (Wanted::Run, Phase::Running) => match report.health {
+                Some(Health::Unhealthy) => Some(Self::Unhealthy),
+                Some(Health::Healthy) => None,
+                _ => report.is_crashing.then_some(Self::Restarting),
+            },
+            _ => None,
+        }
+    }
+}
+
+impl Summary {
+    /// Counts.
+    pub fn of(state: &State) -> Self {
+        let mut summary = Self { projects: state.projects.len(), ..Self::default() };
+        let vanished = vanished_together(state);
+        if !vanished.is_empty() && !state.assignments.is_empty() {
+            summary.problems.push(format!(
+                "{} hosts have vanished together, so no container moves: {}. If a host is gone for \
+                 long, \"portolan node drain HOST\" moves its containers",
+                vanished.len(),
+                vanished[..vanished.len().min(10)].join(", ")
+            ));
+        }
+        for (project, progress) in &state.progress {
+            summary.unplaced += progress.unplaced_count;
+            let unplaced =
+                progress.unplaced.iter().map(|(name, why)| format!("{name} has no place: {why}"));
+            let blocked = progress
+                .blocked
+                .iter()
+                .map(|(name, why)| format!("{name} of {project} can't go on: {why}"));
+            summary.problems.extend(
+                progress.errors.iter().cloned().chain(unplaced).chain(blocked).take(PROBLEMS_MAX),
+            );
+        }
+        for project in state.assignments.keys() {
+            summary.add_containers(state, project);
+        }
+        summary.problems.truncate(PROBLEMS_MAX);
+        summary
+    }
+
+    fn add_containers(&mut self, state: &State, project: &str) {
+        let (none, absent) = (BTreeMap::new(), Report::default());
+        for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
+            let status = state.statuses.get(project).and_then(|all| all.get(host));
+            let reports = status.map_or(&none, |status| &status.reports);
+            let is_up = state.standing(host) == Standing::Up;
+            self.problems.extend(
+                status
+                    .and_then(|it| it.error.as_ref())
+                    .map(|it| format!("{project} on {host}: {it}")),
+            );
+            for (name, instance) in &assignment.instances {
+                let report = reports.get(name).unwrap_or(&absent);
+                self.running += usize::from(is_up && report.phase == Phase::Running);
+                let problem = match Trouble::of(instance, report) {
+                    _ if !is_up && instance.wanted == Wanted::Run => {
+                        self.unplaced += 1;
+                        format!("{name} waits for its host {host}")
+                    }
+                    Some(trouble @ Trouble::Restarting) if is_up => {
+                        self.restarting += 1;
+                        format!("{name} on {host} {trouble}")
+                    }
+                    Some(trouble) if is_up => {
+                        self.failing += 1;
+                        format!("{name} on {host} {trouble}")
+                    }
+                    _ => continue,
+                };
+                if self.problems.len() < PROBLEMS_MAX {
+                    self.problems.push(problem);
+                }
+            }
+        }
+    }
+}
