@@ -154,7 +154,9 @@ impl BuildCommand {
         let Request { project, build, options, .. } = request;
         self.option("progress", "plain");
         self.options("cache-to", &build.cache_to);
-        self.options("no-cache-filter", &build.no_cache_filter);
+        if !build.no_cache && !options.no_cache {
+            self.options("no-cache-filter", &build.no_cache_filter);
+        }
         self.options("allow", &build.entitlements);
         self.options("allow", build.privileged.then_some("security.insecure"));
         self.option("provenance", &build.provenance);
@@ -298,6 +300,8 @@ mod tests {
                 "--build-context=base=docker-image://shop-web",
             ),
             (with_secret, true, r#"--secret="id=token","env=PORTOLAN_SECRET_0""#),
+            (|b| b.no_cache_filter = vec!["a".into()], true, "--no-cache-filter=a"),
+            (|b| (b.no_cache, b.no_cache_filter) = (true, vec!["a".into()]), true, "=plain -- "),
             (with_secret, false, "`build.secrets`"),
         ];
         for &(change, has_buildkit, expected) in table {

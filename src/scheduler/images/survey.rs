@@ -15,7 +15,7 @@ use super::context::{Context, Worker};
 use super::describe::{created_at, platform_of};
 use super::error::ImageError;
 use super::find::{inspect, is_same, locate};
-use super::job::Job;
+use super::job::{Job, any_service};
 use super::policy::{changed_at, has_moved};
 use super::pull::registry_platforms;
 use super::reference::Reference;
@@ -198,14 +198,18 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Returns the latest image that any stored service has under the job's name, for the job's platform.
+/// Returns the latest image that a service has stored under the job's name, for the job's platform.
 fn stored_image(job: &Job<'_>, stored: &BTreeMap<String, Image>) -> Option<Image> {
     let demanded = job.demanded();
-    let fitting = stored.iter().filter(|(_, image)| {
-        Reference::parse(&image.name).is_ok_and(|name| name == job.reference)
+    let is_own = |name: &String| job.services.iter().any(|service| service.name == *name);
+    let fitting = stored.iter().filter(|(service, image)| {
+        // The image of a service with another `platform` is narrowed to that platform.
+        let is_alike = any_service(job.project, service)
+            .is_some_and(|other| other.platform == job.services[0].platform);
+        (is_own(service) || is_alike)
+            && Reference::parse(&image.name).is_ok_and(|name| name == job.reference)
             && demanded.as_ref().is_none_or(|platform| image.platforms.contains(platform))
     });
-    let is_own = |name: &String| job.services.iter().any(|service| service.name == *name);
     let (_, image) = fitting.max_by_key(|(service, image)| (image.resolved_at, is_own(service)))?;
     let platforms = demanded.map_or_else(|| image.platforms.clone(), |platform| [platform].into());
     Some(Image { platforms, ..image.clone() })
