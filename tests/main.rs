@@ -18,6 +18,8 @@ mod cluster;
 #[cfg(test)]
 mod commands;
 #[cfg(test)]
+mod compose_files;
+#[cfg(test)]
 mod containers;
 #[cfg(test)]
 mod crash;

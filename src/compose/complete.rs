@@ -9,7 +9,7 @@ use crate::syntax::env_file;
 use crate::{Dependency, Error, Mapping, Project, Service, Variables};
 
 /// Adds the default network, the resources' names and what each service's keys imply.
-pub(crate) fn add_implied(project: &mut Project) {
+pub(crate) fn add_implied(project: &mut Project, context: &mut Context<'_>) -> Result<(), Error> {
     for service in project.services.values_mut() {
         // An empty `network_mode` also keeps a service out of the default network.
         let has_mode = service.places.has("network_mode");
@@ -26,20 +26,35 @@ pub(crate) fn add_implied(project: &mut Project) {
             deploy.replicas = deploy.replicas.or(service.scale);
         }
         for hook in service.pre_start.iter_mut().filter(|hook| hook.image.is_empty()) {
+            context.spend(0, service.image.len(), &service.places.get("pre_start"))?;
             hook.image.clone_from(&service.image);
         }
         add_dependencies(service);
     }
     project.networks.entry("default".to_owned()).or_default();
-    let networks = project.networks.iter_mut().map(|(key, n)| (key, &mut n.name, n.external));
-    let volumes = project.volumes.iter_mut().map(|(key, v)| (key, &mut v.name, v.external));
-    let secrets = project.secrets.iter_mut().map(|(key, s)| (key, &mut s.name, s.external));
-    let configs = project.configs.iter_mut().map(|(key, c)| (key, &mut c.name, c.external));
-    for (key, name, external) in networks.chain(volumes).chain(secrets).chain(configs) {
-        if name.is_empty() {
-            *name = if external { key.clone() } else { format!("{}_{key}", project.name) };
+    let mut name = |section: &str, key: &str, name: &mut String, external: bool| {
+        let path = format!("{section}.{key}.name");
+        if !project.places.has(&path) && name.is_empty() {
+            *name = if external { key.to_owned() } else { format!("{}_{key}", project.name) };
+        } else if name.is_empty() {
+            context
+                .warn(&project.places.get(&path), format!("{path} is empty; set it, or remove it"));
         }
+        context.spend(0, name.len(), &project.places.get(&path))
+    };
+    for (key, network) in &mut project.networks {
+        name("networks", key, &mut network.name, network.external)?;
     }
+    for (key, volume) in &mut project.volumes {
+        name("volumes", key, &mut volume.name, volume.external)?;
+    }
+    for (key, secret) in &mut project.secrets {
+        name("secrets", key, &mut secret.name, secret.external)?;
+    }
+    for (key, config) in &mut project.configs {
+        name("configs", key, &mut config.name, config.external)?;
+    }
+    Ok(())
 }
 
 fn add_dependencies(service: &mut Service) {

@@ -49,6 +49,13 @@ pub fn keys() -> Vec<Key> {
     Secret::list_keys("secrets.*", &mut table);
     Config::list_keys("configs.*", &mut table);
     Model::list_keys("models.*", &mut table);
+    for section in ["networks", "volumes", "secrets", "configs"] {
+        table.push(Key::new(&format!("{section}.*.external"), "name", "The old form of `name`."));
+    }
+    // All hooks share one type, but only `pre_start` may use all of its keys.
+    let other_hooks = ["post_start[]", "pre_stop[]", "exec"];
+    let refused = other_hooks.map(|hook| [format!("{hook}.image"), format!("{hook}.per_replica")]);
+    table.retain(|key| !refused.as_flattened().iter().any(|end| key.path.ends_with(end)));
     table.sort_by(|one, other| one.path.cmp(&other.path));
     table
 }

@@ -20,6 +20,8 @@ mod complete;
 mod context;
 mod decode;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod keys;
 pub mod limits;
 mod load;
@@ -28,6 +30,8 @@ mod model;
 mod options;
 mod print;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use error::Error;

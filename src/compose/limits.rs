@@ -21,5 +21,9 @@ pub const DEPTH_MAX: usize = 64;
 /// The most warnings that are kept. Nobody reads more.
 pub const WARNINGS_MAX: usize = 200;
 
+/// How many bytes of one file are parsed to correct what only Docker's YAML parser accepts. Each
+/// correction parses the file again, so this allows 160 of them in a file of 100 kB.
+pub(crate) const REPARSED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// The longest key whose place is kept, in bytes. Each place below a key repeats that key.
 pub(crate) const PLACED_KEY_BYTES_MAX: usize = 256;

@@ -59,7 +59,7 @@ pub(crate) fn load_from(files: &dyn Files, options: &Options) -> Result<Project,
         environment: location.variables,
         ..decode::project(root)?
     };
-    complete::add_implied(&mut project);
+    complete::add_implied(&mut project, context)?;
     complete::select_profiles(&mut project, &options.services);
     check::check(&project)?;
     for service in project.services.values_mut() {

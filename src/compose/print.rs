@@ -13,7 +13,7 @@ use crate::{Extensions, Project, Service, Ulimit};
 pub struct PrintError(String);
 
 impl PrintError {
-    fn new(cause: impl ToString) -> Self {
+    fn new(cause: impl std::fmt::Display) -> Self {
         Self(cause.to_string())
     }
 }

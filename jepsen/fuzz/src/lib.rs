@@ -20,6 +20,7 @@ static ALLOCATOR: meter::CountingAllocator = meter::CountingAllocator;
 /// Returns all targets, sorted by name.
 pub fn targets() -> Vec<Target> {
     let portolan_targets = [
+        portolan::compose::fuzz::TARGETS,
         portolan::config::fuzz::TARGETS,
         portolan::dns::fuzz::TARGETS,
         portolan::gossip::fuzz::TARGETS,

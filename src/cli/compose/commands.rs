@@ -31,6 +31,7 @@ macro_rules! commands {
 
 commands! {
     Build(super::build::Build), dry_run: true;
+    Config(super::config::Config), dry_run: false;
     Cp(super::cp::Cp), dry_run: false;
     Down(super::lifecycle::Down), dry_run: true;
     Events(super::events::Events), dry_run: false;

@@ -56,7 +56,7 @@ pub(super) fn add(
     document: Document,
     context: &mut Context<'_>,
 ) -> Result<(), Error> {
-    document.resets.apply(result);
+    document.resets.apply(result, context);
     merge::merge(result, document.root, &[], context)
 }
 

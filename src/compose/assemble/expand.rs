@@ -117,12 +117,14 @@ fn index(node: &mut Node, entry: impl Fn(&str, &Node) -> (String, Node)) -> Resu
     if let Value::List(items) = &node.value {
         let entries = items.iter().map(|item| Ok(entry(item_text(item)?, item)));
         node.value = Value::Map(entries.collect::<Result<Entries, Error>>()?);
-        node.form = Form::Listed;
     }
     Ok(())
 }
 
 fn pairs(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
+    if matches!(node.value, Value::List(_)) {
+        node.form = Form::Listed;
+    }
     index(node, |text, item| match text.split_once('=') {
         Some((name, value)) => (name.to_owned(), item.with(value)),
         None => (text.to_owned(), item.with(Value::Null)),

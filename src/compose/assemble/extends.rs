@@ -74,7 +74,7 @@ impl Resolver<'_, '_> {
         let Some(library) = self.libraries.get_mut(file) else { return Ok(()) };
         let Some(own) = library.services.remove(name) else { return Ok(()) };
         if let Some(resets) = library.resets.within("services", name).filter(|r| !r.whole) {
-            resets.apply(&mut merged);
+            resets.apply(&mut merged, self.context);
         }
         merged.place = own.place.clone();
         merge::merge(&mut merged, own, &["services", name], self.context)?;

@@ -137,7 +137,7 @@ fn import(
             if let Some(own) = to.remove(&name) {
                 match document.resets.within(key, &name) {
                     Some(resets) if resets.whole => node.value = Value::Null,
-                    Some(resets) => resets.apply(&mut node),
+                    Some(resets) => resets.apply(&mut node, context),
                     None => {}
                 }
                 merge::merge(&mut node, own, &[key, &name], context)?;

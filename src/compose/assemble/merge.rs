@@ -16,18 +16,30 @@ enum Rule {
     Replace,
     /// The later value wins if it names another driver.
     Logging,
+    /// A single number replaces a pair.
+    Ulimit,
     /// The later list wins, and each of its subnets keeps the keys of an equal earlier one.
     Subnets,
 }
 
+/// Returns whether a mapping may also be written as a list of `NAME=value`.
+fn has_pairs(path: &[&str]) -> bool {
+    matches!(
+        path,
+        ["services", _, "environment" | "labels" | "annotations" | "sysctls"]
+            | ["services", _, "build", "args" | "labels" | "additional_contexts"]
+            | ["services", _, "deploy", "labels"]
+            | ["networks" | "volumes", _, "labels"]
+    )
+}
+
 fn rule(path: &[&str]) -> Rule {
     match path {
-        ["services", _, "command" | "entrypoint"]
-        | ["services", _, "healthcheck", "test"]
-        | ["services", _, "environment" | "labels" | "annotations" | "sysctls" | "ulimits", _]
-        | ["services", _, "build", "args" | "labels" | "additional_contexts", _]
-        | ["services", _, "deploy", "labels", _]
-        | ["networks" | "volumes", _, "labels", _] => Rule::Replace,
+        ["services", _, "command" | "entrypoint"] | ["services", _, "healthcheck", "test"] => {
+            Rule::Replace
+        }
+        [parent @ .., _] if has_pairs(parent) => Rule::Replace,
+        ["services", _, "ulimits", _] => Rule::Ulimit,
         ["services", _, "logging"] => Rule::Logging,
         ["networks", _, "ipam", "config"] => Rule::Subnets,
         _ => Rule::Usual,
@@ -46,6 +58,7 @@ pub(super) fn merge(
         Rule::Logging => {
             earlier.get("driver").zip(later.get("driver")).is_some_and(|(old, new)| old != new)
         }
+        Rule::Ulimit => later.scalar().is_some(),
         Rule::Subnets => return merge_subnets(earlier, later, context),
         Rule::Usual => false,
     };
@@ -58,7 +71,9 @@ pub(super) fn merge(
         (_, Value::Null) => {}
         (Value::Map(old), Value::Map(new)) => {
             // Docker Compose merges variables as lists.
-            earlier.form = Form::Listed;
+            if has_pairs(path) {
+                earlier.form = Form::Listed;
+            }
             for (key, node) in new {
                 match old.get_mut(&key) {
                     Some(known) => merge(known, node, &[path, &[&key]].concat(), context)?,
@@ -68,16 +83,14 @@ pub(super) fn merge(
         }
         (Value::List(old), Value::List(new)) => {
             // The whole list is read again, so many documents must not append to a long one.
-            let known: BTreeSet<_> = old.iter().map(fingerprint).collect();
+            let mut known: BTreeSet<_> = old.iter().map(fingerprint).collect();
             context.spend(
                 0,
                 known.iter().map(String::len).sum::<usize>() + old.len(),
                 &later.place,
             )?;
             let has_identity = matches!(path, ["services", _, "volumes" | "secrets" | "configs"]);
-            old.extend(
-                new.into_iter().filter(|n| has_identity || !known.contains(&fingerprint(n))),
-            );
+            old.extend(new.into_iter().filter(|n| has_identity || known.insert(fingerprint(n))));
             if let ["services", _, key @ ..] = path {
                 keep_unique(old, key);
             }

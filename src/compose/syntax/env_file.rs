@@ -16,6 +16,7 @@ pub(crate) fn parse(
     variables: &mut Mapping,
     context: &mut Context<'_>,
 ) -> Result<(), Error> {
+    check_line_ends(source)?;
     let mut cursor = Cursor { rest: &source.text, line: 1 };
     while cursor.skip_to_statement() {
         let place = source.place.at_line(cursor.line);
@@ -42,6 +43,7 @@ pub(crate) fn parse_raw(
     variables: &mut Mapping,
     context: &mut Context<'_>,
 ) -> Result<(), Error> {
+    check_line_ends(source)?;
     for (index, line) in source.text.lines().map(str::trim_start).enumerate() {
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -58,6 +60,14 @@ pub(crate) fn parse_raw(
             context.spend(0, VARIABLE_OVERHEAD + value.len(), &place)?;
             variables.insert(name.to_owned(), value);
         }
+    }
+    Ok(())
+}
+
+/// Refuses the line ends of old Macs, with which the whole file would become one value.
+fn check_line_ends(source: &Source) -> Result<(), Error> {
+    if !source.text.contains('\n') && source.text.trim_end().contains('\r') {
+        return Err(source.place.error("the lines end with CR alone; save the file with LF"));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! Each follows Docker Compose, also where that differs from a shell or from YAML 1.2, because
 //! existing files depend on it.
 
+mod dialect;
 pub(crate) mod env_file;
 pub(crate) mod interpolate;
 pub(crate) mod mount;

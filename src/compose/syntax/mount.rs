@@ -50,7 +50,8 @@ pub(crate) fn expand(text: &str, node: &Node, context: &mut Context<'_>) -> Resu
         mount.set_default("read_only", Value::Bool(true));
     }
     for (key, entries) in [("bind", bind), ("volume", volume)] {
-        if key == kind || !entries.is_empty() {
+        // Docker Compose gives the shortest targets no options at all.
+        if (key == kind && text.len() > 2) || !entries.is_empty() {
             mount.set_default(key, node.mapping(entries).value);
         }
     }

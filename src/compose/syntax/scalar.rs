@@ -13,7 +13,9 @@ pub(crate) fn resolve(text: &str) -> Value {
         "-0" => return Value::Float(-0.0),
         _ => {}
     }
-    if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
+    if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c))
+        || text.starts_with("._")
+    {
         return text.into();
     }
     if let Some(time) = Timestamp::parse(text) {

@@ -33,7 +33,7 @@ pub(crate) fn split(text: &str) -> Option<Words> {
                 result.words.extend(word.take());
                 continue;
             }
-            '"' | '\'' if group != Some('(') && quote.is_none_or(|open| open == c) => {
+            '"' | '\'' if group.is_none() && quote.is_none_or(|open| open == c) => {
                 quote = quote.xor(Some(c));
                 word.get_or_insert_default();
                 continue;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
-use granit_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
+use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
+use super::dialect;
 use super::scalar::resolve;
 use crate::context::{Context, Source};
 use crate::limits::DEPTH_MAX;
-use crate::tree::{Entries, Node, Value};
+use crate::tree::{Entries, Form, Node, Value};
 use crate::{Error, Place};
 
 /// A document of a YAML file. Its root is a mapping.
@@ -28,12 +29,20 @@ pub(crate) struct Resets {
 
 impl Resets {
     /// Removes the keys from an earlier value.
-    pub(crate) fn apply(&self, earlier: &mut Node) {
+    pub(crate) fn apply(&self, earlier: &mut Node, context: &mut Context<'_>) {
+        let is_listed = earlier.form == Form::Listed;
         for (key, resets) in &self.below {
-            if resets.whole {
+            let Some(child) = earlier.get_mut(key) else { continue };
+            if !resets.whole {
+                resets.apply(child, context);
+            } else if is_listed {
+                let message = format!(
+                    "!reset doesn't remove {key:?}, because it is in a list or was merged before; \
+                     use !override on the whole key"
+                );
+                context.warn(&child.place, message);
+            } else {
                 earlier.remove(key);
-            } else if let Some(child) = earlier.get_mut(key) {
-                resets.apply(child);
             }
         }
     }
@@ -61,11 +70,8 @@ struct Item {
 }
 
 pub(crate) fn parse(source: &Source, context: &mut Context<'_>) -> Result<Vec<Document>, Error> {
-    let mut options = granit_parser::Options::default();
-    options.set_emit_comments(false);
-    options.bom_inside_document_as_content = true;
-    options.block_scalar_eof_without_line_feed = true;
-    let parser = Parser::new_from_str_with_options(&source.text, options);
+    let text = dialect::standardize(&source.text);
+    let parser = dialect::parser(&text);
     let mut reader = Reader { parser, source, context, anchors: BTreeMap::new() };
     let mut documents = Vec::new();
     loop {
@@ -261,13 +267,28 @@ fn merged_entries(node: Node) -> Result<Entries, Error> {
 }
 
 fn syntax_error(source: &Source, error: &ScanError) -> Error {
-    let (line, column) = (error.marker().line(), error.marker().col() + 1);
+    let (mut line, mut column) = (error.marker().line(), error.marker().col() + 1);
+    if matches!(error.kind(), ErrorKind::TabInPlainScalar) {
+        // The parser points at the value before the tab.
+        let mut later = source.text.lines().zip(1..).skip(line);
+        let tab = later.find_map(|(text, number)| Some((number, text.find('\t')? + 1)));
+        (line, column) = tab.unwrap_or((line, column));
+    }
     let text = source.text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
     let mut indentation = text.chars().take_while(|c| c.is_whitespace());
     let cure = match indentation.find(|c| *c != ' ') {
         Some('\t') => "the line is indented with a tab; use spaces",
         Some(_) => "the line is indented with a special space, as from a web page; use plain ones",
-        None => "check the indentation and the quotes here and in the line before",
+        None if text.starts_with("```") => "remove this line, which is from Markdown",
+        None if source.text.lines().take(line).any(|text| text.contains(":\u{a0}")) => {
+            "a colon here or above is followed by a no-break space; use a plain one"
+        }
+        None => match error.kind() {
+            ErrorKind::UnknownAnchor => "define the anchor with & further up in this document",
+            ErrorKind::UnknownQuotedScalarEscape => "double the backslash, or use single quotes",
+            ErrorKind::UnexpectedCharacter { .. } => "remove it, or put the value in quotes",
+            _ => "check the indentation and the quotes here and in the line before",
+        },
     };
     let message = format!("invalid YAML in column {column}: {}; {cure}", error.info());
     source.place.at_line(line).error(message)

@@ -1,0 +1,109 @@
+//! `compose config`, which needs no agent: its flags, the encodings of files, and real projects in
+//! comparison with Docker Compose.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::harness::{program, skip};
+use crate::real_clients::peers;
+
+const FILE: &str = "\
+services:
+  web:
+    build: .
+    depends_on: [db]
+    environment:
+      GREETING: ${GREETING}
+      TEXT: |
+        one
+        two
+  db:
+    image: postgres
+    volumes: [data:/data]
+  shell:
+    image: busybox
+    profiles: [tools]
+volumes:
+  data:
+";
+const DOT_ENV: &str = "GREETING=Gr\u{fc}\u{df}e $$\nCOMPOSE_PROJECT_NAME=shop\n";
+
+fn project(encode: fn(&str) -> Vec<u8>) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("compose.yaml"), encode(FILE)).unwrap();
+    std::fs::write(folder.path().join(".env"), encode(DOT_ENV)).unwrap();
+    folder
+}
+
+fn config(folder: &Path, arguments: &str) -> Output {
+    let mut command = Command::new(program());
+    command.args(["compose", "config"]).args(arguments.split_whitespace());
+    command.current_dir(folder).env_clear().output().unwrap()
+}
+
+fn printed(folder: &Path, arguments: &str) -> String {
+    let output = config(folder, arguments);
+    assert!(output.status.success() && output.stderr.is_empty(), "{arguments}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn flags_choose_what_is_printed() {
+    let folder = project(|text| text.into());
+    let folder = folder.path();
+    for (arguments, expected) in [
+        ("-q", ""),
+        ("--services", "db\nweb\n"),
+        ("--services shell", "shell\n"),
+        ("--volumes", "data\n"),
+        ("--volumes shell", ""),
+        ("--networks", "default\n"),
+        ("--profiles", "tools\n"),
+        ("--images web", "postgres\nshop-web\n"),
+        ("-o out.yaml", ""),
+    ] {
+        assert_eq!(printed(folder, arguments), expected, "{arguments}");
+    }
+    assert!(printed(folder, "--environment").contains("\nGREETING=Gr\u{fc}\u{df}e $\n"));
+    let written = std::fs::read_to_string(folder.join("out.yaml")).unwrap();
+    assert!(written.starts_with("name: shop\n") && written == printed(folder, ""), "{written}");
+    for arguments in ["--hash web", "--services --volumes", "--images --format json", "absent"] {
+        assert!(!config(folder, arguments).status.success(), "{arguments}");
+    }
+}
+
+#[test]
+fn files_from_windows_are_read_and_other_encodings_are_named() {
+    let encodings: [fn(&str) -> Vec<u8>; 5] = [
+        |text| text.into(),
+        |text| text.replace('\n', "\r\n").into(),
+        |text| format!("\u{feff}{text}").into(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ];
+    for encode in encodings {
+        let json = printed(project(encode).path(), "--format json");
+        let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+        let expected = serde_json::json!({"GREETING": "Gr\u{fc}\u{df}e $$", "TEXT": "one\ntwo\n"});
+        assert_eq!(json["services"]["web"]["environment"], expected);
+    }
+    let latin = project(|text| text.chars().map(|c| u8::try_from(c).unwrap()).collect());
+    let error = String::from_utf8(config(latin.path(), "").stderr).unwrap();
+    assert!(error.contains(".env: line 1 is not UTF-8"), "{error}");
+}
+
+#[test]
+fn real_projects_give_the_same_json_as_with_docker_compose() {
+    let test = "compose_files::real_projects";
+    let compare = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/compose/compare");
+    let reference = peers().join("compose/bin/docker-compose");
+    if !compare.exists() {
+        return skip(test, "../shared/compose is missing");
+    }
+    if !reference.exists() {
+        return skip(test, "there is no Docker Compose; tests/peers/get fetches it");
+    }
+    let output = Command::new(compare).arg(program()).env("COMPOSE", reference).output().unwrap();
+    let report = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&report));
+}
