@@ -112,14 +112,17 @@ impl Container {
             let address = endpoint.ip_address.clone().filter(|address| !address.is_empty());
             address.filter(|_| is_of_cluster).map(|address| (name.clone(), address))
         });
-        let addresses = addresses.collect();
+        let addresses: BTreeMap<_, _> = addresses.collect();
+        let labels = sorted(config.labels);
+        if ports.is_empty() && labels.contains_key(COPY_LABEL) {
+            ports.extend([no_port(!addresses.is_empty())]);
+        }
         let connections = networks.into_iter().filter_map(|(network, settings)| {
             let network_id = settings.network_id.clone()?;
             let (own, is_of_cluster) = ([name.as_str(), short_id(&id)], is_of_cluster(&network_id));
             Some((network_id, connection(network, settings, &own, is_of_cluster)?))
         });
         let connections = connections.collect();
-        let labels = sorted(config.labels);
         let variables = config.env.into_iter().flatten();
         let variables = variables.filter_map(|variable| {
             variable.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -148,6 +151,16 @@ impl Container {
     pub(super) fn short_id(&self) -> &str {
         short_id(&self.id)
     }
+}
+
+/// The label of the containers that Portolan runs for Compose projects.
+const COPY_LABEL: &str = "portolan.instance";
+
+/// Each copy of a Compose service is in the catalog. One without ports has the port 0, at its own address
+/// or else at that of the host.
+fn no_port(has_address: bool) -> (ContainerPort, Vec<Published>) {
+    let at_host = (!has_address).then(|| Published { address: String::new(), port: 0 });
+    (ContainerPort { number: 0, protocol: "tcp".to_owned() }, at_host.into_iter().collect())
 }
 
 /// The first twelve characters of a container's id.
@@ -244,6 +257,25 @@ mod tests {
         let open = |address: &str| Published { address: address.to_owned(), port: 32768 };
         assert_eq!(ports[0], ("80/tcp".to_owned(), &vec![open("0.0.0.0"), open("::")]));
         assert_eq!(ports[1], ("443/tcp".to_owned(), &Vec::new()));
+    }
+
+    #[test]
+    fn a_copy_of_a_compose_service_needs_no_port_to_be_a_service() {
+        let places = |labels: &str, address: &str| {
+            let found = container(&format!(
+                r#"{{"Name": "/p-job-1", "Config": {{"Image": "job", "Labels": {{{labels}}}}},
+                    "NetworkSettings": {{"Networks":
+                        {{"p": {{"NetworkID": "5170", "IPAddress": "{address}"}}}}}}}}"#
+            ));
+            let services =
+                crate::docker::service::services(&found, &crate::docker::Options::default());
+            let services = services.into_iter().map(|(_, found)| found.unwrap().service);
+            services.map(|it| format!("{} {}:{}", it.name, it.address, it.port)).collect::<Vec<_>>()
+        };
+        let copy = r#""portolan.instance": "p-job-1""#;
+        assert_eq!(places(copy, "10.128.0.5"), ["job 10.128.0.5:0"]);
+        assert_eq!(places(copy, ""), ["job :0"]);
+        assert_eq!(places("", "10.128.0.5"), [""; 0]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::engine::{Engine, Result, ask, failure, found, is_conflict};
 use super::files::{self, Folders};
-use super::observe::{anonymous_volumes, label};
+use super::observe::{Observed, anonymous_volumes, label};
 use super::request::{self, Findings};
 use super::runtime::Docker;
 use crate::labels;
@@ -29,10 +29,12 @@ impl Docker {
         request::check_version(template, engine.api)?;
         let mut findings = self.find_image(&engine, template).await?;
         let mut name = instance.to_owned();
+        let mut written = Vec::new();
         if let Some(id) = creation.predecessor {
             name = format!("{id:.12}_{instance}");
             let predecessor = self.inspect_own(&engine, id).await?;
             findings.inherited = predecessor.as_ref().map(anonymous_volumes).unwrap_or_default();
+            written.extend(predecessor.iter().flat_map(|it| Observed::new(it, 0).notes.writable));
         }
         let placeholders = Placeholders {
             node_id: &self.options.node_id,
@@ -55,6 +57,13 @@ impl Docker {
         }
         let folders = self.folders_of([project, instance, incarnation]);
         findings.sources = self.sources(&folders, project, template);
+        // A changed original stays in use even if the new template comes from another machine.
+        for file in written.iter().filter(|file| files::differs(&file.path, &file.hash)) {
+            let all = template.deliveries.iter().zip(&mut findings.sources);
+            for (_, source) in all.filter(|(delivery, _)| delivery.name == file.name) {
+                source.clone_from(&file.path);
+            }
+        }
         let body = request::build(creation, &findings, &placeholders)?;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };

@@ -3,11 +3,12 @@
 //! | path | content | removed |
 //! |---|---|---|
 //! | `SECRETS/CONTAINER/N` | the template's delivery number N | with the container |
-//! | `FILES/containers/CONTAINER/N` | the same for one that is no secret | with the container |
-//! | `FILES/writable/NAME-HASH/file` | a file that a service's copies may change | only if unchanged |
-//! | `FILES/writable/NAME-HASH/delivered` | the hashes of what was written there | with the file |
+//! | `FILES/delivered-read-only/CONTAINER/N` | the same for one that is no secret | with the container |
+//! | `FILES/delivered-writable/NAME-HASH/file` | a file that a service's copies may change | only if unchanged |
+//! | `FILES/delivered-writable/NAME-HASH/delivered` | the hashes of what was written there | with the file |
 //!
 //! Names from a template reach a path only as hashes, with a prefix of plain characters for people.
+//! The package's unit knows the folders below `FILES` by name, because it must not change their owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -51,9 +52,9 @@ impl Folders {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let (files, secrets) = (absolute(files), absolute(secrets));
         Self {
-            files: files.join("containers").join(&name),
+            files: files.join("delivered-read-only").join(&name),
             secrets: secrets.join(&name),
-            writable: files.join("writable"),
+            writable: files.join("delivered-writable"),
         }
     }
 
@@ -190,7 +191,7 @@ fn hash_of_file(path: &Path) -> io::Result<String> {
 }
 
 /// Whether a file has neither this hash nor that of what was delivered. In doubt it differs.
-fn differs(path: &Path, expected: &str) -> bool {
+pub(super) fn differs(path: &Path, expected: &str) -> bool {
     match hash_of_file(path) {
         Ok(found) if found == expected => false,
         Ok(found) => {
@@ -280,7 +281,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let folders = Folders::new(root.path(), &root.path().join("secrets"), ["p", "p-a-1", "x"]);
         let path = folders.copy(["p", "a"], 0, &writable(""));
-        assert_eq!(path.ancestors().nth(2).unwrap(), root.path().join("writable"));
+        assert_eq!(path.ancestors().nth(2).unwrap(), root.path().join("delivered-writable"));
         let noted = [WritableFile { path: path.clone(), hash: hash(b"one"), name: String::new() }];
         let after = |text, updates| {
             deliver(&path, &writable(text), updates).unwrap();

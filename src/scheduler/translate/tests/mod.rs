@@ -1,0 +1,6 @@
+//! Tests of the translation. They write Compose files and load them.
+
+mod folder;
+mod placement;
+mod refusals;
+mod template;

@@ -1,0 +1,107 @@
+//! No key is dropped in silence.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::folder::{Folder, at_home};
+use crate::{KEYS, translate};
+
+#[test]
+#[rustfmt::skip]
+fn what_the_fleet_cannot_do_is_refused_with_file_and_line() {
+    let folder = Folder::new();
+    for (keys, rest, line, text) in [
+        ("provider: {type: x}", "", 3, "provider is not supported"),
+        ("models: [m]", "models: {m: {model: x}}", 3, "models is not supported"),
+        ("use_api_socket: true", "", 3, "use_api_socket"),
+        ("credential_spec: {file: x}", "", 3, "credential_spec"),
+        ("cpu_count: 2", "", 3, "cpu_count exists only on Windows"),
+        ("isolation: hyperv", "", 3, "isolation"),
+        ("pre_start: [{command: x}]", "", 3, "pre_start"),
+        ("volumes: [{type: npipe, source: x, target: /y}]", "", 3, "npipe"),
+        ("x-singleton: maybe", "", 3, "x-singleton must be true or false"),
+        ("x-singleton: true, scale: 2", "", 3, "x-singleton allows only one copy"),
+        ("x-placement: tight", "", 3, "x-placement must be pack or spread"),
+        ("container_name: xy, deploy: {mode: global}", "", 3, "container_name allows only one"),
+        ("deploy: {mode: other}", "", 3, "deploy.mode"),
+        ("deploy: {placement: {constraints: [engine.labels.x==y]}}", "", 3, "engine.labels.x"),
+        ("deploy: {placement: {constraints: [node.role]}}", "", 3, "can't evaluate"),
+        ("restart: sometimes", "", 3, "restart can't be"),
+        ("security_opt: ['seccomp=absent.json']", "", 3, "absent.json"),
+        ("secrets: [s]", "secrets: {s: {external: true}}", 4, "secrets.s.external"),
+        ("secrets: [s]", "secrets: {s: {file: absent}}", 4, "./absent doesn't exist"),
+        ("secrets: [s]", "secrets: {s: {environment: UNSET}}", 4, "UNSET is not set"),
+        ("configs: [c]", "configs: {c: {external: true}}", 4, "configs.c.external"),
+        ("networks: [n]", "networks: {n: {driver: macvlan}}", 4, "macvlan"),
+        ("networks: [n]", "networks: {n: {driver_opts: {encrypted: ''}}}", 4, "encrypted"),
+    ] {
+        let error = folder.translate(keys, rest, &at_home()).expect_err(keys).to_string();
+        assert!(error.starts_with(&format!("compose.yaml:{line}: ")) && error.contains(text), "{error}");
+    }
+}
+
+#[test]
+fn what_has_no_effect_or_a_cure_gives_one_warning() {
+    let folder = Folder::new();
+    let collector = "  b: {image: grafana/promtail, volumes: ['/run/docker.sock:/s']}";
+    for (keys, rest, text) in [
+        ("attach: false, deploy: {endpoint_mode: dnsrr}", "version: '3'", ""),
+        ("volumes: ['./missing:/c', './empty:/d']", "", ""),
+        ("volumes: ['./conf:/c']", "", "add :ro"),
+        ("develop: {watch: []}", "", "develop has no effect"),
+        ("deploy: {update_config: {order: start-first}}", "", "update_config has no effect"),
+        ("deploy: {rollback_config: {delay: 1s}}", "", "rollback_config has no effect"),
+        ("deploy: {endpoint_mode: vip}", "", "endpoint_mode has no effect"),
+        ("deploy: {restart_policy: {delay: 1s}}", "", "delay has no effect"),
+        ("deploy: {restart_policy: {max_attempts: 1}}", "", "limit for restarts has no effect"),
+        ("deploy: {mode: global}, hostname: '{{.Node.Other}}'", "", "placeholder"),
+        ("labels: [caddy=x]", "", "only on its own host"),
+        ("", collector, "only the containers of its own host"),
+    ] {
+        let warnings = folder.translate(keys, rest, &at_home()).unwrap().warnings;
+        assert_eq!(warnings.len(), usize::from(!text.is_empty()), "{keys}: {warnings:?}");
+        assert!(warnings.concat().contains(text), "{keys}: {warnings:?}");
+    }
+}
+
+#[test]
+fn the_table_has_exactly_the_keys_of_the_loader() {
+    let all = compose::keys();
+    let all: BTreeSet<_> =
+        all.iter().filter_map(|key| key.path.strip_prefix("services.*.")).collect();
+    let listed: BTreeSet<_> = KEYS.iter().map(|(key, _)| *key).collect();
+    let needs_row = |key: &&&str| !key.trim_start_matches("deploy.").contains(['.', '[']);
+    let missing: Vec<_> = all.difference(&listed).filter(needs_row).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+    assert_eq!(listed.difference(&all).collect::<Vec<_>>(), [&"x-placement", &"x-singleton"]);
+    assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
+}
+
+#[test]
+fn real_projects_are_translated() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/compose/files");
+    let Ok(projects) = Path::new(folder).canonicalize().and_then(std::fs::read_dir) else { return };
+    let mut refused = Vec::new();
+    for current_dir in projects.map(|project| project.unwrap().path()) {
+        let shell = std::fs::read_to_string(current_dir.join("shell.env")).unwrap_or_default();
+        let variables =
+            shell.lines().filter_map(|line| line.split_once('=')).chain([("HOME", "/root")]);
+        let environment =
+            variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let options = compose::Options { current_dir, environment, ..Default::default() };
+        let mut project = compose::load(&options).unwrap();
+        // The collection has only the files that loading needs, and no secrets.
+        let any = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let secrets = project.secrets.values_mut().map(|secret| &mut secret.file);
+        let configs = project.configs.values_mut().map(|config| &mut config.file);
+        secrets.chain(configs).for_each(|file| any.clone_into(file));
+        match translate(&project, &at_home()) {
+            Ok(translated) => translated.deployment.services.values().for_each(|definition| {
+                super::template::assert_survives_bollard(&definition.template);
+            }),
+            Err(error) => refused.push(format!("{}: {error}", project.name)),
+        }
+    }
+    let [only] = refused.as_slice() else { panic!("{refused:#?}") };
+    assert!(only.contains("can't be encrypted"), "{only}");
+}
