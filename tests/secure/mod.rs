@@ -2,6 +2,7 @@
 //! What needs containers or `sshd` is in `docker_hosts`.
 
 mod backup;
+mod engines;
 mod fleet;
 mod mistakes;
 mod peer;
@@ -10,3 +11,5 @@ mod requests;
 mod roles;
 mod routes;
 mod secrets;
+
+pub(crate) use engines::link_to_engines;

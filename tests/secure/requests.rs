@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::time::Duration;
 
 use access::Denied;
 use base::codec;
@@ -12,12 +13,16 @@ use base::model::{
 };
 use bytes::Bytes;
 use client::{Request, Response};
+use portolan::lifecycle::Tasks;
 use serde::de::DeserializeOwned;
+use tokio::io::AsyncReadExt as _;
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::fleet::{Member, gossip_key, permit};
+use super::engines::link_to_engines;
+use super::fleet::{LIMIT, Member, gossip_key, permit};
 use super::peer::Peer;
-use crate::harness::command;
+use crate::harness::{command, until};
 
 /// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,8 +40,9 @@ enum Rank {
 }
 use Rank::{Guest, Host, Nobody, Owner, Removed, Stranger};
 
-/// The purposes of connections are replication, control, snapshot, and that of agents.
+/// The purposes of connections are replication, control, snapshot, that of agents, and that of callbacks.
 const RAFT_PURPOSES: u32 = 3;
+const CALLBACK: u32 = 4;
 const AUTHORITY: &str = "\0access/cluster";
 
 #[tokio::test]
@@ -55,7 +61,7 @@ async fn each_certificate_gives_only_its_rights() {
     let peer = |key, host| Peer::new(&server, key, host);
     let guest = peer(key, None).await;
     let is_admitted = || async { guest.send(&Request::Status).await.ok() };
-    crate::harness::until("the new key counts", super::fleet::LIMIT, is_admitted).await;
+    until("the new key counts", LIMIT, is_admitted).await;
     let wrong_key = command(&["keygen"], &[]).await.1;
     let callers = [
         ("no key", Stranger, peer(None, None).await),
@@ -91,7 +97,37 @@ async fn each_certificate_gives_only_its_rights() {
         }
     }
     assert!(callers[7].2.open(RAFT_PURPOSES).await.is_ok());
-    assert!(callers[8].2.open(RAFT_PURPOSES + 1).await.is_err(), "a purpose is unknown here");
+    assert_only_the_called_host_calls_back(&server, &callers).await;
+    let unknown = callers[8].2.open(CALLBACK + 1).await.unwrap_err();
+    assert!(unknown.starts_with("no connection"), "a purpose is unknown here: {unknown}");
+}
+
+/// The agent of the owner runs without `-docker`, so it doesn't answer the call itself.
+async fn assert_only_the_called_host_calls_back(server: &Member, callers: &[(&str, Rank, Peer)]) {
+    let owner = &callers.iter().find(|it| it.1 == Owner).unwrap().2;
+    let calls = Request::Read(Query::KvTree("\0sched/call/a1/".to_owned()), ReadOptions::default());
+    let has_calls = async |count| {
+        let Ok(Response::Read(read)) = owner.send(&calls).await else { return None };
+        matches!(&*read.answer, Answer::Kv(all) if all.len() == count).then_some(())
+    };
+    assert!(owner.open(CALLBACK).await.is_err(), "accepted without a call");
+
+    let tasks = Tasks::new();
+    let link = link_to_engines(&server.socket(), &tasks).await;
+    tasks.spawn(async move { drop(link.open("a1").await) });
+    until("the host is called", LIMIT, || has_calls(1)).await;
+    for (name, _, peer) in callers.iter().filter(|it| it.1 != Owner) {
+        assert!(peer.open(CALLBACK).await.is_err(), "accepted from {name}");
+    }
+    let mut callback = owner.open(CALLBACK).await.unwrap();
+    assert!(owner.open(CALLBACK).await.is_err(), "accepted twice");
+    until("the call has left the store", LIMIT, || has_calls(0)).await;
+
+    // Without the removal, the server would wait for thirteen seconds before it gave up.
+    server.run(&["node", "rm", "a1"]).await;
+    let mut received = Vec::new();
+    let closed = callback.reader.read_to_end(&mut received);
+    assert!(timeout(Duration::from_secs(5), closed).await.is_ok(), "open after a removal");
 }
 
 #[tokio::test]
