@@ -52,7 +52,7 @@ impl Stream {
         Self { send, receive, unread: Bytes::new() }
     }
 
-    /// Copies in both directions until both have ended, or the other end has dropped the stream.
+    /// Copies in both directions until the Engine's output has ended, or the other end has dropped the stream.
     pub(super) async fn relay(self, engine: impl Socket) -> io::Result<()> {
         let Self { mut send, mut receive, .. } = self;
         let (mut reader, mut writer) = tokio::io::split(engine);
@@ -64,7 +64,7 @@ impl Stream {
                 receive.flow_control().release_capacity(bytes.len()).map_err(lost)?;
             }
             drop(writer.shutdown().await);
-            Ok(())
+            std::future::pending().await
         };
         let answers = async {
             let mut buffer = BytesMut::with_capacity(CHUNK_BYTES as usize);
@@ -86,7 +86,20 @@ impl Stream {
                 buffer.clear();
             }
         };
-        tokio::try_join!(requests, answers).map(drop)
+        tokio::select! {
+            failed = requests => return failed,
+            ended = answers => ended?,
+        }
+        // An Engine that has ended its output reads no more, but may keep its socket open. The rest of the
+        // input is discarded, because a reset could overtake the output.
+        drop((reader, writer));
+        loop {
+            let window = receive.flow_control();
+            window.release_capacity(window.used_capacity()).map_err(lost)?;
+            if receive.data().await.transpose().map_err(lost)?.is_none() {
+                return Ok(());
+            }
+        }
     }
 }
 

@@ -88,3 +88,18 @@ async fn refusals_have_reasons_and_a_dropped_stream_makes_room() {
     sleep(LIMIT).await;
     ends.link.open("h 1").await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn input_that_an_engine_leaves_unread_holds_up_nothing() {
+    let mut ends = connect().await;
+    let mut stream = ends.link.open("h 1").await.unwrap();
+    let mut engine = ends.engines.recv().await.unwrap();
+    let input = vec![0; 4 << 20];
+    assert!(timeout(LIMIT, stream.write_all(&input)).await.is_err());
+    engine.write_all(b"done").await.unwrap();
+    engine.shutdown().await.unwrap();
+    timeout(LIMIT, stream.write_all(&input)).await.unwrap().unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).await.unwrap();
+    assert_eq!(text, "done");
+}
