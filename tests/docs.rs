@@ -49,3 +49,12 @@ fn the_page_of_endpoints_is_current() {
 fn the_page_of_commands_is_current() {
     is_current("commands.md", &portolan::cli::reference());
 }
+
+#[test]
+fn the_table_of_compose_keys_is_current() {
+    let mut table = String::from("\n| key | on the fleet |\n|---|---|\n");
+    for (key, meaning) in scheduler::KEYS {
+        table.extend(["| `", key, "` | ", meaning, " |\n"]);
+    }
+    is_current("compose.md", &table);
+}

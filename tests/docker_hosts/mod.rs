@@ -4,6 +4,7 @@
 //! `.ci/hosts`, and never repeats one that fails. To write a new one, start with [`harness`].
 
 mod attach;
+mod compose;
 mod guards;
 mod harness;
 mod restore;

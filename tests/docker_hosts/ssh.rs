@@ -4,7 +4,7 @@ use super::harness::{Engine, Host, Hosts, seconds};
 use crate::harness::skip;
 
 /// Where `engines get` unpacks the server.
-const SSHD: &str = "${PEERS:-$HOME/.cache/portolan-peers}/sshd";
+pub(super) const SSHD: &str = "${PEERS:-$HOME/.cache/portolan-peers}/sshd";
 
 /// Gives a host its own users, who all have the folder /run/home.
 const USERS: &str = r"
@@ -57,7 +57,7 @@ fn a_laptop_administers_a_cluster_over_ssh() {
 }
 
 /// Every user of the server accepts the laptop's key, and the laptop knows the server's.
-fn set_up_ssh(server: &Host, laptop: &Host, key: &str) {
+pub(super) fn set_up_ssh(server: &Host, laptop: &Host, key: &str) {
     laptop.run(&format!(
         "{USERS}
          ssh-keygen -q -t ed25519 -N '' -f {key}

@@ -1,5 +1,7 @@
 //! Whether the dependencies of a service let it start, and whether its dependents let it stop.
 
+use std::collections::BTreeSet;
+
 use super::survey::{Placed, Survey};
 use crate::records::{Condition, Goal, Health, Phase, Service, Wanted};
 use crate::state::Standing;
@@ -94,10 +96,19 @@ fn meets(placed: &Placed<'_>, condition: Condition) -> Result<bool, String> {
 pub(super) fn is_still_needed(survey: &Survey<'_>, name: &str) -> bool {
     let project = survey.project;
     let stops = |service: &Service| project.is_ending || service.goal == Goal::Stopped;
-    let mut dependents =
-        project.services.iter().filter(|(_, it)| stops(it) && it.depends_on.contains_key(name));
-    dependents.any(|(dependent, _)| {
-        let leaving = survey.leaving.iter().filter(|it| it.instance.service == *dependent);
+    // A dependent that has ended, such as a migration, passes the need of its own dependents on.
+    let (mut dependents, mut next) = (BTreeSet::new(), vec![name]);
+    while let Some(needed) = next.pop() {
+        let direct = project
+            .services
+            .iter()
+            .filter(|(_, it)| stops(it) && it.depends_on.contains_key(needed));
+        next.extend(
+            direct.map(|(it, _)| it.as_str()).filter(|it| *it != name && dependents.insert(*it)),
+        );
+    }
+    dependents.into_iter().any(|dependent| {
+        let leaving = survey.leaving.iter().filter(|it| it.instance.service == dependent);
         leaving.chain(survey.copies(dependent)).any(|placed| {
             let wanted = placed.instance.wanted;
             let may_run = wanted == Wanted::Run || !wanted.is_active() && !placed.is_done();

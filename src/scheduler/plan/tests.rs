@@ -1,1 +1,452 @@
-//! Scenarios of the planner.
+//! Scenarios of the planner, with hosts that do at once what they are asked. Each plan passes the checker.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::rehearse::carry_out;
+use super::{judge_hosts, plan, rehearse, vanished_together};
+use crate::admin::apply;
+use crate::api::{Action, Change, Definition, Deployment};
+use crate::records::{Health, Host, Progress, Project, Report, Resources, Service, Wanted};
+use crate::{State, Template, check};
+
+/// The project `p` on the hosts h1 to hN. h1 is its home.
+struct Fleet {
+    state: State,
+    seed: u64,
+    /// For each plan that changed orders: `WANTED NAME@HOST` of each.
+    steps: Vec<Vec<String>>,
+}
+
+impl Fleet {
+    fn new(count: usize) -> Self {
+        let mut state = State::default();
+        for name in (1..=count).map(|number| format!("h{number}")) {
+            let capacity = Resources { millicpus: 4000, memory: 8 << 30 };
+            state
+                .hosts
+                .insert(name.clone(), Host { id: name.clone(), capacity, ..Host::default() });
+            state.host_versions.insert(name.clone(), 1);
+            state.live.insert(name);
+        }
+        Self { state, seed: 0, steps: Vec::new() }
+    }
+
+    /// `services` has the records as JSON. `version` stands for all that is in a template.
+    fn deployment(services: &Value) -> Change {
+        let mut deployment = Deployment::default();
+        for (name, record) in services.as_object().unwrap() {
+            let mut service: Service = serde_json::from_value(record.clone()).unwrap();
+            service.replicas = service.replicas.max(1);
+            let mut template = Template::default();
+            template.image.id = record["version"].to_string();
+            deployment.volumes.extend(
+                service.placement.volumes.iter().map(|it| (it.clone(), crate::Volume::default())),
+            );
+            deployment
+                .services
+                .insert(name.clone(), Definition { service, template, credentials: None });
+        }
+        Change::Up(Box::new(deployment))
+    }
+
+    fn submit(&mut self, change: &Change) {
+        let first = Project { home: "h1".to_owned(), ..Project::default() };
+        let project = apply(&self.state, "p", change, first).unwrap().project;
+        self.state.projects.insert("p".to_owned(), project);
+        self.steps.clear();
+    }
+
+    fn change(&mut self, change: &Change) {
+        self.submit(change);
+        self.settle();
+    }
+
+    fn up(&mut self, services: &Value) {
+        self.change(&Self::deployment(services));
+    }
+
+    /// One plan. Returns whether anything has changed.
+    fn step(&mut self) -> bool {
+        self.seed += 1;
+        let Some(plan) = plan(&self.state, ["p"], self.seed).pop() else { return false };
+        assert_eq!(check(&self.state, &plan), []);
+        let mut orders = Vec::new();
+        for (host, assignment) in &plan.assignments {
+            let before = self.state.assignments.get("p").and_then(|all| all.get(host));
+            let order = |name| before.and_then(|it| it.instances.get(name)).map(|it| it.order);
+            let new =
+                assignment.instances.iter().filter(|(name, it)| order(*name) != Some(it.order));
+            orders.extend(new.map(|(name, it)| format!("{:?} {name}@{host}", it.wanted)));
+        }
+        self.steps.extend((!orders.is_empty()).then_some(orders));
+        let has_changed =
+            !plan.assignments.is_empty() || self.state.progress.get("p") != Some(&plan.progress);
+        plan.apply_to(&mut self.state);
+        for (name, volume) in &self.state.volumes {
+            if let Some(host) =
+                self.state.hosts.get_mut(&volume.host).filter(|it| it.id == volume.id)
+            {
+                host.volumes.insert(name.clone(), None);
+            }
+        }
+        carry_out(&mut self.state, &plan) || has_changed
+    }
+
+    fn settle(&mut self) {
+        assert!((0..200).any(|_| !self.step()), "the plans never end: {:?}", self.steps.last());
+    }
+
+    /// The hosts go down, and the leader looks so many seconds later.
+    fn cut(&mut self, hosts: &[&str], seconds: u64) {
+        for host in hosts {
+            self.state.live.remove(*host);
+            self.state.down_for.insert((*host).to_owned(), Duration::from_secs(seconds));
+        }
+        for (host, loss) in judge_hosts(&self.state) {
+            self.state.losses.extend(loss.map(|loss| (host, loss)));
+        }
+        self.steps.clear();
+        self.settle();
+    }
+
+    fn drain(&mut self, host: &str) {
+        self.state.settings.entry(host.to_owned()).or_default().is_drained = true;
+        self.cut(&[], 0);
+    }
+
+    fn label(&mut self, host: &str, zone: &str) {
+        self.state
+            .settings
+            .entry(host.to_owned())
+            .or_default()
+            .labels
+            .insert("zone".into(), zone.into());
+    }
+
+    /// The hosts of a service's containers, sorted.
+    fn hosts(&self, service: &str) -> String {
+        let all = self.state.assignments.get("p").into_iter().flatten();
+        let of = |(host, it): (&String, &crate::Assignment)| {
+            vec![host.clone(); it.instances.values().filter(|it| it.service == service).count()]
+        };
+        all.flat_map(of).collect::<Vec<_>>().join(" ")
+    }
+
+    /// For each step, the containers that got this order, without project and host.
+    fn ordered(&self, wanted: Wanted) -> Vec<String> {
+        let prefix = format!("{wanted:?} p-");
+        let names = |step: &Vec<String>| {
+            let names = step.iter().filter_map(|it| it.strip_prefix(&prefix)?.split('@').next());
+            let mut names: Vec<_> = names.collect();
+            names.sort_unstable();
+            names.join(" ")
+        };
+        self.steps.iter().map(names).filter(|names| !names.is_empty()).collect()
+    }
+
+    fn progress(&self) -> &Progress {
+        &self.state.progress["p"]
+    }
+
+    fn report(&mut self, name: &str) -> &mut Report {
+        let mut statuses = self.state.statuses.get_mut("p").unwrap().values_mut();
+        statuses.find_map(|status| status.reports.get_mut(name)).unwrap()
+    }
+}
+
+fn shop() -> Value {
+    json!({
+        "db": {"placement": {"volumes": ["data"]}},
+        "migrate": {"depends_on": {"db": {"condition": "healthy"}}},
+        "web": {"replicas": 3, "depends_on": {"migrate": {"condition": "completed"}}},
+    })
+}
+
+fn on(host: &str) -> Value {
+    json!([{"attribute": "hostname", "is_equal": true, "value": host}])
+}
+
+#[test]
+fn services_start_after_their_dependencies_and_stop_before_them() {
+    let mut fleet = Fleet::new(3);
+    fleet.up(&shop());
+    assert_eq!(fleet.ordered(Wanted::Run), ["db-1", "migrate-1", "web-1 web-2 web-3"]);
+    assert_eq!(fleet.hosts("web"), "h1 h2 h3");
+    fleet.up(&shop());
+    assert_eq!(
+        fleet.steps.concat().len(),
+        1,
+        "as in Docker Compose, only what has ended starts again"
+    );
+    assert_eq!(fleet.ordered(Wanted::Run), ["migrate-1"]);
+    fleet.change(&Change::Stop([].into()));
+    assert_eq!(fleet.ordered(Wanted::Stop), ["web-1 web-2 web-3", "db-1"]);
+    fleet.change(&Change::Start(["web".to_owned()].into()));
+    assert_eq!(fleet.ordered(Wanted::Run), ["db-1", "migrate-1", "web-1 web-2 web-3"]);
+    fleet.change(&Change::Down { volumes: false });
+    assert_eq!(fleet.ordered(Wanted::Remove), ["web-1 web-2 web-3", "db-1 migrate-1"]);
+    assert!(fleet.state.projects.is_empty() && fleet.state.volumes.contains_key("data"));
+    fleet.change(&Change::Down { volumes: true });
+    assert!(fleet.state.projects.is_empty() && fleet.state.volumes.is_empty());
+}
+
+#[test]
+fn a_failed_dependency_blocks_unless_it_is_optional() {
+    let mut fleet = Fleet::new(1);
+    let needs = |is_optional| json!({"depends_on": {"db": {"condition": "healthy", "is_optional": is_optional}}});
+    fleet.submit(&Fleet::deployment(
+        &json!({"db": {}, "strict": needs(false), "lenient": needs(true)}),
+    ));
+    fleet.step();
+    fleet.report("p-db-1").health = Some(Health::Unhealthy);
+    fleet.settle();
+    assert_eq!(fleet.ordered(Wanted::Run), ["db-1", "lenient-1"]);
+    assert_eq!(
+        fleet.progress().blocked,
+        BTreeMap::from([("strict".into(), "p-db-1 is unhealthy".into())])
+    );
+    assert!(!fleet.progress().is_busy);
+}
+
+#[test]
+fn an_update_replaces_one_copy_at_a_time_and_stops_at_one_that_fails() {
+    let mut fleet = Fleet::new(3);
+    let web = |version| json!({"web": {"replicas": 3, "version": version}});
+    fleet.up(&web(1));
+    fleet.up(&web(2));
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1", "web-2", "web-3"]);
+    fleet.submit(&Fleet::deployment(&web(3)));
+    fleet.step();
+    fleet.report("p-web-1").health = Some(Health::Unhealthy);
+    fleet.settle();
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
+    assert!(fleet.progress().blocked["web"].contains("p-web-1 is unhealthy"));
+    fleet.up(&web(2));
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
+}
+
+#[test]
+fn dependents_restart_or_are_replaced_only_if_they_ask_for_it() {
+    let mut fleet = Fleet::new(3);
+    let project = |version| {
+        json!({
+            "vpn": {"version": version},
+            "plain": {"depends_on": {"vpn": {}}},
+            "restarts": {"depends_on": {"vpn": {"restarts": true}}},
+            "shares": {"depends_on": {"vpn": {"is_attached": true}}, "placement": {"with": {"vpn": "network"}}},
+        })
+    };
+    fleet.up(&project(1));
+    assert_eq!(fleet.hosts("vpn"), fleet.hosts("shares"));
+    let ids = |fleet: &mut Fleet| {
+        ["p-restarts-1", "p-shares-1"].map(|name| fleet.report(name).id.clone())
+    };
+    let before = ids(&mut fleet);
+    fleet.up(&project(2));
+    assert_eq!(fleet.ordered(Wanted::Run), ["vpn-1", "restarts-1 shares-1"]);
+    let after = ids(&mut fleet);
+    assert_eq!([before[0] == after[0], before[1] == after[1]], [true, false]);
+    let host = fleet.hosts("vpn");
+    fleet.cut(&[&host], 5);
+    assert!(fleet.hosts("vpn") != host && fleet.hosts("vpn") == fleet.hosts("shares"));
+}
+
+#[test]
+fn only_containers_without_data_leave_a_lost_host_and_a_migration_stays_done() {
+    for seed in 0..10 {
+        let mut fleet = Fleet { seed: seed * 1000, ..Fleet::new(3) };
+        let mut project = shop();
+        project["backup"] = json!({"replicas": 2, "placement": {"volumes": ["data", "dumps"]}});
+        project["upload"] = json!({"placement": {"volumes": ["dumps"]}});
+        project["cache"] = json!({"placement": {"stays": "its image keeps data"}});
+        fleet.up(&project);
+        let [db, cache] = ["db", "cache"].map(|service| fleet.hosts(service));
+        assert_eq!(
+            [fleet.hosts("backup"), fleet.hosts("upload")],
+            [format!("{db} {db}"), db.clone()]
+        );
+        let lost = fleet.hosts(["db", "cache", "migrate"][usize::try_from(seed % 3).unwrap()]);
+        fleet.cut(&[&lost], 1);
+        assert_eq!(fleet.steps.len(), 0, "a host may come back at once");
+        fleet.cut(&[&lost], 5);
+        assert!(
+            matches!(&fleet.ordered(Wanted::Run)[..], [only] if only.starts_with("web-") && only.len() == 5)
+        );
+        assert!(!fleet.hosts("web").contains(&lost));
+        assert_eq!([fleet.hosts("db"), fleet.hosts("cache")], [db, cache]);
+    }
+}
+
+#[test]
+fn a_volume_keeps_its_host_through_down_and_is_never_created_anew_by_mistake() {
+    let mut fleet = Fleet::new(3);
+    let db = json!({"db": {"placement": {"volumes": ["data"]}}});
+    fleet.state.hosts.get_mut("h3").unwrap().volumes.insert("data".to_owned(), None);
+    fleet.up(&db);
+    fleet.drain("h3");
+    assert_eq!(fleet.progress().stuck["p-db-1"], "h3 is drained, but volume data is on h3");
+    fleet.up(
+        &json!({"db": {"version": 2, "placement": {"volumes": ["data"], "home": "it mounts ./a"}}}),
+    );
+    assert!(fleet.steps.is_empty() && fleet.progress().held_back.contains("p-db-1"));
+    fleet.change(&Change::Down { volumes: false });
+    fleet.cut(&["h3"], 5);
+    fleet.up(&db);
+    assert_eq!(fleet.progress().unplaced["p-db-1"], "volume data is on h3, but h3 is down");
+    // Another machine takes the name.
+    fleet.state.hosts.insert("h3".to_owned(), Host { id: "new".to_owned(), ..Host::default() });
+    fleet.state.live.insert("h3".to_owned());
+    fleet.settle();
+    assert!(fleet.progress().unplaced["p-db-1"].contains("which has left the fleet"));
+    fleet.state.hosts.get_mut("h2").unwrap().volumes.insert("data".to_owned(), None);
+    fleet.settle();
+    assert_eq!(fleet.hosts("db"), "h2");
+}
+
+#[test]
+fn a_renamed_service_gets_its_volume_when_the_old_container_is_gone() {
+    let mut fleet = Fleet::new(2);
+    fleet.up(&json!({"old": {"placement": {"volumes": ["data"]}}}));
+    let new = Fleet::deployment(&json!({"new": {"placement": {"volumes": ["data"]}}}));
+    let Change::Up(mut deployment) = new else { unreachable!() };
+    deployment.orphans.insert("old".to_owned());
+    fleet.change(&Change::Up(deployment));
+    let host = fleet.hosts("new");
+    assert_eq!(
+        fleet.steps,
+        [
+            vec![format!("Prepare p-new-1@{host}"), format!("Remove p-old-1@{host}")],
+            vec![format!("Run p-new-1@{host}")]
+        ]
+    );
+}
+
+#[test]
+fn a_singleton_moves_only_when_its_host_has_surely_stopped_it() {
+    let mut fleet = Fleet::new(3);
+    fleet.up(&json!({"one": {"is_singleton": true, "stop_seconds": 10}}));
+    let host = fleet.hosts("one");
+    fleet.cut(&[&host], 26);
+    assert_eq!(fleet.hosts("one"), host);
+    fleet.state.hosts.get_mut(&host).unwrap().is_away = true;
+    fleet.cut(&[&host], 1000);
+    assert!(fleet.progress().stuck["p-one-1"].contains("may still run"));
+    fleet.state.hosts.get_mut(&host).unwrap().is_away = false;
+    fleet.cut(&[&host], 27);
+    assert_ne!(fleet.hosts("one"), host);
+}
+
+#[test]
+fn nothing_moves_if_many_hosts_vanish_until_they_are_drained() {
+    let mut fleet = Fleet::new(6);
+    fleet.up(&json!({"web": {"replicas": 6}}));
+    fleet.cut(&["h1", "h2", "h3"], 100);
+    assert_eq!(vanished_together(&fleet.state), ["h1", "h2", "h3"]);
+    assert_eq!(fleet.hosts("web"), "h1 h2 h3 h4 h5 h6");
+    fleet.drain("h1");
+    assert_eq!(fleet.hosts("web"), "h4 h4 h5 h5 h6 h6");
+}
+
+#[test]
+fn a_drain_moves_one_copy_at_a_time_and_keeps_those_that_fit_nowhere_else() {
+    let mut fleet = Fleet::new(2);
+    fleet.up(&json!({"web": {"replicas": 4}, "each": {"is_global": true}, "fixed": {"placement": {"constraints": on("H2")}}}));
+    assert_eq!(fleet.hosts("each"), "h1 h2");
+    fleet.drain("h2");
+    assert_eq!(["web", "each", "fixed"].map(|it| fleet.hosts(it)), ["h1 h1 h1 h1", "h1", "h2"]);
+    assert_eq!(fleet.ordered(Wanted::Run).len(), 2);
+    assert!(fleet.progress().stuck["p-fixed-1"].contains("h1 doesn't meet node.hostname == H2"));
+}
+
+#[test]
+fn placement_follows_each_rule() {
+    let port = json!([{"address": null, "number": 80, "protocol": "tcp"}]);
+    let zone = json!({"label": "zone"});
+    let not_east = json!([{"attribute": zone, "is_equal": false, "value": "east"}]);
+    for (service, hosts, why) in [
+        (json!({"placement": {"ports": port}}), "h1", ""),
+        (
+            json!({"replicas": 5, "placement": {"ports": port}}),
+            "h1 h2 h3 h4",
+            "has port 80/tcp in use by s",
+        ),
+        (json!({"replicas": 2, "placement": {"home": "it mounts ./a"}}), "h1 h1", ""),
+        (json!({"replicas": 2, "placement": {"constraints": not_east}}), "h4 h4", ""),
+        (json!({"replicas": 6, "placement": {"spread_over": [zone]}}), "h1 h2 h3 h4 h4 h4", ""),
+        (
+            json!({"replicas": 5, "placement": {"copies_a_host": 1}}),
+            "h1 h2 h3 h4",
+            "may have no more",
+        ),
+        (
+            json!({"replicas": 4, "placement": {"reserved": {"millicpus": 2500}}}),
+            "h1 h2 h4",
+            "too few processors",
+        ),
+        (json!({"replicas": 3, "placement": {"packs": true}}), "h2 h2 h2", ""),
+        (json!({"replicas": 3}), "h1 h3 h4", ""),
+        (
+            json!({"image": {"platforms": [{"os": "linux", "architecture": "arm64"}]}}),
+            "",
+            "the image is not made for",
+        ),
+    ] {
+        let mut fleet = Fleet::new(4);
+        for (host, zone) in [("h1", "east"), ("h2", "east"), ("h3", "east"), ("h4", "west")] {
+            fleet.label(host, zone);
+        }
+        fleet.state.hosts.get_mut("h2").unwrap().used.memory = 7 << 30;
+        fleet.state.settings.get_mut("h3").unwrap().capacity.millicpus = 2000;
+        fleet.up(&json!({"s": service}));
+        assert_eq!(fleet.hosts("s"), hosts, "{service}");
+        let found = fleet.progress().unplaced.values().next().cloned().unwrap_or_default();
+        assert!(found.contains(why) && found.is_empty() == why.is_empty(), "{service}: {found}");
+    }
+}
+
+#[test]
+fn a_dry_run_names_all_steps_and_the_same_seed_gives_the_same_plan() {
+    let mut fleet = Fleet::new(3);
+    fleet.up(&shop());
+    let mut changed = shop();
+    changed["web"]["version"] = json!(2);
+    changed["extra"] = json!({"placement": {"constraints": on("h9")}});
+    fleet.submit(&Fleet::deployment(&changed));
+    assert_eq!(plan(&fleet.state, ["p"], 7), plan(&fleet.state, ["p"], 7));
+    let decisions = rehearse(&mut fleet.state, "p", 7);
+    let shown: Vec<_> = decisions.iter().map(|it| (it.action, it.name.as_str())).collect();
+    let replaced = ["p-web-1", "p-web-2", "p-web-3"].map(|name| (Action::Replace, name));
+    assert_eq!(
+        shown,
+        [&[(Action::Start, "p-migrate-1")][..], &replaced, &[(Action::Unplaced, "p-extra-1")]]
+            .concat()
+    );
+}
+
+#[test]
+fn the_checker_refuses_what_must_never_happen() {
+    let mut fleet = Fleet::new(2);
+    fleet.up(&json!({"db": {"placement": {"volumes": ["data"], "constraints": on("h1")}}}));
+    let (good, stored) =
+        (plan(&fleet.state, ["p"], 1).remove(0), fleet.state.assignments["p"]["h1"].clone());
+    let rules = |changes: &[(&str, &crate::Assignment)]| {
+        let assignments =
+            changes.iter().map(|(host, it)| ((*host).to_owned(), (*it).clone())).collect();
+        let violations = check(&fleet.state, &crate::Plan { assignments, ..good.clone() });
+        violations.iter().map(|it| it.rule).collect::<Vec<_>>()
+    };
+    assert_eq!(rules(&[("h1", &stored)]), [""; 0]);
+    assert_eq!(
+        rules(&[("h2", &stored)]),
+        ["its volume is on another host", "it would be on two hosts"]
+    );
+    assert_eq!(
+        rules(&[("h1", &crate::Assignment::default())]),
+        ["it would be forgotten while its host is not lost"]
+    );
+    let deleting = crate::Assignment { delete_volumes: ["data".to_owned()].into(), ..stored };
+    assert_eq!(rules(&[("h1", &deleting)]), ["a volume would be deleted without down -v"]);
+}

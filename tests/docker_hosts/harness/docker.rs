@@ -54,6 +54,14 @@ impl Host {
         self.run(&format!("docker import -c '{instruction}' '{}' {name}", files.display()));
     }
 
+    /// Starts the registry of all hosts, and returns its address. It has `box:1`, and its user and its
+    /// password are `portolan`.
+    pub(crate) fn start_registry(&self) -> String {
+        self.control("registry", &[]);
+        let [a, b, c, _] = self.address().octets();
+        format!("{a}.{b}.{c}.254:5000")
+    }
+
     /// Sends SIGTERM to the Engine, and keeps it off until [`Host::start_engine`].
     pub(crate) fn stop_engine(&self) {
         // The first process of the host would start the Engine again.

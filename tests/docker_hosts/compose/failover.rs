@@ -1,0 +1,156 @@
+//! Hosts, agents and leaders die. The times are printed for `make compose-speed`, and not asserted.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster, wait_for_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+
+const WEB: &str = "
+services:
+  web: {image: 'box:1', command: httpd -f, init: true, restart: always, deploy: {replicas: 9}}
+";
+const CHAIN: &str = "
+services:
+  migrate: {image: 'box:1', command: sleep 3, deploy: {placement: {constraints: [node.hostname != $VICTIM]}}}
+  app:
+    image: box:1
+    command: sleep 1000
+    init: true
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {replicas: 4, placement: {constraints: [node.hostname != $VICTIM]}}
+";
+const SINGLETON: &str = "
+services:
+  one: {image: 'box:1', command: sleep 1000, init: true, restart: always, stop_grace_period: 1s, x-singleton: true}
+  each: {image: 'box:1', command: sleep 1000, init: true, deploy: {mode: global}}
+";
+const ENGINES: [Engine; 3] = [Engine::V28, Engine::V28, Engine::V26];
+
+fn others<'a>(hosts: &'a [Host], victim: &Host) -> Vec<&'a Host> {
+    hosts.iter().filter(|host| !std::ptr::eq(*host, victim)).collect()
+}
+
+/// The host that leads the scheduler. With `leads_raft`, it gets that leadership too.
+fn leader(hosts: &[Host], leads_raft: bool) -> &Host {
+    let leads = |host: &&Host| {
+        let line = "curl -s 127.0.0.1:8500/metrics | grep '^portolan_containers_running [0-9]'";
+        host.try_run(line).succeeded()
+    };
+    let found = wait_until(
+        "a server leads",
+        seconds(30),
+        || hosts.iter().position(|it| leads(&it)),
+        Option::is_some,
+    );
+    let (number, host) = (found.unwrap() + 1, &hosts[found.unwrap()]);
+    let id = host.run(&format!("cat {}", host.file("agent/node-id").display())).stdout;
+    let is_leader = format!(
+        "portolan operator raft list-peers | grep '^h{number} .* leader ' ||
+         {{ portolan operator raft transfer-leader -id={id}; false; }}"
+    );
+    if leads_raft {
+        host.wait_for_success(&is_leader, seconds(30));
+    }
+    host
+}
+
+fn come_back(victim: &Host) {
+    victim.power_on();
+    victim.restart_agent();
+    wait_for_cluster(victim, 3, 3);
+}
+
+#[test]
+fn the_copies_of_a_dead_host_run_elsewhere() {
+    let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
+    let all = hosts.all();
+    start_cluster(&all.each_ref(), 3);
+    let web = Project::new(&all[0], hosts.folder(), "web", WEB);
+    for is_leader in [false, true] {
+        web.shell("compose up -d --scale web=0; compose up -d");
+        let leader = leader(all, true);
+        let victim = if is_leader { leader } else { others(all, leader)[0] };
+        assert_eq!(running(&[victim], "web").len(), 3);
+        let (rest, began) = (others(all, victim), Instant::now());
+        victim.power_off();
+        wait_until(
+            "nine copies run",
+            seconds(60),
+            || running(&rest, "web").len(),
+            |count| *count == 9,
+        );
+        let role = if is_leader { "the leader" } else { "a follower" };
+        println!("power cut of {role}: its copies run elsewhere after {:.1?}", began.elapsed());
+        come_back(victim);
+        victim.wait_for_success("[ -z \"$(docker ps -aq)\" ]", seconds(30));
+    }
+}
+
+#[test]
+fn a_deployment_outlives_its_leader_and_a_singleton_never_runs_twice() {
+    let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
+    let all = hosts.all();
+    start_cluster(&all.each_ref(), 3);
+    let single = Project::new(&all[0], hosts.folder(), "single", SINGLETON);
+    single.shell("compose up -d");
+    let starts = || ["ID", "StartedAt"].map(|field| single.field("", field));
+    let (before, owner) = (starts(), single.host_of("one", all));
+    owner.stop_agent();
+    owner.restart_agent();
+    wait_for_cluster(owner, 3, 3);
+    assert_eq!(starts(), before, "an upgrade of the agent leaves containers alone");
+
+    // The host runs on, but reaches no server.
+    let rest = others(all, owner);
+    let route = |verb: &str| {
+        for other in &rest {
+            owner.run(&format!("ip route {verb} blackhole {}", other.address()));
+        }
+    };
+    route("add");
+    let moved = || {
+        let elsewhere = running(&rest, "one").len();
+        assert!(elsewhere + running(&[owner], "one").len() < 2, "the singleton runs twice");
+        elsewhere
+    };
+    wait_until("the singleton has moved", seconds(60), moved, |count| *count == 1);
+    assert_eq!(
+        running(&[owner], "each").len(),
+        1,
+        "without a quorum, other containers are left alone"
+    );
+    route("del");
+    owner.wait_for_success("[ -z \"$(docker ps -aq --filter name=single-one)\" ]", seconds(60));
+    wait_for_cluster(owner, 3, 3);
+    lose_the_leader_during_up(&hosts);
+}
+
+fn lose_the_leader_during_up(hosts: &Hosts<3>) {
+    let (all, victim) = (hosts.all(), leader(hosts.all(), true));
+    let (rest, number) =
+        (others(all, victim), all.iter().position(|it| std::ptr::eq(it, victim)).unwrap() + 1);
+    let prelude = format!("export VICTIM=h{number}");
+    let chain =
+        Project { prelude: &prelude, ..Project::new(rest[0], hosts.folder(), "chain", CHAIN) };
+    let since = rest[0].run("date +%s").stdout;
+    std::thread::scope(|scope| {
+        let up = scope.spawn(|| chain.shell("compose up -d --wait"));
+        wait_until(
+            "the migration runs",
+            seconds(30),
+            || running(&rest, "migrate").len(),
+            |count| *count == 1,
+        );
+        victim.power_off();
+        assert!(!up.is_finished());
+    });
+    let events = format!(
+        "docker events --since {since} --until $(date +%s.%N) --filter event=start \
+         --filter label=com.docker.compose.project=chain --format '{{{{.Actor.Attributes.name}}}}'"
+    );
+    let started: Vec<_> = rest.iter().map(|host| host.run(&events).stdout).collect();
+    let started: Vec<_> = started.iter().flat_map(|names| names.lines()).collect();
+    assert_eq!((started.len(), BTreeSet::from_iter(&started).len()), (5, 5), "{started:?}");
+}

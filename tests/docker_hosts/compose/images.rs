@@ -1,0 +1,94 @@
+//! Images, secrets and files reach the hosts that need them, and only those.
+
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+
+const YAML: &str = "
+services:
+  private:
+    image: ${REGISTRY}/box:1
+    command: sleep 1000
+    init: true
+    deploy: {mode: global}
+  built:
+    build: .
+    init: true
+    deploy: {replicas: 3}
+  reader:
+    image: box:1
+    command: sleep 1000
+    init: true
+    restart: always
+    secrets: [password]
+    volumes: [./greeting:/greeting:ro, /scratch]
+    networks: [back]
+    deploy: {placement: {constraints: [node.labels.trusted == yes]}}
+networks: {back: {}}
+secrets: {password: {file: ./password}}
+";
+
+#[test]
+fn images_secrets_and_files_travel() {
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
+        return;
+    };
+    let [h1, h2, h3] = hosts.all();
+    let registry = h1.start_registry();
+    start_cluster(&[h1, h2, h3], 1);
+    let prelude = format!("export DOCKER_CONFIG=$PWD/../login REGISTRY={registry}");
+    let app = Project { prelude: &prelude, ..Project::new(h1, hosts.folder(), "app", YAML) };
+    app.write("Dockerfile", "FROM box:1\nRUN echo built >/built\nCMD sleep 1000\n");
+    app.write("password", "first-secret");
+    app.write("greeting", "hello");
+
+    app.fails("compose up -d", &["docker login"]);
+    app.shell("docker login -u portolan --password-stdin $REGISTRY <<<portolan");
+    app.fails(
+        "compose up -d",
+        &["app-reader-1 has no place", "doesn't meet node.labels.trusted == yes"],
+    );
+    app.shell("portolan node label h3 trusted=yes; compose up -d --wait");
+    for service in ["private", "built"] {
+        let line = format!(
+            "docker inspect -f '{{{{.Image}}}}' $(docker ps -q --filter name=app-{service})"
+        );
+        let images = hosts.all().each_ref().map(|host| host.run(&line).stdout);
+        assert!(
+            images[0].starts_with("sha256:") && images.iter().all(|id| *id == images[0]),
+            "{images:?}"
+        );
+    }
+    assert_eq!(app.shell("compose exec -T --index 3 built cat /built").stdout, "built");
+    app.shell("compose exec -T built ping -c1 -W2 private");
+    app.fails("compose exec -T reader ping -c1 -W2 private", &["bad address"]);
+
+    let has_secret = |host: &Host| {
+        let line =
+            format!("grep -rq first-secret /run/portolan/secrets {}", host.file("agent").display());
+        host.try_run(&format!("{line} -s")).succeeded()
+    };
+    assert_eq!([h2, h3].map(has_secret), [false, true]);
+    assert!(!h1.run("portolan snapshot save -http-addr=127.0.0.1:8500 /run/open.snap; zcat /run/open.snap | strings").contains("sched/"));
+    let read = "compose exec -T reader cat /run/secrets/password /greeting /scratch/kept";
+    app.shell("compose exec -T reader sh -c 'echo ! >/scratch/kept'");
+    app.write("password", "second-secret,");
+    app.write("greeting", "ahoy");
+    assert_eq!(app.shell(&format!("compose up -d --wait; {read}")).stdout, "second-secret,ahoy!");
+    assert!(!has_secret(h3));
+
+    // A new host gets the built image from another one. A reboot erases the secrets.
+    h2.run("docker run -d --name mine box:1 sleep 1000; docker rm -f $(docker ps -q --filter name=built); docker rmi -f app-built || true");
+    h3.power_off();
+    h3.power_on();
+    h3.restart_agent();
+    assert_eq!(app.wait_for(read, seconds(60)).stdout, "second-secret,ahoy!");
+    wait_until(
+        "all copies run",
+        seconds(60),
+        || running(&[h1, h2, h3], "built").len(),
+        |count| *count == 3,
+    );
+    app.shell("compose down -v");
+    assert_eq!(h2.run("docker ps --format '{{.Names}}'").stdout, "mine");
+    assert_eq!(h3.run("docker volume ls -q; find /run/portolan/secrets -type f").stdout, "");
+}

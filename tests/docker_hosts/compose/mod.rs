@@ -1,0 +1,7 @@
+//! Compose projects on several hosts. Each file is one story, because a cluster takes a while to boot.
+
+mod failover;
+mod fleet;
+mod images;
+mod one_host;
+mod shop;

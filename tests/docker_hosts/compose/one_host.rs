@@ -1,0 +1,120 @@
+//! `agent -dev -docker` beside the real Docker Compose: real projects, a takeover, and failures.
+
+use std::path::Path;
+
+use super::fleet::{DOCKER_COMPOSE, NO_RESOLVER, Project, SHARED};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
+use crate::harness::skip;
+
+const NOTES: &str = "
+services:
+  store:
+    image: box:1
+    command: sleep 1000
+    init: true
+    ports: ['8080:80']
+    volumes: [named:/named, /anonymous, ./bound:/bound]
+  client: {image: 'box:1', command: sleep 1000, init: true, depends_on: [store]}
+volumes: {named: {}}
+";
+const BROKEN: &str = "
+services:
+  sick:
+    image: box:1
+    command: sh -c 'echo no database; sleep 1000'
+    init: true
+    healthcheck: {test: 'false', interval: 200ms, retries: 1}
+  dependent: {image: 'box:1', command: 'true', depends_on: {sick: {condition: service_healthy}}}
+  job: {image: 'box:1', command: sh -c 'sleep 1; echo the result; exit 3'}
+  missing: {image: 'box:1', command: no-such-program}
+";
+
+/// What real projects need besides their files.
+const LACKS: [&str; 3] =
+    ["doesn't exist; create it", "is not set; export it", "can't be encrypted"];
+
+#[test]
+fn one_host_takes_over_from_docker_compose_and_reports_failures() {
+    let Some(hosts) = Hosts::boot_with([Engine::V28], NO_RESOLVER) else { return };
+    let [host] = hosts.all();
+    host.start_agent("-dev");
+    let notes = Project::new(host, hosts.folder(), "notes", NOTES);
+    notes.wait_for("compose up --dry-run", seconds(30));
+    plan_real_projects(host);
+    take_over(&notes);
+    assert!(
+        !host
+            .run("portolan snapshot save /run/all.snap; zcat /run/all.snap | strings")
+            .contains("sched/")
+    );
+
+    let broken = Project::new(host, hosts.folder(), "broken", BROKEN);
+    broken
+        .fails("compose up -d --wait sick", &["broken-sick-1 on h1 is unhealthy", "| no database"]);
+    broken.fails("compose up -d dependent", &["dependent can't go on: broken-sick-1 is unhealthy"]);
+    broken
+        .fails("compose up -d missing", &["broken-missing-1 on h1 can't start", "no-such-program"]);
+    let job = broken.try_shell("compose up --exit-code-from job job");
+    assert!(job.status.code() == Some(3) && job.contains("the result"), "{job:?}");
+    broken.fails("portolan status", &["broken-job-1 on h1 has exited with code 3"]);
+    host.wait_for_text(
+        "curl -s 127.0.0.1:8500/metrics",
+        "portolan_containers_failing 1",
+        seconds(10),
+    );
+    let interrupted = broken.try_shell(
+        "set -m; portolan compose up sick >log 2>&1 &
+         until grep -q 'sick-1 .*no database' log; do sleep 0.1; done
+         kill -INT $!; wait $! || { cat log; docker ps --format '{{.Names}}'; }",
+    );
+    assert!(
+        interrupted.contains("The deployment goes on")
+            && interrupted.stdout.lines().any(|it| it == "broken-sick-1"),
+        "{interrupted:?}"
+    );
+    broken.shell("compose down; portolan status");
+}
+
+fn take_over(notes: &Project<'_>) {
+    if !notes.try_shell(&format!("test -x {DOCKER_COMPOSE}")).succeeded() {
+        return skip("taking over", "there is no Docker Compose yet: run 'tests/peers/get'");
+    }
+    notes.shell(&format!(
+        "{DOCKER_COMPOSE} up -d
+         {DOCKER_COMPOSE} exec -T store sh -c 'for in in named anonymous bound; do echo $in >/$in/file; done'"
+    ));
+    notes.wait_for("compose up --dry-run 2>&1 | grep 'notes-client-1 restarts'", seconds(10));
+    let ids = || notes.shell("docker ps -q").stdout;
+    let before = ids();
+    notes.fails(
+        "compose up -d </dev/null",
+        &["notes-store-1 restarts with its volumes", "Nothing has changed"],
+    );
+    assert_eq!(ids(), before);
+    let files = notes.shell("compose up -d --wait --yes; compose exec -T store cat /named/file /anonymous/file /bound/file");
+    assert_eq!(files.stdout, "named\nanonymous\nbound");
+    notes.shell(
+        "compose exec -T client ping -c1 -W2 store; portolan network ls | grep notes_default",
+    );
+    assert_eq!(notes.shell("docker ps -aq | wc -l").stdout, "2");
+}
+
+/// Each project gets a plan, or a message that says what is missing.
+fn plan_real_projects(host: &Host) {
+    let Ok(folders) = std::fs::read_dir(Path::new(SHARED).join("compose/files")) else {
+        return skip("real projects", "there are none beside the checkout");
+    };
+    let script = |folder: &Path| {
+        format!(
+            "cd {}; if [ -f shell.env ]; then while IFS= read -r it; do export \"$it\"; done < <(grep '^[A-Za-z_]' shell.env); fi
+             portolan compose up --dry-run",
+            folder.display()
+        )
+    };
+    for folder in folders {
+        let output = host.try_run(&script(&folder.unwrap().path()));
+        let is_planned = output.stdout.starts_with("ACTION")
+            && output.succeeded() != output.contains("no place");
+        assert!(is_planned || LACKS.iter().any(|text| output.stderr.contains(text)), "{output:?}");
+    }
+}
