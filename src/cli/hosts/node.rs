@@ -1,15 +1,17 @@
 //! `node`: lists, approves, promotes, demotes and removes hosts, and leads to their `settings`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::list::{Host, Hosts};
 use super::settings::{Capacity, Label, activate, drain};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
+use crate::cli::columns::printable;
 use crate::cli::compose::Fleet;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
@@ -137,6 +139,11 @@ impl Ls {
             return console.print(serde_json::to_string_pretty(&hosts.nodes)?).map(|()| DONE);
         }
         console.print(hosts.table())?;
+        let scheduled = Fleet::new(api, false).hosts().await.unwrap_or_default().hosts;
+        for (name, _) in scheduled.iter().filter(|(_, host)| host.settings.is_drained) {
+            console
+                .print_error(format_args!("{} is drained.", printable(name).collect::<String>()))?;
+        }
         match hosts.stage.as_str() {
             "open" => console
                 .print_error("Hosts have no identities here; see \"portolan secure -help\".")?,
@@ -156,19 +163,39 @@ async fn inspect(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8>
         return console
             .fail(format_args!("There is no host {name}; \"portolan node ls\" lists them"));
     }
+    // A cluster that is not secure has no scheduler.
+    let scheduled = Fleet::new(api.clone(), false).hosts().await.unwrap_or_default().hosts;
     for host in hosts {
-        console.print(serde_json::to_string_pretty(&host)?)?;
+        let mut shown = serde_json::to_value(&host)?;
+        if let Some(view) = scheduled.get(&host.name) {
+            shown["Labels"] = json!(view.settings.labels);
+            shown["Drained"] = json!(view.settings.is_drained);
+            shown["Containers"] = json!(view.containers);
+            shown["Volumes"] = view.host.volumes.keys().map(String::as_str).collect();
+        }
+        console.print(serde_json::to_string_pretty(&shown)?)?;
     }
     Ok(DONE)
 }
 
 async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
+    let projects = Fleet::new(api.clone(), false).projects().await.unwrap_or_default();
     let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
     let host: Host = answer.context("Error removing the host")?.json()?;
     console.print(format_args!(
         "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
         host.shown()
     ))?;
+    for view in projects {
+        let there = view.containers.iter().filter(|container| container.host == host.name);
+        let services: BTreeSet<_> = there.map(|it| it.instance.service.as_str()).collect();
+        if !services.is_empty() {
+            let (services, project) = (Vec::from_iter(services).join(", "), &view.name);
+            console.print(format_args!(
+                "It has the secrets and the data of {services} in {project}."
+            ))?;
+        }
+    }
     if host.runs_server || host.raft.is_some() {
         console.print(
             "It was a server, and its disk has all secrets of the cluster. Erase that disk.",
