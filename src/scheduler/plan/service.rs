@@ -9,7 +9,7 @@ use super::fit::{Loads, Unfit, admits, has_room, suits};
 use super::order::{Gate, gate, is_still_needed};
 use super::removal::remove;
 use super::survey::{Placed, Survey};
-use super::update::Rollout;
+use super::update::{Rollout, keep_if_ended};
 use crate::api::Action;
 use crate::records::{Goal, Instance, Service, Wanted};
 use crate::state::Standing;
@@ -120,6 +120,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     fn review(&mut self, placed: &Placed<'a>) -> bool {
         let Rollout { survey, service, .. } = self.rollout;
         let instance = placed.instance;
+        // The report may be the last one of a host that is down or drained by now.
+        let is_current = service.goal == Goal::Running && survey.is_current(service, instance);
+        if is_current && keep_if_ended(placed, self.draft) {
+            return false;
+        }
         let is_at_rest = instance.wanted == Wanted::Keep && survey.is_current(service, instance);
         let is_abandoned = survey.may_abandon(placed);
         let has_begun = service.one_off_of.is_some() && instance.wanted != Wanted::Pull;

@@ -192,11 +192,16 @@ impl Rollout<'_, '_> {
     }
 }
 
-/// Stores the result of a container that has ended for good, so that nothing runs it again.
-fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) {
+/// Stores the result of a container that has ended for good, so that nothing runs it again. Returns
+/// whether it has.
+pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
     let instance = placed.instance;
-    let Some(code) = placed.exit_code().filter(|_| instance.wanted == Wanted::Run) else { return };
-    if instance.restart == Restart::Never || instance.restart == Restart::OnFailure && code == 0 {
+    let Some(code) = placed.exit_code().filter(|_| instance.wanted == Wanted::Run) else {
+        return false;
+    };
+    let is_final =
+        instance.restart == Restart::Never || instance.restart == Restart::OnFailure && code == 0;
+    if is_final {
         let kept = Instance {
             wanted: Wanted::Keep,
             ended: Some(code),
@@ -208,4 +213,5 @@ fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) {
         };
         draft.note(placed.host, placed.name, kept);
     }
+    is_final
 }
