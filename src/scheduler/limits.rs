@@ -12,8 +12,9 @@ pub(crate) const ABSENCE_DELAY: Duration = Duration::from_mins(1);
 /// A host stops its singletons this long after its last renewal, or after the start of its agent.
 pub(crate) const SINGLETON_PATIENCE: Duration = Duration::from_secs(10);
 /// How long after the end of a lease a singleton is replaced, besides its grace period. This covers the
-/// host's patience twice, for an agent that has crashed and started again.
-pub(crate) const SINGLETON_DELAY: Duration = Duration::from_secs(17);
+/// host's patience twice and 5 s between, for an agent that has crashed and started again. The lease lasts
+/// for 6 s of these 25 s, and one more second is left for the Engine.
+pub(crate) const SINGLETON_DELAY: Duration = Duration::from_secs(20);
 /// The pause after the store has failed.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The approximate size of a transaction, in bytes.
