@@ -41,6 +41,8 @@ mod placeholders;
 mod plan;
 mod records;
 mod runtime;
+#[cfg(feature = "sim")]
+pub mod simulated;
 mod state;
 mod summary;
 mod template;

@@ -1,7 +1,6 @@
 //! Runs many seeds in parallel, each in its own process.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -54,7 +53,7 @@ impl Totals {
 ///
 /// Fails if a seed's process can't be started, because its result is unknown then.
 pub(crate) async fn run(
-    seeds: Range<u64>,
+    seeds: impl Iterator<Item = u64>,
     jobs: usize,
     until_found: bool,
     planted: Option<&str>,

@@ -3,7 +3,7 @@
 //!
 //! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
 //! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
-//! the real code.
+//! the real code. One seed in ten runs the scheduler on these servers (`fleet`).
 //!
 //! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
 
@@ -12,6 +12,7 @@ mod check;
 mod clients;
 mod elections;
 mod execute;
+mod fleet;
 mod nemesis;
 mod plan;
 mod planted;
@@ -23,6 +24,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
 
 #[derive(Parser)]
 #[command(about = "Simulates clusters of Portolan from seeds")]
@@ -59,6 +62,9 @@ enum Command {
         /// Stops at the first seed that fails.
         #[arg(long)]
         until_found: bool,
+        /// Runs only the seeds of the scheduler.
+        #[arg(long)]
+        scheduler: bool,
     },
     /// Searches for every planted bug. `.ci/planted` builds the binary that contains them.
     Planted {
@@ -82,7 +88,10 @@ enum Command {
 fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::One { seed, json, history } => run_one(seed, json, history.as_deref()),
-        Command::Run { from, seeds, jobs, until_found } => run(from, seeds, jobs, until_found),
+        Command::Run { from, seeds, jobs, until_found, scheduler } => {
+            let chosen = (from..).filter(|seed| !scheduler || fleet::is_scheduler_seed(*seed));
+            run(chosen.take(usize::try_from(seeds)?), jobs, until_found)
+        }
         Command::Planted { from, seeds, jobs, tests, only } => {
             anyhow::ensure!(
                 planted::BUILT_IN,
@@ -96,6 +105,19 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
+/// Shows the simulated time since the first line of the log.
+struct VirtualTime(std::sync::OnceLock<tokio::time::Instant>);
+
+impl FormatTime for VirtualTime {
+    fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
+        // Outside of the runtime, the clock is the real one.
+        if tokio::runtime::Handle::try_current().is_err() {
+            return Ok(());
+        }
+        write!(writer, "{:8.3}", self.0.get_or_init(portolan::time::now).elapsed().as_secs_f64())
+    }
+}
+
 #[expect(clippy::print_stdout, reason = "the command prints its result")]
 fn run_one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<ExitCode> {
     let filter = tracing_subscriber::EnvFilter::builder()
@@ -104,7 +126,7 @@ fn run_one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<Exit
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .without_time()
+        .with_timer(VirtualTime(std::sync::OnceLock::new()))
         .init();
     let outcome = run::run(seed, history)?;
     if json {
@@ -116,16 +138,16 @@ fn run_one(seed: u64, json: bool, history: Option<&Path>) -> anyhow::Result<Exit
 }
 
 #[expect(clippy::print_stdout, reason = "the command prints its result")]
-fn run(from: u64, seeds: u64, jobs: usize, until_found: bool) -> anyhow::Result<ExitCode> {
+fn run(
+    seeds: impl Iterator<Item = u64>,
+    jobs: usize,
+    until_found: bool,
+) -> anyhow::Result<ExitCode> {
     let started = portolan::time::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let program = std::env::args().next().unwrap_or_default();
-    let totals = runtime.block_on(batch::run(
-        from..from + seeds,
-        jobs,
-        until_found,
-        None,
-        |seed, outcome| {
+    let totals =
+        runtime.block_on(batch::run(seeds, jobs, until_found, None, |seed, outcome| {
             let violation = match outcome {
                 Ok(outcome) => outcome.violations.first(),
                 Err(reason) => Some(reason),
@@ -133,8 +155,7 @@ fn run(from: u64, seeds: u64, jobs: usize, until_found: bool) -> anyhow::Result<
             if let Some(violation) = violation {
                 println!("seed {seed}: {violation}\nreplay: {program} one --seed {seed}");
             }
-        },
-    ))?;
+        }))?;
     let (real, simulated) = (started.elapsed().as_secs_f64(), totals.virtual_ms / 1000);
     println!(
         "{} seeds, {} failed; {simulated} s simulated in {real:.1} s; {} operations, {} of them \

@@ -48,7 +48,9 @@ impl Nemesis {
         let expect = u32::try_from(plan.servers).expect("few servers");
         let server = |number| {
             let expect = if number <= plan.servers { expect } else { 0 };
-            (number, Server::new(number, expect, root.join(format!("n{number}"))))
+            let mut server = Server::new(number, expect, root.join(format!("n{number}")));
+            server.has_version = crate::fleet::is_scheduler_seed(plan.seed);
+            (number, server)
         };
         Self {
             world,

@@ -13,7 +13,7 @@ use crate::clients::Client;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::shared::SharedState;
-use crate::{check, elections};
+use crate::{check, elections, fleet};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,7 +50,10 @@ pub(crate) fn run(seed: u64, history_file: Option<&Path>) -> anyhow::Result<Outc
     let world = raft::sim::begin(seed);
     portolan::store::simulate();
     let root = TempRoot::new()?;
-    let plan = Plan::from_seed(seed);
+    let mut plan = Plan::from_seed(seed);
+    if fleet::is_scheduler_seed(seed) {
+        fleet::shape(&mut plan);
+    }
     tracing::info!(?plan, "a seed begins");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -70,20 +73,22 @@ async fn simulate(
 ) -> Outcome {
     let shared = SharedState::new();
     let mut nemesis = Nemesis::new(world, plan, shared.clone(), root);
-    let result = run_scenario(world, plan, &shared, &mut nemesis).await;
+    let mut findings = fleet::Findings::default();
+    if fleet::is_scheduler_seed(plan.seed) {
+        findings = fleet::run(plan, &shared, &mut nemesis).await;
+    } else {
+        findings.violations.extend(run_scenario(world, plan, &shared, &mut nemesis).await.err());
+    }
+    let fleet::Findings { mut violations, history: runs, commands } = findings;
     nemesis.stop_all().await;
     let history = shared.history();
-    let mut violations = match result {
-        Ok(()) => Vec::new(),
-        Err(reason) => vec![reason],
-    };
     violations.extend(PANICS.lock().iter().cloned());
     violations.extend(world.witness.broken());
     if violations.is_empty() {
         violations.extend(check::history(&history, plan));
     }
     let lines: Vec<String> =
-        history.iter().filter_map(|op| serde_json::to_string(op).ok()).collect();
+        history.iter().filter_map(|op| serde_json::to_string(op).ok()).chain(runs).collect();
     let text = lines.join("\n");
     if let Some(path) = history_file {
         std::fs::write(path, &text).unwrap_or_else(|error| violations.push(error.to_string()));
@@ -95,8 +100,8 @@ async fn simulate(
         seed: plan.seed,
         violations,
         virtual_ms: shared.now() / 1_000_000,
-        operations: history.len() as u64,
-        done: done as u64,
+        operations: history.len() as u64 + commands,
+        done: done as u64 + commands,
         applied: world.witness.entries(),
         terms: terms as u64,
         faults: nemesis.counts,

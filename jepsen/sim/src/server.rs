@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan::lifecycle::Tasks;
-use portolan::model::{Autopilot, Member, MemberList, MemberStatus};
+use portolan::model::{Autopilot, Member, MemberList, MemberStatus, SERVER_VERSION, VERSION_TAG};
 use portolan::replica::{self, Options, Replica};
 use portolan::telemetry::Metrics;
 use raft::sim::World;
@@ -27,6 +27,8 @@ pub(crate) struct Server {
     pub(crate) number: u64,
     pub(crate) dir: PathBuf,
     expect: u32,
+    /// Whether it announces its version. Without that, the cluster has no leases.
+    pub(crate) has_version: bool,
     members: watch::Sender<MemberList>,
     process: Option<Process>,
     /// Counts the crashes. A client that waits for an earlier incarnation gets no response.
@@ -43,7 +45,8 @@ struct Process {
 impl Server {
     pub(crate) fn new(number: u64, expect: u32, dir: PathBuf) -> Self {
         let members = watch::Sender::new(Arc::from([]));
-        Self { number, dir, expect, members, process: None, incarnation: watch::Sender::new(0) }
+        let incarnation = watch::Sender::new(0);
+        Self { number, dir, expect, has_version: false, members, process: None, incarnation }
     }
 
     /// Returns the replica if the process is running, and a receiver that signals its crash.
@@ -61,6 +64,8 @@ impl Server {
     }
 
     pub(crate) fn member(&self, status: MemberStatus) -> Member {
+        let version =
+            self.has_version.then(|| (VERSION_TAG.to_owned(), SERVER_VERSION.to_string()));
         Member {
             id: id(self.number),
             name: name(self.number),
@@ -70,7 +75,7 @@ impl Server {
             datacenter: DATACENTER.to_owned(),
             expect: self.expect,
             bootstrapped: false,
-            tags: [("role".to_owned(), "consul".to_owned())].into(),
+            tags: [("role".to_owned(), "consul".to_owned())].into_iter().chain(version).collect(),
             status,
             generation: *self.incarnation.borrow() + 1,
             raft: self.number,

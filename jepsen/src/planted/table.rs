@@ -198,6 +198,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "a partitioned server deposes the leader when it reconnects",
         expected: &[Layer::Simulation, Layer::Processes],
     },
+    Bug {
+        number: "B26",
+        description: "the writes of the scheduler's leader lack the condition that it still leads",
+        files: "src/scheduler/leader/run.rs",
+        symptom: "a leader that has stood still overwrites the orders of the next one",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B27",
+        description: "a host without a lease leaves its singletons running",
+        files: "src/scheduler/host/work.rs",
+        symptom: "a singleton runs on two hosts at once",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B28",
+        description: "a volume whose host is lost counts as new, and the checker of plans agrees",
+        files: "src/scheduler/check.rs, src/scheduler/plan/anchors.rs",
+        symptom: "a database starts on another host with an empty volume",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ fn run_seed(seed: u64) -> String {
 /// The trace, operations, faults and verdict must be byte-identical in every run.
 #[test]
 fn a_seed_replays_to_the_same_trace() {
-    for seed in [3, 7] {
+    for seed in [3, 7, 9] {
         assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }

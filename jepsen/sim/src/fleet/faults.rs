@@ -1,0 +1,182 @@
+//! The faults of hosts and of the scheduler's leader.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portolan::time;
+use rand::RngExt as _;
+use rand::rngs::StdRng;
+use tokio::time::{Instant, sleep};
+
+use super::link::{Delay, Link};
+use super::processes::Host;
+use super::project::{DATABASE, MIGRATION, SERVICES, SINGLETON};
+use super::record::SharedRecord;
+
+/// An agent that has ended runs again within this time.
+const RESTART_MAX: Duration = Duration::from_secs(5);
+/// The shortest time between two ends of one agent. An agent that never runs for long can't stop its
+/// singletons, and the scheduler doesn't promise that.
+const UPTIME_MIN: Duration = Duration::from_secs(20);
+const STEP: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    /// A host alone is cut off from the store.
+    HostCut,
+    HostPower,
+    AgentCrash,
+    /// A host is cut off, and its agent crashes shortly before it would stop its singletons.
+    CutAndCrash,
+    /// An agent shuts down and starts again.
+    AgentRestart,
+    ContainerCrash,
+    /// The next write of a host reaches the store late.
+    HostDelay,
+    /// The same for the leader, which may stand still meanwhile.
+    LeaderDelay,
+    LeaderPause,
+}
+
+const FAULTS: [(Fault, &str); 9] = [
+    (Fault::HostCut, "host_cut"),
+    (Fault::HostPower, "host_power"),
+    (Fault::AgentCrash, "agent_crash"),
+    (Fault::CutAndCrash, "cut_and_crash"),
+    (Fault::AgentRestart, "agent_restart"),
+    (Fault::ContainerCrash, "container_crash"),
+    (Fault::HostDelay, "host_delay"),
+    (Fault::LeaderDelay, "leader_delay"),
+    (Fault::LeaderPause, "leader_pause"),
+];
+
+/// What happens to a host at a later time.
+#[derive(Clone, Copy)]
+enum Later {
+    Crash,
+    Start,
+}
+
+pub(super) struct Faults {
+    pub hosts: Vec<Host>,
+    /// How often each kind of fault was injected.
+    pub counts: BTreeMap<String, u64>,
+    leaders: Vec<Link>,
+    record: SharedRecord,
+    rng: StdRng,
+    later: Vec<(Instant, usize, Later)>,
+}
+
+impl Faults {
+    pub(super) fn new(
+        hosts: Vec<Host>,
+        leaders: Vec<Link>,
+        record: SharedRecord,
+        rng: StdRng,
+    ) -> Self {
+        Self { hosts, counts: BTreeMap::new(), leaders, record, rng, later: Vec::new() }
+    }
+
+    /// Injects a random subset of the faults until `end`, and then heals all.
+    pub(super) async fn run(&mut self, end: Instant) {
+        let chosen: Vec<_> = FAULTS.into_iter().filter(|_| self.rng.random_ratio(2, 3)).collect();
+        let pause = self.seconds(4, 14);
+        let mut next = time::now() + self.seconds(0, 3);
+        while time::now() < end && !chosen.is_empty() {
+            sleep(STEP).await;
+            let now = time::now();
+            let due: Vec<_> = self.later.extract_if(.., |(at, ..)| *at <= now).collect();
+            for (_, host, what) in due {
+                match what {
+                    Later::Crash => self.end_agent(host, false).await,
+                    Later::Start => self.hosts[host].start(),
+                }
+            }
+            if now >= next {
+                let (fault, name) = chosen[self.rng.random_range(0..chosen.len())];
+                *self.counts.entry(name.to_owned()).or_default() += 1;
+                self.inject(fault).await;
+                next = now + pause.mul_f64(self.rng.random());
+            }
+        }
+        for link in self.leaders.iter().chain(self.hosts.iter().map(|host| &host.link)) {
+            let mut state = link.state.lock();
+            (state.cut_until, state.delay) = (None, None);
+        }
+        self.hosts.iter_mut().for_each(Host::start);
+    }
+
+    async fn inject(&mut self, fault: Fault) {
+        let (now, at) = (time::now(), self.choose_host(fault));
+        let (outage, lateness) = (self.seconds(2, 45), self.seconds(1, 12));
+        let leading = self.record.lock().takeovers.values().next_back().cloned();
+        let leader = self.leaders.iter().find(|link| Some(&link.name) == leading.as_ref());
+        let host = &mut self.hosts[at];
+        tracing::info!(
+            ?fault,
+            host = host.link.name,
+            leading,
+            ?outage,
+            ?lateness,
+            "injecting a fault"
+        );
+        match (fault, leader) {
+            (Fault::HostCut, _) => host.link.state.lock().cut_until = Some(now + outage),
+            (Fault::CutAndCrash, _) => {
+                host.link.state.lock().cut_until = Some(now + Duration::from_secs(40));
+                let crash_at = now + self.seconds(6, 10);
+                self.later.push((crash_at, at, Later::Crash));
+            }
+            (Fault::HostPower, _) => {
+                host.kill();
+                host.engine.cut_power();
+                self.later.retain(|(_, host, _)| *host != at);
+                self.later.push((now + outage, at, Later::Start));
+            }
+            (Fault::AgentCrash, _) => self.end_agent(at, false).await,
+            (Fault::AgentRestart, _) => self.end_agent(at, true).await,
+            (Fault::ContainerCrash, _) => {
+                host.engine.crash(SERVICES[self.rng.random_range(0..SERVICES.len())]);
+            }
+            (Fault::HostDelay, _) => {
+                host.link.state.lock().delay = Some(Delay { by: lateness, pauses: false });
+            }
+            (Fault::LeaderDelay, Some(link)) => {
+                link.state.lock().delay = Some(Delay { by: lateness, pauses: self.rng.random() });
+            }
+            (Fault::LeaderPause, Some(link)) => {
+                link.state.lock().paused_until = Some(now + lateness)
+            }
+            (Fault::LeaderDelay | Fault::LeaderPause, None) => {}
+        }
+    }
+
+    async fn end_agent(&mut self, at: usize, is_orderly: bool) {
+        let (host, now) = (&mut self.hosts[at], time::now());
+        if !host.is_running() || host.stopped_at.is_some_and(|at| now < at + UPTIME_MIN) {
+            return;
+        }
+        if is_orderly {
+            host.shut_down().await;
+        } else {
+            host.kill();
+        }
+        // The longest time is the most dangerous one.
+        let share = f64::min(self.rng.random_range(0.0..2.0), 1.0);
+        self.later.push((now + RESTART_MAX.saturating_sub(STEP).mul_f64(share), at, Later::Start));
+    }
+
+    /// Prefers the hosts on which a fault can do the most harm.
+    fn choose_host(&mut self, fault: Fault) -> usize {
+        let victims = [SINGLETON, DATABASE, MIGRATION, ""];
+        let victim = if fault == Fault::CutAndCrash { 0 } else { self.rng.random_range(0..4) };
+        let has_it =
+            |host: &Host| host.engine.contents().iter().any(|(_, it)| it.name == victims[victim]);
+        let found = self.hosts.iter().position(has_it);
+        found.unwrap_or_else(|| self.rng.random_range(0..self.hosts.len()))
+    }
+
+    fn seconds(&mut self, least: u32, most: u32) -> Duration {
+        Duration::from_secs_f64(self.rng.random_range(f64::from(least)..f64::from(most)))
+    }
+}

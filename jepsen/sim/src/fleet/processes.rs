@@ -1,0 +1,105 @@
+//! Runs the scheduler's real parts: a leader on each server, and an agent on each host.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::ready;
+use std::time::Duration;
+
+use portolan::lifecycle::Tasks;
+use portolan::time;
+use scheduler::simulated::Engine;
+use scheduler::{Admin, HostAgent, Leader};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::link::{Link, Store};
+use crate::server;
+
+pub(super) fn admin(link: &Link) -> Admin {
+    let servers = Arc::new(BTreeSet::<String>::new);
+    Admin { client: link.client(), name: link.name.clone(), servers, networks: None }
+}
+
+/// Runs a leader whenever this server runs, and returns its link.
+pub(super) fn start_leader(store: &Store, number: u64) -> Link {
+    let link = Link::new(store, &server::name(number), Some(number));
+    let (own, shared, never) = (link.clone(), store.shared.clone(), Tasks::new());
+    store.tasks.spawn_until_shutdown(async move {
+        loop {
+            let running = shared.running_servers().into_iter().find(|(it, _)| *it == number);
+            if let Some((_, (_, mut incarnation))) = running {
+                let summary = watch::Sender::new(None);
+                let leader = Leader { admin: admin(&own), engines: None, summary };
+                tokio::select! {
+                    biased;
+                    _ = incarnation.changed() => {}
+                    () = Box::pin(unless_paused(&own, leader.run(never.shutdown()))) => {}
+                }
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    });
+    link
+}
+
+/// Doesn't poll `work` while the link's owner stands still. Its timers run out meanwhile.
+async fn unless_paused(link: &Link, work: impl Future<Output = ()>) {
+    let (mut work, mut pause) = (pin!(work), pin!(sleep_until(time::now())));
+    poll_fn(|context| {
+        if let Some(until) = link.state.lock().paused_until.filter(|until| time::now() < *until) {
+            pause.as_mut().reset(until);
+            ready!(pause.as_mut().poll(context));
+        }
+        work.as_mut().poll(context)
+    })
+    .await;
+}
+
+/// A host with its Engine, and its agent while that runs.
+pub(super) struct Host {
+    pub link: Link,
+    pub engine: Engine,
+    /// When its agent was last stopped.
+    pub stopped_at: Option<Instant>,
+    agent: Option<Tasks>,
+}
+
+impl Host {
+    pub(super) fn new(store: &Store, name: &str, latency: Duration) -> Self {
+        let (link, engine) = (Link::new(store, name, None), Engine::new(name, latency));
+        Self { link, engine, stopped_at: None, agent: None }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.agent.is_some()
+    }
+
+    /// Gives the host power, and starts its agent.
+    pub(super) fn start(&mut self) {
+        if self.is_running() {
+            return;
+        }
+        tracing::info!(host = self.link.name, "starting an agent");
+        self.engine.boot();
+        let (name, tasks) = (&self.link.name, Tasks::new());
+        let (client, id, address) = (self.link.client(), format!("id of {name}"), name.clone());
+        let agent = HostAgent { client, name: name.clone(), id, address };
+        tasks.spawn(Box::pin(agent.run(self.engine.clone(), tasks.shutdown())));
+        self.agent = Some(tasks);
+    }
+
+    /// Ends the agent at once, without its last write.
+    pub(super) fn kill(&mut self) {
+        (self.agent, self.stopped_at) = (None, Some(time::now()));
+    }
+
+    /// Lets the agent shut down, as for an upgrade.
+    pub(super) async fn shut_down(&mut self) {
+        if let Some(tasks) = &self.agent {
+            tasks.stop(Duration::from_secs(2)).await;
+        }
+        self.kill();
+    }
+}
