@@ -5,7 +5,7 @@
 CARGO ?= cargo
 SHELL := /bin/bash
 
-.PHONY: run package image test bench lint fmt docs demo crash failpoints burst partition resize rolling encryption
+.PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
 .PHONY: pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
@@ -59,6 +59,11 @@ burst: build ## 5,000 registrations at once, 10,000 idle reads; the real Consul 
 	.ci/peers
 	PORTOLAN_BURST_SERVICES=5000 PORTOLAN_IDLE_READS=10000 \
 	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --locked --test all load:: -- --nocapture
+
+schedule: setup ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers: SIZE, CONTAINERS, PROJECTS
+	PORTOLAN_SCHEDULE_HOSTS=$${SIZE:-1000} PORTOLAN_SCHEDULE_CONTAINERS=$${CONTAINERS:-5000} \
+	PORTOLAN_SCHEDULE_PROJECTS=$${PROJECTS:-10} PORTOLAN_SCHEDULE_IDLE_SECONDS=30 \
+	$(CARGO) test --release --locked --test all secure::scale:: -- --nocapture
 
 # The process tests of this name, at full length, against the release program.
 AT_LENGTH = PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \

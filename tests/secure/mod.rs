@@ -10,6 +10,8 @@ mod removal;
 mod requests;
 mod roles;
 mod routes;
+mod scale;
 mod secrets;
+mod simulated_host;
 
 pub(crate) use engines::link_to_engines;

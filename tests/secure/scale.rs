@@ -1,0 +1,163 @@
+//! Many containers on many hosts: how soon they are placed and run, and what an idle fleet writes.
+//!
+//! The three servers are real processes of a secure cluster. The hosts are tasks of this process
+//! (`simulated_host`). The test prints times, and asserts only what happens.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `PORTOLAN_SCHEDULE_HOSTS` | the number of hosts (20) |
+//! | `PORTOLAN_SCHEDULE_CONTAINERS` | the number of containers of each project (100) |
+//! | `PORTOLAN_SCHEDULE_PROJECTS` | the number of projects, which come one after another (2) |
+//! | `PORTOLAN_SCHEDULE_IDLE_SECONDS` | for how long the idle fleet is watched (2) |
+//!
+//! `make schedule` runs it at full size.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use base::lifecycle::Tasks;
+use futures::{StreamExt as _, stream};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use scheduler::api::{Change, Deployment, FleetView, ProjectView};
+use scheduler::simulated::{Engine, Program};
+use scheduler::{Attribute, Constraint, Phase, Restart};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use super::fleet::{Member, SERVER};
+use super::simulated_host::{Hosts, Traffic};
+use crate::harness::{beside_few, is_consul, setting, until};
+
+const LIMIT: Duration = Duration::from_mins(3);
+/// The number of services of each project.
+const SERVICES: usize = 5;
+/// The number of hosts that join at the same time.
+const JOINS_MAX: usize = 8;
+
+fn number(name: &str, usual: usize) -> usize {
+    setting(&format!("PORTOLAN_SCHEDULE_{name}")).map_or(usual, |text| text.parse().unwrap())
+}
+
+/// The admin socket of a server.
+struct Api(reqwest::Client);
+
+impl Api {
+    const URL: &str = "http://localhost/v1/internal/compose";
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> T {
+        serde_json::from_str(&Self::send(self.0.get(format!("{}/{path}", Self::URL))).await)
+            .unwrap()
+    }
+
+    async fn project(&self, name: &str) -> ProjectView {
+        self.get(&format!("project/{name}")).await
+    }
+
+    async fn up(&self, name: &str, containers: usize) {
+        let body = serde_json::to_vec(&Change::Up(Box::new(deployment(containers)))).unwrap();
+        Self::send(self.0.put(format!("{}/project/{name}", Self::URL)).body(body)).await;
+    }
+
+    async fn send(request: reqwest::RequestBuilder) -> String {
+        let response = request.send().await.unwrap();
+        let (status, text) = (response.status(), response.text().await.unwrap());
+        assert!(status.is_success(), "{status}: {text}");
+        text
+    }
+}
+
+fn deployment(containers: usize) -> Deployment {
+    let service = |at: usize| {
+        let name = format!("s{at}");
+        let program =
+            Program { name: name.clone(), restart: Restart::Always, ..Program::default() };
+        let mut definition = program.definition();
+        definition.service.replicas = u32::try_from((containers + at) / SERVICES).unwrap();
+        // The servers may have a real Docker Engine.
+        let (attribute, value) = (Attribute::Role, "worker".to_owned());
+        definition.service.placement.constraints.push(Constraint {
+            attribute,
+            is_equal: true,
+            value,
+        });
+        (name, definition)
+    };
+    Deployment { services: (0..SERVICES).map(service).collect(), ..Deployment::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
+    if is_consul() {
+        return;
+    }
+    let _permit = beside_few().await;
+    let most = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
+    let (count, containers) = (number("HOSTS", 20), number("CONTAINERS", 100));
+    let first = Member::create("c1").await;
+    let line = first.line().await;
+    let (second, third) =
+        tokio::join!(Member::join("c2", &line, &[SERVER]), Member::join("c3", &line, &[SERVER]));
+    let api = Api(base::http_client::builder().unix_socket(first.socket()).build().unwrap());
+    first.wait_for_hosts(&["c1 server voter", "c2 server voter", "c3 server voter"]).await;
+
+    let (began, tasks) = (Instant::now(), Tasks::new());
+    let hosts = Hosts::new(&[&first, &second, &third], &line, &tasks);
+    let joins = stream::iter(1..=count).map(|number| hosts.start(number));
+    let engines: Vec<_> = joins.buffer_unordered(JOINS_MAX).collect().await;
+    let are_up = || async {
+        let all = api.get::<FleetView>("hosts").await.hosts.into_values();
+        (all.filter(|host| host.is_up && !host.is_server).count() == count).then_some(())
+    };
+    until("all hosts are up", LIMIT, are_up).await;
+    println!("{count} hosts have joined in {:.1?}", began.elapsed());
+
+    let projects = number("PROJECTS", 2);
+    for at in 1..=projects {
+        deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
+    }
+    stays_idle(&api, &hosts.traffic).await;
+    each_has_run_once(&engines, projects * containers);
+    tasks.stop(Duration::ZERO).await;
+}
+
+async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
+    let (began, writes) = (Instant::now(), traffic.writes());
+    api.up(name, containers).await;
+    let accepted = began.elapsed();
+    let are_placed = || async { (traffic.assigned(name) == containers).then(|| began.elapsed()) };
+    let (placed, _) = until("all containers are placed", LIMIT, are_placed).await;
+    let do_run = || async { (traffic.running(name) == containers).then(|| began.elapsed()) };
+    let (running, _) = until("all containers run", LIMIT, do_run).await;
+    println!(
+        "{name}, {containers} containers: accepted after {accepted:.0?}, placed after {placed:.0?}, \
+         running after {running:.0?}; {} writes of hosts",
+        traffic.writes() - writes
+    );
+    let is_done = || async { Some(api.project(name).await).filter(|it| !it.progress.is_busy) };
+    let (view, _) = until("the leader has nothing to do", LIMIT, is_done).await;
+    let running = view.containers.iter().filter(|it| it.report.phase == Phase::Running);
+    assert_eq!((view.containers.len(), running.count()), (containers, containers));
+}
+
+async fn stays_idle(api: &Api, traffic: &Traffic) {
+    // The index is that of all records of the scheduler, so it shows the leader's writes too.
+    let written = || async { (api.project("p1").await.index, traffic.writes()) };
+    let (before, renewals) = (written().await, traffic.renewals());
+    let span = Duration::from_secs(number("IDLE_SECONDS", 2) as u64);
+    sleep(span).await;
+    let renewals = traffic.renewals() - renewals;
+    assert_eq!(written().await, before, "an idle fleet has written");
+    assert!(renewals > 0, "no lease was renewed");
+    println!("idle for {span:?}: no write, {renewals} renewals of leases");
+}
+
+fn each_has_run_once(engines: &[Engine], containers: usize) {
+    let runs: Vec<_> = engines.iter().map(Engine::runs).collect();
+    let going_on = runs.iter().flatten().filter(|run| run.ended.is_none());
+    let names: BTreeSet<_> = going_on.map(|run| &run.instance).collect();
+    let counts = || runs.iter().map(Vec::len);
+    assert_eq!((counts().sum::<usize>(), names.len()), (containers, containers));
+    let (least, most) = (counts().min().unwrap(), counts().max().unwrap());
+    assert!(most - least <= 1, "hosts have from {least} to {most} containers");
+}
