@@ -22,13 +22,15 @@ use scheduler::api::{Change, Deployment, FleetView, ProjectView};
 use scheduler::simulated::{Engine, Program};
 use scheduler::{Attribute, Constraint, Phase, Restart};
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::fleet::{Member, SERVER};
 use super::simulated_host::{Hosts, Traffic};
 use crate::harness::{beside_few, is_consul, setting, until};
 
 const LIMIT: Duration = Duration::from_mins(3);
+/// How long the read of a project waits for a change.
+const READ_WAIT: Duration = Duration::from_secs(2);
 /// The number of services of each project.
 const SERVICES: usize = 5;
 /// The number of hosts that join at the same time.
@@ -102,7 +104,8 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
     first.wait_for_hosts(&["c1 server voter", "c2 server voter", "c3 server voter"]).await;
 
     let (began, tasks) = (Instant::now(), Tasks::new());
-    let hosts = Hosts::new(&[&first, &second, &third], &line, &tasks);
+    let servers = [&first, &second, &third];
+    let hosts = Hosts::new(&servers, &line, &tasks);
     let joins = stream::iter(1..=count).map(|number| hosts.start(number));
     let engines: Vec<_> = joins.buffer_unordered(JOINS_MAX).collect().await;
     let are_up = || async {
@@ -114,11 +117,24 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
 
     let projects = number("PROJECTS", 2);
     for at in 1..=projects {
+        let before = processor_time(&servers);
         deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
+        let used = processor_time(&servers).saturating_sub(before);
+        println!("    the three servers have used a processor for {used:?}");
     }
     stays_idle(&api, &hosts.traffic).await;
     each_has_run_once(&engines, projects * containers);
     tasks.stop(Duration::ZERO).await;
+}
+
+/// The time that the servers have run so far. Linux counts it in hundredths of a second.
+fn processor_time(servers: &[&Member]) -> Duration {
+    let ticks = |server: &&Member| -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", server.agent.pid())).unwrap();
+        let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+        fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
+    };
+    Duration::from_millis(servers.iter().map(ticks).sum::<u64>() * 10)
 }
 
 async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
@@ -130,8 +146,8 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     let do_run = || async { (traffic.running(name) == containers).then(|| began.elapsed()) };
     let (running, _) = until("all containers run", LIMIT, do_run).await;
     println!(
-        "{name}, {containers} containers: accepted after {accepted:.0?}, placed after {placed:.0?}, \
-         running after {running:.0?}; {} writes of hosts",
+        "{name}, {containers} containers: accepted after {accepted:.2?}, placed after {placed:.2?}, \
+         running after {running:.2?}; {} writes of hosts",
         traffic.writes() - writes
     );
     let is_done = || async { Some(api.project(name).await).filter(|it| !it.progress.is_busy) };
@@ -141,15 +157,24 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
 }
 
 async fn stays_idle(api: &Api, traffic: &Traffic) {
-    // The index is that of all records of the scheduler, so it shows the leader's writes too.
-    let written = || async { (api.project("p1").await.index, traffic.writes()) };
-    let (before, renewals) = (written().await, traffic.renewals());
     let span = Duration::from_secs(number("IDLE_SECONDS", 2) as u64);
-    sleep(span).await;
+    let first = api.project("p1").await.index;
+    let (began, writes, renewals) = (Instant::now(), traffic.writes(), traffic.renewals());
+    let mut index = first;
+    while began.elapsed() < span {
+        // The read ends early only if some record of the scheduler changes, so it shows the leader's writes.
+        let asked = Instant::now();
+        index = api.get::<ProjectView>(&format!("project/p1?index={first}")).await.index;
+        assert!(asked.elapsed() >= READ_WAIT, "a record of an idle fleet has changed");
+    }
     let renewals = traffic.renewals() - renewals;
-    assert_eq!(written().await, before, "an idle fleet has written");
+    assert_eq!(traffic.writes(), writes, "an idle host has written");
     assert!(renewals > 0, "no lease was renewed");
-    println!("idle for {span:?}: no write, {renewals} renewals of leases");
+    println!(
+        "idle for {:.0?}: no record was written; {renewals} renewals of leases; the store's index grew by {}",
+        began.elapsed(),
+        index - first
+    );
 }
 
 fn each_has_run_once(engines: &[Engine], containers: usize) {
