@@ -65,7 +65,7 @@ async fn simulate(search: &Search, bug: &str) -> anyhow::Result<Option<String>> 
     let seeds = search.from..search.from + search.seeds;
     let totals = batch::run(seeds, search.jobs, true, Some(bug), |_, _| {}).await?;
     let Some((seed, violation)) = totals.failed.first() else { return Ok(None) };
-    let control = batch::run(*seed..seed + 1, 1, true, None, |_, _| {}).await?;
+    let control = batch::run(*seed..=*seed, 1, true, None, |_, _| {}).await?;
     if let Some((_, violation)) = control.failed.first() {
         anyhow::bail!("seed {seed} fails without any bug: {violation}");
     }

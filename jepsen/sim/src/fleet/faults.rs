@@ -6,7 +6,7 @@ use std::time::Duration;
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::link::{Delay, Link};
 use super::processes::Host;
@@ -77,7 +77,7 @@ impl Faults {
         Self { hosts, counts: BTreeMap::new(), leaders, record, rng, later: Vec::new() }
     }
 
-    /// Injects a random subset of the faults until `end`, and then heals all.
+    /// Injects a random subset of the faults until `end`, heals all, and waits for the late writes.
     pub(super) async fn run(&mut self, end: Instant) {
         let chosen: Vec<_> = FAULTS.into_iter().filter(|_| self.rng.random_ratio(2, 3)).collect();
         let pause = self.seconds(4, 14);
@@ -104,11 +104,13 @@ impl Faults {
             (state.cut_until, state.delay) = (None, None);
         }
         self.hosts.iter_mut().for_each(Host::start);
+        let last_late_write = self.record.lock().last_late_write;
+        sleep_until(last_late_write.map_or(end, |at| at + STEP)).await;
     }
 
     async fn inject(&mut self, fault: Fault) {
         let (now, at) = (time::now(), self.choose_host(fault));
-        let (outage, lateness) = (self.seconds(2, 45), self.seconds(1, 12));
+        let (outage, lateness) = (self.seconds(2, 45), self.seconds(3, 12));
         let leading = self.record.lock().takeovers.values().next_back().cloned();
         let leader = self.leaders.iter().find(|link| Some(&link.name) == leading.as_ref());
         let host = &mut self.hosts[at];
@@ -145,7 +147,7 @@ impl Faults {
                 link.state.lock().delay = Some(Delay { by: lateness, pauses: self.rng.random() });
             }
             (Fault::LeaderPause, Some(link)) => {
-                link.state.lock().paused_until = Some(now + lateness)
+                link.state.lock().paused_until = Some(now + lateness);
             }
             (Fault::LeaderDelay | Fault::LeaderPause, None) => {}
         }

@@ -33,7 +33,7 @@ pub(super) struct Store {
     pub tasks: Tasks,
 }
 
-/// A fault that waits for the next write.
+/// A fault that waits for the next transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delay {
     /// How late the write reaches the store.
@@ -80,10 +80,10 @@ impl Link {
 
     async fn exchange(&self, request: Request) -> Answer {
         if !self.is_cut() {
-            let is_write = matches!(request, Request::Write(_));
+            let is_transaction = matches!(&request, Request::Write(command) if matches!(codec::decode(command), Ok(Command::Txn(_))));
             let (delay, fence) = {
                 let mut state = self.state.lock();
-                (state.delay.take_if(|_| is_write), state.fence)
+                (state.delay.take_if(|_| is_transaction), state.fence)
             };
             let answer = match delay {
                 Some(delay) => self.deliver_late(request, fence, delay).await,
@@ -100,6 +100,8 @@ impl Link {
     async fn deliver_late(&self, request: Request, fence: Option<Index>, delay: Delay) -> Answer {
         let (link, at, (sender, answer)) =
             (self.clone(), time::now() + delay.by, oneshot::channel());
+        let last = self.store.record.lock().last_late_write.max(Some(at));
+        self.store.record.lock().last_late_write = last;
         if delay.pauses {
             self.state.lock().paused_until = Some(at);
         }
@@ -130,10 +132,10 @@ impl Link {
             answer = replica.answer(request.clone()) => answer,
         };
         match (&request, &answer) {
-            (Request::Write(command), Ok(Response::Written(written))) => {
-                if self.own_server.is_some() && matches!(written.reply, Reply::Txn(Ok(_))) {
-                    self.note_applied(command, fence, written.index);
-                }
+            (Request::Write(command), Ok(Response::Written(written)))
+                if self.own_server.is_some() && matches!(written.reply, Reply::Txn(Ok(_))) =>
+            {
+                self.note_applied(command, fence, written.index);
             }
             (_, Err(_)) => self.state.lock().server = None,
             _ => {}

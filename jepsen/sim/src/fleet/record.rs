@@ -25,6 +25,8 @@ pub(super) struct Record {
     pub takeovers: BTreeMap<Index, String>,
     /// Each write of a leader that took effect: the index at which that leader took over, and its own.
     pub leader_writes: Vec<(Index, Index)>,
+    /// When the last of the late writes reaches the store.
+    pub last_late_write: Option<Instant>,
     /// The number of commands that were accepted.
     pub commands: u64,
 }
