@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: compose-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -100,6 +100,12 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	STEPS=100 tests/hosts/parity target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture
+
+compose-speed: build ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS
+	tests/hosts/engines get
+	.ci/peers
+	tests/hosts/compose target/release/portolan
+	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all the_copies_of_a_dead_host -- --nocapture
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get

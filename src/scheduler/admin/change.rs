@@ -210,7 +210,7 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn validate(state: &State, name: &str, project: &Project) -> Result<(), AdminError> {
     let own_names = project.services.values().filter_map(|it| it.container_name.as_deref());
-    let names = project.services.keys().chain(project.volumes.keys()).map(String::as_str);
+    let names = project.services.keys().chain(project.volumes.keys()).chain(project.networks.keys()).map(String::as_str);
     if let Some(bad) = names.chain(own_names).chain([name]).find(|name| !is_name(name)) {
         return refuse(format!(
             "{bad:?} is no valid name; use up to {NAME_BYTES_MAX} letters, digits and _.-"

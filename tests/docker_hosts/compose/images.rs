@@ -12,6 +12,7 @@ services:
     deploy: {mode: global}
   built:
     build: .
+    restart: always
     init: true
     deploy: {replicas: 3}
   reader:
