@@ -46,6 +46,9 @@ pub enum Change {
     Down {
         /// Whether its named and anonymous volumes are deleted.
         volumes: bool,
+        /// If the command has the files: the volumes that they declare as their own. No other named
+        /// volume is deleted then.
+        only: Option<BTreeSet<String>>,
     },
 }
 
@@ -75,7 +78,7 @@ pub struct Deployment {
     /// The services whose containers are replaced even if nothing has changed (`--force-recreate`).
     pub recreate: BTreeSet<String>,
     /// The services that stay as they are if the project has them, and are only started
-    /// (`--no-recreate`, and the dependencies of `run`).
+    /// (`--no-recreate`).
     pub keep: BTreeSet<String>,
     /// The services whose containers are created but not started (`--no-start`, and that of `run`).
     pub create_only: BTreeSet<String>,

@@ -37,11 +37,14 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
     for (host, after) in &plan.assignments {
         let before = before.get(host).unwrap_or(&no_assignment);
         for (name, old) in &before.instances {
-            let new = after.instances.get(name);
+            let renamed =
+                || after.instances.values().find(|it| it.former_name.as_ref() == Some(name));
+            let new = after.instances.get(name).or_else(renamed);
             checker.of_old(host, name, old, new).unwrap_or_else(|rule| report(name, host, rule));
         }
         for (name, new) in &after.instances {
-            let old = before.instances.get(name);
+            let former = || before.instances.get(new.former_name.as_ref()?);
+            let old = before.instances.get(name).or_else(former);
             checker.of_new(host, old, new).unwrap_or_else(|rule| report(name, host, rule));
             if old.is_none_or(|old| old.wanted.is_leaving())
                 && checker.shares_port(after, name, new)
@@ -100,9 +103,8 @@ impl Checker<'_> {
             require(!may_run, "a singleton could run twice")?;
         }
         let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
-        let is_wanted = !self.project.is_ending
-            && (service.is_global || old.number <= service.replicas)
-            && service.container(&self.plan.project, &old.service, old.number) == name;
+        let is_wanted =
+            !self.project.is_ending && (service.is_global || old.number <= service.replicas);
         let leaves = !old.wanted.is_leaving() && new.is_none_or(|new| new.wanted.is_leaving());
         let has_data = old.has_run
             && (service.placement.stays.is_some()

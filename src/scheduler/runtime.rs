@@ -14,6 +14,9 @@ pub enum RuntimeError {
     /// The host lacks the image, and no registry gives it.
     #[error("{0}")]
     NoImage(String),
+    /// The container runs, but its `post_start` has failed. To repeat the start would not run it again.
+    #[error("{0}")]
+    Hook(String),
     /// Anything else. The text is for the user.
     #[error("{0}")]
     Failed(String),
@@ -121,7 +124,7 @@ pub trait Runtime: Send + Sync + 'static {
         with_volumes: bool,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// Deletes named volumes. One that is gone is no error.
+    /// Deletes named volumes. One that is gone, or that another container uses, is no error.
     fn delete_volumes(
         &self,
         names: &BTreeSet<String>,

@@ -54,7 +54,7 @@ impl Trouble {
         }
         match (instance.wanted, report.phase) {
             (Wanted::Keep, phase) if !phase.is_alive() => {
-                instance.ended.filter(|code| *code != 0).map(Self::Exited)
+                instance.ended.filter(|code| *code != 0 && instance.has_run).map(Self::Exited)
             }
             (Wanted::Run, Phase::Exited)
                 if report.exit_code != 0 || instance.restart == super::Restart::Always =>

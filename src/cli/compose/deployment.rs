@@ -1,11 +1,12 @@
 //! What `up` and `run` share: turns a loaded project into what a server gets.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
 use compose::Project;
 use scheduler::api::{Deployment, FleetView, ProjectView};
-use scheduler::{Context, translate};
+use scheduler::{Context, Phase, translate};
 
 use super::fleet::Fleet;
 use super::images::{Destination, ImageFlags, for_up};
@@ -62,6 +63,23 @@ impl Ground {
             return Ok(());
         };
         let (name, host) = (&project.name, shown(host));
+        for (container, service) in view.host.foreign_projects.get(name).into_iter().flatten() {
+            let Some(own) = project.services.get(service).map(|it| &it.container_name) else {
+                continue;
+            };
+            let prefix = format!("{name}-{service}-");
+            let is_numbered =
+                container.strip_prefix(&prefix).is_some_and(|it| it.parse::<u32>().is_ok());
+            // Only a container with the right name passes its volumes on.
+            if if own.is_empty() { !is_numbered } else { container != own } {
+                let (container, right) =
+                    (shown(container), if own.is_empty() { &format!("{prefix}1") } else { own });
+                bail!(
+                    "Docker Compose runs {service} as {container} on {host}. To take it over, first give it \
+                     the name that the file means, as in \"docker rename {container} {right}\""
+                );
+            }
+        }
         console.print_error(format_args!(
             "Docker Compose runs the project {name} on {host}. If the fleet takes it over:"
         ))?;
@@ -127,19 +145,54 @@ impl Ground {
     }
 }
 
-/// The named services, with their dependencies unless `no_deps`. Then they don't wait for these either.
+/// The named services, with their dependencies unless `no_deps`. The server then skips their conditions.
 pub(super) fn select(all: &Project, services: &[String], no_deps: bool) -> Result<Project> {
     let mut project = all.select(services, !no_deps)?;
     // The entries stay, because they also say what restarts together, and in which order all stops.
     for (name, service) in &mut project.services {
-        for (other, dependency) in all.services.get(name).into_iter().flat_map(|it| &it.depends_on)
-        {
-            let (condition, restart) = (compose::Condition::ServiceStarted, dependency.restart);
-            let lenient = compose::Dependency { condition, restart, required: false };
-            service.depends_on.entry(other.clone()).or_insert(lenient);
+        if let Some(whole) = all.services.get(name) {
+            service.depends_on.clone_from(&whole.depends_on);
         }
     }
     Ok(project)
+}
+
+/// The stored services to remove. Those that stay although the files don't have them get a warning.
+pub(super) fn orphans(
+    removes: bool,
+    project: &Project,
+    stored: Option<&ProjectView>,
+    console: &mut Console<'_>,
+) -> Result<BTreeSet<String>> {
+    let Some(view) = stored else { return Ok(BTreeSet::new()) };
+    let is_set = |name: &str| {
+        project
+            .environment
+            .get(name)
+            .is_some_and(|it| matches!(it.to_lowercase().as_str(), "1" | "t" | "true"))
+    };
+    let runs = |name: &String| {
+        view.containers
+            .iter()
+            .any(|it| it.instance.service == *name && it.report.phase != Phase::Exited)
+    };
+    let is_orphan = |(name, service): &(&String, &scheduler::Service)| {
+        let is_known =
+            project.services.contains_key(*name) || project.disabled_services.contains_key(*name);
+        !is_known && (service.one_off_of.is_none() || !runs(name))
+    };
+    let orphans: BTreeSet<_> =
+        view.project.services.iter().filter(is_orphan).map(|(it, _)| it.clone()).collect();
+    if removes || is_set("COMPOSE_REMOVE_ORPHANS") {
+        return Ok(orphans);
+    }
+    if !orphans.is_empty() && !is_set("COMPOSE_IGNORE_ORPHANS") {
+        let names = Vec::from_iter(orphans).join(", ");
+        console.print_error(format_args!(
+                "Warning: the fleet has services that the files don't: {names}. --remove-orphans removes them"
+            ))?;
+    }
+    Ok(BTreeSet::new())
 }
 
 /// Reads `SERVICE=NUMBER`.

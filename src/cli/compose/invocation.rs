@@ -92,6 +92,15 @@ impl Invocation {
         Ok(project)
     }
 
+    /// The project's name, and the project if there is a file. With `-p`, there need not be one.
+    pub(super) fn load_if_present(&self) -> Result<(String, Option<Project>)> {
+        match compose::load(&self.options(&[])?) {
+            Ok(project) => Ok((project.name.clone(), Some(project))),
+            Err(compose::Error::NoFile { .. }) => Ok((self.project_name()?, None)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// The project's name. With `-p`, this needs no file.
     pub(super) fn project_name(&self) -> Result<String> {
         Ok(compose::project_name(&self.options(&[])?)?)

@@ -1,13 +1,14 @@
-//! `compose down`, `start`, `stop`, `restart` and `scale`. They need only the project's name.
+//! `compose down`, `start`, `stop`, `restart` and `scale`. With `-p`, they need no file.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
+use compose::Project;
 use scheduler::api::Change;
 
 use super::containers::check_services;
-use super::deployment::parse_count;
+use super::deployment::{parse_count, shown};
 use super::fleet::not_deployed;
 use super::invocation::Invocation;
 use super::progress::Errand;
@@ -24,7 +25,7 @@ pub(super) struct Down {
     remove_orphans: bool,
     #[command(flatten)]
     grace: Grace,
-    /// Remove only these services.
+    /// Remove only these services. Named volumes stay then, also with --volumes.
     #[arg(value_name = "service")]
     services: Vec<String>,
 }
@@ -87,20 +88,43 @@ impl Down {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
-        let (mut errand, volumes) = (Errand::new(invocation, &fleet, &name), self.volumes);
+        let (volumes, fleet) = (self.volumes, invocation.fleet()?);
+        // A broken file must not keep a project alive, unless it says which data to delete.
+        let (name, files) = if volumes {
+            invocation.load_if_present()?
+        } else {
+            (invocation.project_name()?, None)
+        };
+        let own = |files: Project| {
+            files.volumes.into_values().filter(|it| !it.external).map(|it| it.name).collect()
+        };
+        let (only, mut errand): (Option<BTreeSet<_>>, _) =
+            (files.map(own), Errand::new(invocation, &fleet, &name));
         errand.grace = self.grace.timeout;
         let change = if self.services.is_empty() {
-            Change::Down { volumes }
+            Change::Down { volumes, only: only.clone() }
         } else {
             check_services(&fleet.deployed(&name).await?, &self.services)?;
             errand.expectation.services = self.services.iter().cloned().collect();
             Change::Remove { services: self.services.into_iter().collect(), volumes }
         };
-        if let Some(ending) = errand.run(&change, console).await? {
-            return Ok(ending.code);
+        let Some(ending) = errand.run(&change, console).await? else {
+            return console
+                .print_error(format_args!("Warning: the fleet has no project {name}"))
+                .map(|()| DONE);
+        };
+        let is_whole = matches!(change, Change::Down { .. }) && !invocation.dry_run;
+        if let Some(only) = only.filter(|_| is_whole && ending.code == DONE) {
+            for (host, view) in fleet.hosts().await?.hosts {
+                for volume in view.host.volumes.keys().filter(|it| only.contains(*it)) {
+                    let text = format!(
+                        "Warning: {host} keeps a volume {volume}, which is in use or not of this project"
+                    );
+                    console.print_error(shown(&text))?;
+                }
+            }
         }
-        console.print_error(format_args!("Warning: the fleet has no project {name}")).map(|()| DONE)
+        Ok(ending.code)
     }
 }
 
@@ -154,14 +178,22 @@ impl Scale {
 
 async fn send(
     invocation: &Invocation,
-    change: Change,
+    mut change: Change,
     adjust: impl FnOnce(&mut Errand<'_>),
     console: &mut Console<'_>,
 ) -> Result<u8> {
-    let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+    let ((name, files), fleet) = (invocation.load_if_present()?, invocation.fleet()?);
     let mut errand = Errand::new(invocation, &fleet, &name);
-    errand.expectation.services = match &change {
+    errand.expectation.services = match &mut change {
         Change::Start(services) | Change::Stop(services) | Change::Restart(services) => {
+            // The services of inactive profiles are not among "all".
+            if let Some(files) = files.filter(|_| services.is_empty()) {
+                let stored = fleet.deployed(&name).await?.project.services.into_keys();
+                services.extend(stored.filter(|it| files.services.contains_key(it)));
+                if services.is_empty() {
+                    return Err(not_deployed(&name));
+                }
+            }
             services.clone()
         }
         Change::Scale(counts) => counts.keys().cloned().collect(),

@@ -20,6 +20,8 @@ pub(super) struct Expectation {
     pub(super) revision: u64,
     /// The services that it concerns; empty for all.
     pub(super) services: BTreeSet<String>,
+    /// Whether it removes the project.
+    pub(super) ends_project: bool,
     /// Whether the containers must also be healthy.
     pub(super) needs_health: bool,
 }
@@ -90,6 +92,7 @@ impl Expectation {
             let is_running = instance.wanted.is_active() || instance.wanted.is_leaving();
             let is_global =
                 view.project.services.get(&instance.service).is_some_and(|it| it.is_global);
+            let is_halted = instance.wanted == Wanted::Stop || report.phase == Phase::Paused;
             match Trouble::of(instance, report) {
                 _ if !container.is_host_up
                     && (is_global && !instance.wanted.is_leaving() || !is_idle) =>
@@ -112,6 +115,9 @@ impl Expectation {
                 }
                 Some(it) if self.needs_health && is_new => {
                     add(format!("{name} on {host} {it}"), Duration::ZERO)
+                }
+                None if self.needs_health && is_idle && is_halted => {
+                    add(format!("{name} on {host} is stopped or paused"), Duration::ZERO)
                 }
                 _ => false,
             };

@@ -82,6 +82,7 @@ impl<'a> Errand<'a> {
                 .map(|code| Some(Ending { code, view: None }));
         }
         self.expectation.revision = accepted.revision;
+        self.expectation.ends_project = matches!(change, Change::Down { .. });
         tokio::select! {
             ending = Box::pin(self.follow(console)) => return ending.map(Some),
             _ = interrupt.recv() => {}
@@ -130,6 +131,9 @@ impl<'a> Errand<'a> {
             let is_timed = is_met || !seen.is_empty();
             sleep(if is_timed { TIMED_PAUSE } else { PAUSE }).await;
             after = (!is_timed).then_some(view.index);
+        }
+        if !self.expectation.ends_project {
+            bail!("Another command has removed the project");
         }
         board.finish(console)?;
         Ok(Ending { code: DONE, view: None })

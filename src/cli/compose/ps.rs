@@ -34,6 +34,7 @@ enum Status {
 
 /// Lists the containers of the project: where each is and why, or why it has no place.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Ps {
     /// Also list the containers that have ended or were stopped, and those of "run".
     #[arg(short, long)]
@@ -50,6 +51,12 @@ pub(super) struct Ps {
     /// List only the containers in this state.
     #[arg(long, value_name = "state")]
     status: Vec<Status>,
+    /// The same as --status, written as status=STATE.
+    #[arg(long, value_name = "filter", value_parser = parse_filter)]
+    filter: Vec<Status>,
+    /// Cut no cell short. This command never does.
+    #[arg(long)]
+    no_trunc: bool,
     /// The services; by default all.
     #[arg(value_name = "service")]
     services: Vec<String>,
@@ -71,10 +78,11 @@ pub(super) struct Ls {
 
 impl Ps {
     pub(super) async fn run(
-        self,
+        mut self,
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
+        self.status.append(&mut self.filter);
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.project(&name).await?;
         if let Some(view) = &view {
@@ -130,6 +138,11 @@ impl Ps {
         };
         lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
     }
+}
+
+fn parse_filter(text: &str) -> Result<Status, String> {
+    let state = text.strip_prefix("status=").ok_or("the only filter is status=STATE")?;
+    clap::ValueEnum::from_str(state, true)
 }
 
 /// Whether a container runs or should.

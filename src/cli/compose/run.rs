@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::attach::Process;
 use super::containers::engine_error;
-use super::deployment::{Ground, select};
+use super::deployment::{Ground, orphans, select};
 use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::Invocation;
@@ -35,6 +35,9 @@ pub(super) struct Run {
     /// Remove the container and its anonymous volumes when it has exited.
     #[arg(long, conflicts_with = "detach")]
     rm: bool,
+    /// Remove the services that the files no longer have, and finished containers of "run".
+    #[arg(long)]
+    remove_orphans: bool,
     /// Name of the container.
     #[arg(long, value_name = "name")]
     name: Option<String>,
@@ -111,8 +114,8 @@ impl Run {
         };
         let mut deployment =
             ground.prepare((invocation, &self.images), &project, context, console).await?;
-        deployment.keep =
-            deployment.services.keys().filter(|name| **name != key).cloned().collect();
+        deployment.orphans =
+            orphans(self.remove_orphans, &project, ground.stored.as_ref(), console)?;
         deployment.create_only = BTreeSet::from([key.clone()]);
         let (fleet, name) = (&ground.fleet, &project.name);
         let mut errand = Errand::new(invocation, fleet, name);

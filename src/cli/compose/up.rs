@@ -10,7 +10,7 @@ use scheduler::{Context, Phase, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
-use super::deployment::{Ground, parse_count, select, shown};
+use super::deployment::{Ground, orphans, parse_count, select, shown};
 use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
@@ -126,7 +126,7 @@ impl Up {
             .prepare((invocation, &self.images), &project, Context::default(), console)
             .await?;
         self.apply_flags(&mut deployment);
-        deployment.orphans = self.orphans(&all, ground.stored.as_ref(), console)?;
+        deployment.orphans = orphans(self.remove_orphans, &all, ground.stored.as_ref(), console)?;
         let mut errand = Errand::new(invocation, &ground.fleet, name);
         let concerned = deployment.services.keys().chain(&deployment.orphans);
         errand.expectation.services = concerned.cloned().collect();
@@ -155,7 +155,7 @@ impl Up {
                 has_timestamps: self.attached.timestamps,
             },
         };
-        Box::pin(self.stay((invocation, &ground.fleet), view, &options, console)).await
+        Box::pin(self.stay((invocation, &ground.fleet), view, (&project, &options), console)).await
     }
 
     fn scaled(&self, mut project: Project) -> Result<Project> {
@@ -194,44 +194,6 @@ impl Up {
         );
     }
 
-    /// The stored services to remove. Those that stay although the files don't have them get a warning.
-    fn orphans(
-        &self,
-        project: &Project,
-        stored: Option<&ProjectView>,
-        console: &mut Console<'_>,
-    ) -> Result<BTreeSet<String>> {
-        let Some(view) = stored else { return Ok(BTreeSet::new()) };
-        let is_set = |name: &str| {
-            project
-                .environment
-                .get(name)
-                .is_some_and(|it| matches!(it.to_lowercase().as_str(), "1" | "t" | "true"))
-        };
-        let runs = |name: &String| {
-            view.containers
-                .iter()
-                .any(|it| it.instance.service == *name && it.report.phase != Phase::Exited)
-        };
-        let is_orphan = |(name, service): &(&String, &scheduler::Service)| {
-            let is_known = project.services.contains_key(*name)
-                || project.disabled_services.contains_key(*name);
-            !is_known && (service.one_off_of.is_none() || !runs(name))
-        };
-        let orphans: BTreeSet<_> =
-            view.project.services.iter().filter(is_orphan).map(|(it, _)| it.clone()).collect();
-        if self.remove_orphans || is_set("COMPOSE_REMOVE_ORPHANS") {
-            return Ok(orphans);
-        }
-        if !orphans.is_empty() && !is_set("COMPOSE_IGNORE_ORPHANS") {
-            let names = Vec::from_iter(orphans).join(", ");
-            console.print_error(format_args!(
-                "Warning: the fleet has services that the files don't: {names}. --remove-orphans removes them"
-            ))?;
-        }
-        Ok(BTreeSet::new())
-    }
-
     fn attached_services(&self, project: &Project) -> Vec<String> {
         let Attached { attach, no_attach, attach_dependencies, .. } = &self.attached;
         let is_shown = |(name, service): &(&String, &compose::Service)| {
@@ -256,7 +218,7 @@ impl Up {
         &self,
         (invocation, fleet): (&Invocation, &Fleet),
         view: ProjectView,
-        options: &LogOptions,
+        (project, options): (&Project, &LogOptions),
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let (mut interrupt, mut terminate) =
@@ -264,7 +226,7 @@ impl Up {
         let both = async {
             tokio::try_join!(
                 follow(fleet, view.clone(), options, console),
-                self.abort(invocation, fleet, &view)
+                self.abort((invocation, fleet), &view, project)
             )
         };
         tokio::select! {
@@ -278,9 +240,9 @@ impl Up {
     /// Stops the project when a container has exited, if the flags ask for that. Returns the exit code.
     async fn abort(
         &self,
-        invocation: &Invocation,
-        fleet: &Fleet,
+        (invocation, fleet): (&Invocation, &Fleet),
         first: &ProjectView,
+        project: &Project,
     ) -> Result<u8> {
         let Attached {
             abort_on_container_exit, abort_on_container_failure, exit_code_from, ..
@@ -296,9 +258,11 @@ impl Up {
             let started = current
                 .containers
                 .iter()
+                .filter(|it| project.services.contains_key(&it.instance.service))
                 .filter(|it| matches!(it.instance.wanted, Wanted::Run | Wanted::Keep));
             let ended = started.clone().filter(|it| {
-                it.report.order == it.instance.order && it.report.phase == Phase::Exited
+                it.report.order == it.instance.order
+                    && matches!(it.report.phase, Phase::Exited | Phase::Restarting)
             });
             let counts = |service, code| {
                 code != 0
@@ -314,17 +278,17 @@ impl Up {
                     Console::new(&mut silent.0, &mut silent.1),
                 );
                 let last = errand
-                    .run(&Change::Stop(BTreeSet::new()), &mut console)
+                    .run(&Change::Stop(project.services.keys().cloned().collect()), &mut console)
                     .await?
                     .and_then(|it| it.view);
-                let all = last.iter().flat_map(|view| &view.containers);
+                let all = [exited].into_iter().chain(last.iter().flat_map(|view| &view.containers));
                 let chosen =
                     all.clone().find(|it| Some(&it.instance.service) == exit_code_from.as_ref());
                 return Ok(
                     u8::try_from(chosen.unwrap_or(exited).report.exit_code).unwrap_or(FAILED)
                 );
             }
-            if ended.count() == started.count() {
+            if started.clone().all(|it| it.instance.wanted == Wanted::Keep) {
                 break;
             }
             view = fleet.project_after(&first.name, current.index).await?;

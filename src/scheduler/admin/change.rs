@@ -53,19 +53,13 @@ pub(crate) fn apply(
     change: &Change,
     first: Project,
 ) -> Result<Changed, AdminError> {
+    let owned = || state.volumes.iter().filter(|(_, it)| it.project == name).map(|(it, _)| it);
     let mut project = match (state.projects.get(name), change) {
         (Some(project), _) => project.clone(),
         (None, Change::Up(_)) => first,
-        (None, _) => {
-            // The volumes outlive a project, and `down -v` still deletes them.
-            let volumes = state.volumes.iter().filter(|(_, volume)| volume.project == name);
-            let volumes: BTreeMap<_, _> =
-                volumes.map(|(it, _)| (it.clone(), Volume::default())).collect();
-            if volumes.is_empty() || *change != (Change::Down { volumes: true }) {
-                return Err(AdminError::NotFound(format!("there is no project {name}")));
-            }
-            Project { volumes, ..first }
-        }
+        // The volumes outlive a project, and `down -v` still deletes them.
+        (None, Change::Down { volumes: true, .. }) if owned().next().is_some() => first,
+        (None, _) => return Err(AdminError::NotFound(format!("there is no project {name}"))),
     };
     if project.is_ending && !matches!(change, Change::Down { .. }) {
         return refuse(format!(
@@ -74,16 +68,22 @@ pub(crate) fn apply(
     }
     project.revision += 1;
     let (revision, mut blobs) = (project.revision, BTreeMap::new());
-    let start = |service: &mut Service| (service.goal, service.started) = (Goal::Running, revision);
+    // A command waits only for the dependencies that it starts itself.
+    let start = |service: &mut Service, names: &BTreeSet<String>| {
+        (service.goal, service.started) = (Goal::Running, revision);
+        let others =
+            service.depends_on.keys().filter(|it| !names.is_empty() && !names.contains(*it));
+        service.skipped = others.cloned().collect();
+    };
     match change {
         Change::Up(deployment) => blobs = up(&mut project, deployment)?,
         Change::Start(names) => {
             let names = with_dependencies(&project, names);
-            for_each(&mut project, &names, start)?;
+            for_each(&mut project, &names, |service| start(service, &names))?;
         }
         Change::Stop(names) => for_each(&mut project, names, |it| it.goal = Goal::Stopped)?,
         Change::Restart(names) => for_each(&mut project, names, |service| {
-            start(service);
+            start(service, names);
             service.restarted = revision;
         })?,
         Change::Scale(counts) => {
@@ -92,7 +92,7 @@ pub(crate) fn apply(
                     return refuse(format!("{name} is global, and has one container on each host"));
                 }
                 for_each(&mut project, &BTreeSet::from([name.clone()]), |service| {
-                    start(service);
+                    start(service, &counts.keys().cloned().collect());
                     service.replicas = *count;
                 })?;
             }
@@ -101,7 +101,15 @@ pub(crate) fn apply(
             project.services.retain(|name, _| !services.contains(name));
             project.purged.extend(services.iter().filter(|_| *volumes).cloned());
         }
-        Change::Down { volumes } => (project.is_ending, project.deletes_volumes) = (true, *volumes),
+        Change::Down { volumes, only } => {
+            (project.is_ending, project.deletes_volumes) = (true, *volumes);
+            for volume in owned() {
+                project.volumes.entry(volume.clone()).or_default();
+            }
+            project
+                .volumes
+                .retain(|volume, _| only.as_ref().is_none_or(|only| only.contains(volume)));
+        }
     }
     if !project.is_ending {
         tidy(state, name, &mut project);
@@ -145,6 +153,8 @@ fn up(project: &mut Project, deployment: &Deployment) -> Result<BTreeMap<String,
             (true, old) => (Goal::Created, old.as_ref().map_or(0, |old| old.started)),
             (false, _) => (Goal::Running, revision),
         };
+        let others = new.depends_on.keys().filter(|it| !deployment.services.contains_key(*it));
+        new.skipped = others.cloned().collect();
         project.purged.remove(name);
         project.services.insert(name.clone(), new);
     }
@@ -210,7 +220,12 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn validate(state: &State, name: &str, project: &Project) -> Result<(), AdminError> {
     let own_names = project.services.values().filter_map(|it| it.container_name.as_deref());
-    let names = project.services.keys().chain(project.volumes.keys()).chain(project.networks.keys()).map(String::as_str);
+    let names = project
+        .services
+        .keys()
+        .chain(project.volumes.keys())
+        .chain(project.networks.keys())
+        .map(String::as_str);
     if let Some(bad) = names.chain(own_names).chain([name]).find(|name| !is_name(name)) {
         return refuse(format!(
             "{bad:?} is no valid name; use up to {NAME_BYTES_MAX} letters, digits and _.-"

@@ -70,11 +70,12 @@ impl Docker {
         Self { options, cache: Mutex::new(Cache::new()), wake, connecting, refreshing, disk }
     }
 
-    /// The name counts too, because `docker commit` passes the labels on to other containers.
+    /// `docker commit` passes the labels on to other containers, which have another name and image.
     pub(super) fn is_own(&self, found: &ContainerInspectResponse) -> bool {
+        let has_name = |name: &str| observe::name(found).ends_with(name);
         label(found, labels::NODE) == Some(&self.options.node_id)
-            && label(found, labels::INSTANCE)
-                .is_some_and(|name| observe::name(found).ends_with(name))
+            && (label(found, labels::INSTANCE).is_some_and(has_name)
+                || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref())
     }
 
     /// Inspects a container that the scheduler may touch. Returns `None` if it is gone.
@@ -240,7 +241,9 @@ impl Runtime for Docker {
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));
         started.map_err(failure)?;
-        hooks::run(&engine, id, "post_start", &template.post_start, POST_START_MAX).await?;
+        let hooks =
+            hooks::run(&engine, id, "post_start", &template.post_start, POST_START_MAX).await;
+        hooks.map_err(|error| RuntimeError::Hook(error.to_string()))?;
         self.wait_for_names(&engine, id).await
     }
 
@@ -275,7 +278,10 @@ impl Runtime for Docker {
         for name in names {
             let removed = engine.client.remove_volume(name, None::<RemoveVolumeOptions>).await;
             self.touch(None);
-            found(removed).map_err(failure)?;
+            match found(removed) {
+                Err(error) if !is_conflict(&error) => return Err(failure(error)),
+                _ => {} // one that another container uses stays
+            }
         }
         Ok(())
     }

@@ -98,6 +98,7 @@ impl<R: Runtime> Reconciler<R> {
         self.fence(orders.singletons_until, &containers);
         let assignments: &Assignments = orders.assignments.as_ref()?;
         containers.extend(self.work.foreign(assignments));
+        follow_new_names(assignments, &mut containers);
         let mut found = Found::new();
         for container in &containers {
             let of_project = found.entry(&container.project).or_default();
@@ -215,8 +216,8 @@ impl<R: Runtime> Reconciler<R> {
         }
         let Some(step) = step else {
             if !self.work.is_busy(&key) {
-                report.order = instance.order;
-                self.work.succeed(&key);
+                report.error = self.work.finish(&key);
+                report.order = if report.error.is_none() { instance.order } else { 0 };
             }
             return report;
         };
@@ -250,5 +251,22 @@ impl<R: Runtime> Reconciler<R> {
             self.work.start(key, step, Means { with: template, timeout: instance.timeout });
         }
         report
+    }
+}
+
+/// Counts a container whose instance has another name now as an outdated one of that instance.
+fn follow_new_names(assignments: &Assignments, containers: &mut [Container]) {
+    for (project, assignment) in assignments {
+        let Some(Assignment { instances, .. }) = assignment else { continue };
+        for (name, instance) in instances {
+            let Some(former) =
+                instance.former_name.as_ref().filter(|it| !instances.contains_key(*it))
+            else {
+                continue;
+            };
+            let old =
+                containers.iter_mut().filter(|it| it.project == *project && it.instance == *former);
+            old.for_each(|container| container.instance.clone_from(name));
+        }
     }
 }

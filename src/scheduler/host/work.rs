@@ -130,11 +130,12 @@ impl<R: Runtime> Work<R> {
         error.and_then(|it| it.take_if(|it| matches!(it, RuntimeError::NoImage(_)))).is_some()
     }
 
-    /// Notes that an order is carried out.
-    pub(super) fn succeed(&mut self, key: &Key) {
-        if let Some(memory) = self.memory.get_mut(key) {
-            (memory.failures, memory.error) = (0, None);
-        }
+    /// Notes that an order has no step left. Returns why it has failed nevertheless.
+    pub(super) fn finish(&mut self, key: &Key) -> Option<String> {
+        let memory = self.memory.get_mut(key)?;
+        memory.failures = 0;
+        memory.error.take_if(|error| !matches!(error, RuntimeError::Hook(_)));
+        memory.error.as_ref().map(text)
     }
 
     pub(super) fn has_taken_over(&self, project: &str) -> bool {

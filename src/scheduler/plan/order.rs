@@ -18,7 +18,8 @@ pub(super) enum Gate {
 
 pub(super) fn gate(survey: &Survey<'_>, service: &Service) -> Gate {
     let gates = service.depends_on.iter().filter_map(|(name, dependency)| {
-        let other = survey.project.services.get(name)?;
+        let is_awaited = dependency.is_attached || !service.skipped.contains(name);
+        let other = survey.project.services.get(name).filter(|_| is_awaited)?;
         match of_dependency(survey, name, other, dependency.condition) {
             Gate::Blocked(_) if dependency.is_optional => None,
             gate => Some(gate),

@@ -92,15 +92,15 @@ fn claim_volumes<'a>(
         let is_there = survey.copies(name).iter().any(|placed| placed.host == host)
             || planned.is_some_and(|it| it.instances.values().any(|it| it.service == *name));
         for volume in volumes(survey, service).filter(|_| is_there) {
-            if survey
-                .state
-                .volumes
-                .get(volume)
-                .is_none_or(|it| it.host != host || it.id != record.id)
-            {
-                let is_own = survey.project.volumes.get(volume).is_some_and(|it| !it.is_external);
-                let project = if is_own { survey.name } else { "" }.to_owned();
-                let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
+            let is_own = survey.project.volumes.get(volume).is_some_and(|it| !it.is_external);
+            let stored = survey.state.volumes.get(volume);
+            // A project gives a volume up by declaring it external. Of two others, the first one owns it.
+            let other = stored
+                .map(|it| it.project.as_str())
+                .filter(|it| !it.is_empty() && *it != survey.name);
+            let project = other.unwrap_or(if is_own { survey.name } else { "" }).to_owned();
+            let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
+            if stored != Some(&claim) {
                 claims.insert(volume, host);
                 draft.plan.volumes.insert(volume.to_owned(), Some(claim));
             }

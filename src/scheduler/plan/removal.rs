@@ -48,7 +48,7 @@ pub(super) fn remove_unwanted(survey: &Survey<'_>, draft: &mut Draft<'_>) {
         let why = match survey.project.services.get(*name) {
             _ if survey.project.is_ending => "the project is removed".to_owned(),
             Some(service) => {
-                format!("{name} has {} containers now, or other names", service.replicas)
+                format!("{name} has {} containers now", service.replicas)
             }
             None => format!("the project no longer has {name}"),
         };

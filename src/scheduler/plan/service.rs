@@ -77,17 +77,17 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             if service.is_global {
                 self.review_global(placed);
             } else if self.review(placed) {
-                let (name, number) = (placed.name.to_owned(), placed.instance.number);
+                let number = placed.instance.number;
+                let name = service.container(survey.name, name, number);
                 missing.push(Missing { name, number, instead_of: Some(*placed) });
             }
         }
         // A name is free when its last container is gone.
-        let unwanted = survey.staying.values().flatten().filter(|it| !survey.is_wanted(it));
-        let leaving = survey.leaving.iter().filter(|it| !gone.contains_key(it.name));
         let mut taken = None;
         let mut is_taken = |name: &str| {
-            let all = || unwanted.clone().chain(leaving.clone()).map(|it| it.name).collect();
-            taken.get_or_insert_with(|| -> BTreeSet<_> { all() }).contains(name)
+            let all =
+                || survey.names().filter(|it| !gone.contains_key(it)).collect::<BTreeSet<_>>();
+            taken.get_or_insert_with(all).contains(name)
         };
         let last = if service.is_global { u32::MAX } else { service.replicas };
         let free = (1..=last).filter(|number| !numbers.contains(number)).filter_map(|number| {

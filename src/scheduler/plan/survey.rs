@@ -101,11 +101,13 @@ impl<'a> Survey<'a> {
 
     /// Whether the project has a service with such a container.
     pub(super) fn is_wanted(&self, placed: &Placed<'_>) -> bool {
-        let Instance { service: name, number, .. } = placed.instance;
-        self.project.services.get(name).is_some_and(|service| {
-            (service.is_global || *number <= service.replicas)
-                && service.container(self.name, name, *number) == placed.name
-        })
+        let Instance { service, number, .. } = placed.instance;
+        self.project.services.get(service).is_some_and(|it| it.is_global || *number <= it.replicas)
+    }
+
+    /// The names of all containers.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
+        self.staying.values().flatten().chain(&self.leaving).map(|placed| placed.name)
     }
 
     /// Whether a container has to be replaced.
@@ -158,6 +160,7 @@ fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'
     // Two files can give a cycle together. It ends at this entry.
     targets.insert(name, Target::default());
     let own = service.recreated << 1 | u64::from(service.is_singleton);
+    let own = mix(own, service.container_name.as_deref().unwrap_or_default());
     let (mut version, mut follows) = (mix(own, &service.template), 0);
     for (other, dependency) in &service.depends_on {
         add_target(project, other, targets);

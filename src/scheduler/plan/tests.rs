@@ -9,7 +9,7 @@ use super::rehearse::carry_out;
 use super::{judge_hosts, plan, rehearse, vanished_together};
 use crate::admin::apply;
 use crate::api::{Action, Change, Definition, Deployment};
-use crate::records::{Health, Host, Progress, Project, Report, Resources, Service, Wanted};
+use crate::records::{Health, Host, Phase, Progress, Project, Report, Resources, Service, Wanted};
 use crate::{State, Template, check};
 
 /// The project `p` on the hosts h1 to hN. h1 is its home.
@@ -186,10 +186,10 @@ fn services_start_after_their_dependencies_and_stop_before_them() {
     assert_eq!(fleet.ordered(Wanted::Stop), ["web-1 web-2 web-3", "db-1"]);
     fleet.change(&Change::Start(["web".to_owned()].into()));
     assert_eq!(fleet.ordered(Wanted::Run), ["db-1", "migrate-1", "web-1 web-2 web-3"]);
-    fleet.change(&Change::Down { volumes: false });
+    fleet.change(&Change::Down { volumes: false, only: None });
     assert_eq!(fleet.ordered(Wanted::Remove), ["web-1 web-2 web-3", "db-1 migrate-1"]);
     assert!(fleet.state.projects.is_empty() && fleet.state.volumes.contains_key("data"));
-    fleet.change(&Change::Down { volumes: true });
+    fleet.change(&Change::Down { volumes: true, only: None });
     assert!(fleet.state.projects.is_empty() && fleet.state.volumes.is_empty());
 }
 
@@ -292,7 +292,7 @@ fn a_volume_keeps_its_host_through_down_and_is_never_created_anew_by_mistake() {
         &json!({"db": {"version": 2, "placement": {"volumes": ["data"], "home": "it mounts ./a"}}}),
     );
     assert!(fleet.steps.is_empty() && fleet.progress().held_back.contains("p-db-1"));
-    fleet.change(&Change::Down { volumes: false });
+    fleet.change(&Change::Down { volumes: false, only: None });
     fleet.cut(&["h3"], 5);
     fleet.up(&db);
     assert_eq!(fleet.progress().unplaced["p-db-1"], "volume data is on h3, but h3 is down");
@@ -322,6 +322,65 @@ fn a_renamed_service_gets_its_volume_when_the_old_container_is_gone() {
             vec![format!("Run p-new-1@{host}")]
         ]
     );
+}
+
+#[test]
+fn down_deletes_only_the_volumes_that_the_files_own() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"db": {"placement": {"volumes": ["given-up", "old"]}}}));
+    let Change::Up(mut deployment) =
+        Fleet::deployment(&json!({"db": {"placement": {"volumes": ["given-up", "new"]}}}))
+    else {
+        unreachable!()
+    };
+    deployment.volumes.get_mut("given-up").unwrap().is_external = true;
+    fleet.change(&Change::Up(deployment));
+    fleet.change(&Change::Down { volumes: false, only: None });
+    fleet.change(&Change::Down { volumes: true, only: Some(["new".to_owned()].into()) });
+    assert_eq!(Vec::from_iter(fleet.state.volumes.keys()), ["given-up", "old"]);
+    fleet.change(&Change::Down { volumes: true, only: None });
+    assert_eq!(Vec::from_iter(fleet.state.volumes.keys()), ["given-up"]);
+}
+
+#[test]
+fn a_container_with_a_new_name_is_replaced_where_its_data_is() {
+    let mut fleet = Fleet::new(3);
+    fleet.up(&json!({"db": {"placement": {"stays": "it has an anonymous volume"}}}));
+    let host = fleet.hosts("db");
+    fleet.up(&json!({"db": {"container_name": "mine", "placement": {"stays": "it has an anonymous volume"}}}));
+    assert_eq!(fleet.steps, [[format!("Run mine@{host}")]]);
+    assert_eq!(
+        fleet.state.assignments["p"][&host].instances["mine"].former_name.as_deref(),
+        Some("p-db-1")
+    );
+}
+
+#[test]
+fn a_command_waits_only_for_the_dependencies_that_it_starts() {
+    let mut fleet = Fleet::new(1);
+    let web = json!({"depends_on": {"db": {"condition": "healthy"}}});
+    fleet.up(&json!({"db": {}, "web": web}));
+    fleet.report("p-db-1").health = Some(Health::Starting);
+    fleet.change(&Change::Restart(["web".to_owned()].into()));
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
+    fleet.change(&Change::Scale([("web".to_owned(), 2)].into()));
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-2"]);
+    fleet.up(&json!({"db": {}, "web": web, "late": web}));
+    assert_eq!(fleet.steps.concat(), ["Prepare p-late-1@h1"]);
+    fleet.up(&json!({"late": web}));
+    assert_eq!(fleet.ordered(Wanted::Run), ["late-1"]);
+}
+
+#[test]
+fn a_container_that_somebody_has_started_again_can_be_stopped() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"web": {}}));
+    for phase in [Phase::Exited, Phase::Running] {
+        fleet.report("p-web-1").phase = phase;
+        fleet.settle();
+    }
+    fleet.change(&Change::Stop([].into()));
+    assert_eq!(fleet.ordered(Wanted::Stop), ["web-1"]);
 }
 
 #[test]

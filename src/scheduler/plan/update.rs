@@ -98,13 +98,21 @@ impl Rollout<'_, '_> {
         if placed.standing != Standing::Up {
             return;
         }
-        if self.survey.is_outdated(instance) {
+        if self.service.one_off_of.is_some() && instance.wanted != Wanted::Pull {
+            // The command line has started it, and nothing replaces it. At its end, it frees its ports.
+            if instance.wanted == Wanted::Prepare && placed.report.phase == Phase::Exited {
+                draft.note(placed.host, placed.name, kept(instance, placed.report.exit_code));
+            }
+        } else if self.survey.is_outdated(instance) {
             self.replace(placed, draft);
         } else if self.service.goal == Goal::Created {
             if instance.wanted == Wanted::Pull && self.may_start(placed.host) {
                 let prepared = Instance { wanted: Wanted::Prepare, ..self.current(instance) };
                 draft.order(placed.host, placed.name, prepared);
             }
+        } else if instance.wanted == Wanted::Keep && placed.report.phase.is_alive() {
+            // Somebody has run `docker start`.
+            self.start(placed, draft);
         } else if matches!(instance.wanted, Wanted::Run | Wanted::Keep)
             && self.survey.is_current(self.service, instance)
         {
@@ -116,7 +124,8 @@ impl Rollout<'_, '_> {
 
     fn stop(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
         let instance = placed.instance;
-        if !instance.wanted.is_active() {
+        let is_back = instance.wanted != Wanted::Stop && placed.report.phase.is_alive();
+        if !instance.wanted.is_active() && !is_back {
             return;
         }
         draft.plan.progress.is_busy = true;
@@ -125,7 +134,7 @@ impl Rollout<'_, '_> {
             draft.order(
                 placed.host,
                 placed.name,
-                Instance { wanted: Wanted::Stop, ..instance.clone() },
+                Instance { wanted: Wanted::Stop, ended: None, ..instance.clone() },
             );
         }
     }
@@ -139,19 +148,31 @@ impl Rollout<'_, '_> {
             draft.plan.progress.is_busy |= self.gate == Gate::Open;
             return;
         }
+        let name = self.service.container(self.survey.name, self.name, instance.number);
+        if name != placed.name && self.survey.names().any(|other| other == name) {
+            let why = format!("another container still has the name {name}");
+            draft.plan.progress.blocked.insert(self.name.to_owned(), why);
+            return;
+        }
         if !self.disturb(placed, draft) {
             return;
         }
         let why = if self.service.recreated > instance.revision {
             "a command replaces it"
-        } else if instance.template == self.service.template {
+        } else if instance.template == self.service.template && name == placed.name {
             "it shares a namespace or mounts with a container that is replaced"
         } else {
             "its image, its settings or its files have changed"
         };
-        draft.decide(Action::Replace, placed.name, placed.host, why);
+        draft.decide(Action::Replace, &name, placed.host, why);
+        let is_renamed = name != placed.name;
+        let former_name =
+            is_renamed.then(|| placed.name.to_owned()).or_else(|| instance.former_name.clone());
+        if is_renamed {
+            draft.forget(placed);
+        }
         let fresh = self.fresh(instance.number, instance.reason.clone(), draft);
-        draft.order(placed.host, placed.name, Instance { wanted, ..fresh });
+        draft.order(placed.host, &name, Instance { wanted, former_name, ..fresh });
     }
 
     /// Starts or restarts a container, as far as the commands ask for that.
@@ -214,4 +235,16 @@ pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool 
         draft.note(placed.host, placed.name, kept);
     }
     is_final
+}
+
+fn kept(instance: &Instance, code: i64) -> Instance {
+    Instance {
+        wanted: Wanted::Keep,
+        ended: Some(code),
+        is_singleton: false,
+        // The record outlives the host, and a later host with its name must not get the secrets.
+        template: String::new(),
+        credentials: None,
+        ..instance.clone()
+    }
 }

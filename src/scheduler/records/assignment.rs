@@ -38,6 +38,8 @@ pub struct Instance {
     /// The version of the service, a dot and a random part. The container has it as a label, and one with
     /// another text is replaced.
     pub incarnation: String,
+    /// The name that the container had before its `container_name` changed. That one is replaced.
+    pub former_name: Option<String>,
     /// A container whose last start was at this time is started again. So a host that repeats an order
     /// doesn't repeat the start.
     pub stale_start: Option<String>,

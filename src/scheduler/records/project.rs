@@ -72,6 +72,8 @@ pub struct Service {
     pub credentials: Option<String>,
     /// What the last command has asked for.
     pub goal: Goal,
+    /// The dependencies that the last command doesn't wait for, as with `--no-deps`.
+    pub skipped: BTreeSet<String>,
     /// The revision of the last command that starts stopped containers.
     pub started: u64,
     /// The revision of the last command that restarts all containers.

@@ -27,6 +27,8 @@ services:
   dependent: {image: 'box:1', command: 'true', depends_on: {sick: {condition: service_healthy}}}
   job: {image: 'box:1', command: sh -c 'sleep 1; echo the result; exit 3'}
   missing: {image: 'box:1', command: no-such-program}
+  hooked: {image: 'box:1', command: sleep 1000, init: true, post_start: [{command: 'false'}]}
+  reset: {image: 'box:1', command: echo wiped, profiles: [tools]}
 ";
 
 /// What real projects need besides their files.
@@ -54,6 +56,10 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     broken.fails("compose up -d dependent", &["dependent can't go on: broken-sick-1 is unhealthy"]);
     broken
         .fails("compose up -d missing", &["broken-missing-1 on h1 can't start", "no-such-program"]);
+    broken
+        .fails("compose up -d --wait hooked", &["broken-hooked-1 on h1 can't start", "post_start"]);
+    let resets = broken.shell("compose down missing hooked dependent; compose up -d --wait reset; compose restart -t 0; compose logs reset");
+    assert_eq!(resets.stdout.matches("wiped").count(), 1, "{resets:?}");
     let job = broken.try_shell("compose up --exit-code-from job job");
     assert!(job.status.code() == Some(3) && job.contains("the result"), "{job:?}");
     broken.fails("portolan status", &["broken-job-1 on h1 has exited with code 3"]);
@@ -84,6 +90,13 @@ fn take_over(notes: &Project<'_>) {
          {DOCKER_COMPOSE} exec -T store sh -c 'for in in named anonymous bound; do echo $in >/$in/file; done'"
     ));
     notes.wait_for("compose up --dry-run 2>&1 | grep 'notes-client-1 restarts'", seconds(10));
+    notes.shell("docker rename notes-store-1 notes_store_1");
+    notes.wait_for(
+        "{ compose up --dry-run 2>&1 || true; } | grep 'docker rename notes_store_1 notes-store-1'",
+        seconds(10),
+    );
+    notes.shell("docker rename notes_store_1 notes-store-1");
+    notes.wait_for("compose up --dry-run", seconds(10));
     let ids = || notes.shell("docker ps -q").stdout;
     let before = ids();
     notes.fails(
@@ -95,6 +108,15 @@ fn take_over(notes: &Project<'_>) {
     assert_eq!(files.stdout, "named\nanonymous\nbound");
     notes.shell(
         "compose exec -T client ping -c1 -W2 store; portolan network ls | grep notes_default",
+    );
+    notes.write(
+        "compose.yaml",
+        &NOTES.replace("  store:\n", "  store:\n    container_name: kept\n"),
+    );
+    notes.shell("compose up -d --wait; docker rename kept other");
+    assert_eq!(
+        notes.wait_for("docker exec kept cat /anonymous/file", seconds(10)).stdout,
+        "anonymous"
     );
     assert_eq!(notes.shell("docker ps -aq | wc -l").stdout, "2");
 }
