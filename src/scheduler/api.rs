@@ -106,8 +106,8 @@ pub struct Accepted {
     pub revision: u64,
     /// For a dry run: all that would happen, in its order.
     pub decisions: Vec<Decision>,
-    /// What the user should know.
-    pub warnings: Vec<String>,
+    /// The id of each service's template. Another id later means that another `up` has replaced it.
+    pub templates: BTreeMap<String, String>,
 }
 
 /// One thing that the planner has decided.

@@ -86,6 +86,9 @@ impl Summary {
             ));
         }
         for (project, progress) in &state.progress {
+            let misplaced =
+                progress.stuck.iter().filter(|(name, _)| progress.held_back.contains(*name));
+            let misplaced = misplaced.map(|(name, why)| format!("{name} is misplaced: {why}"));
             summary.unplaced += progress.unplaced_count;
             let unplaced =
                 progress.unplaced.iter().map(|(name, why)| format!("{name} has no place: {why}"));
@@ -94,7 +97,14 @@ impl Summary {
                 .iter()
                 .map(|(name, why)| format!("{name} of {project} can't go on: {why}"));
             summary.problems.extend(
-                progress.errors.iter().cloned().chain(unplaced).chain(blocked).take(PROBLEMS_MAX),
+                progress
+                    .errors
+                    .iter()
+                    .cloned()
+                    .chain(unplaced)
+                    .chain(misplaced)
+                    .chain(blocked)
+                    .take(PROBLEMS_MAX),
             );
         }
         for project in state.assignments.keys() {

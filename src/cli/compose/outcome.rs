@@ -1,6 +1,6 @@
 //! Decides from a project's view whether a command is done or has failed (pure).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use scheduler::api::{ContainerView, ProjectView};
@@ -20,6 +20,8 @@ pub(super) struct Expectation {
     pub(super) revision: u64,
     /// The services that it concerns; empty for all.
     pub(super) services: BTreeSet<String>,
+    /// The templates that it has sent, by service.
+    pub(super) templates: BTreeMap<String, String>,
     /// Whether it removes the project.
     pub(super) ends_project: bool,
     /// Whether the containers must also be healthy.
@@ -81,6 +83,11 @@ impl Expectation {
             return all;
         }
         let mut add = |text, patience| all.insert(Obstacle { text, patience });
+        for (name, sent) in &self.templates {
+            if view.project.services.get(name).is_none_or(|service| service.template != *sent) {
+                add(format!("another command has changed the service {name}"), Duration::ZERO);
+            }
+        }
         let of_hosts = view.errors.iter().map(|(host, error)| format!("{host}: {error}"));
         for text in progress.errors.iter().cloned().chain(of_hosts) {
             add(text, ERROR_PATIENCE);

@@ -74,14 +74,12 @@ impl<'a> Errand<'a> {
         let Some(accepted) = self.fleet.change(self.project, change, manner).await? else {
             return Ok(None);
         };
-        for warning in &accepted.warnings {
-            console.print_error(format_args!("Warning: {}", shown(warning)))?;
-        }
         if manner.is_dry_run {
             return print_plan(&accepted.decisions, console)
                 .map(|code| Some(Ending { code, view: None }));
         }
-        self.expectation.revision = accepted.revision;
+        (self.expectation.revision, self.expectation.templates) =
+            (accepted.revision, accepted.templates);
         self.expectation.ends_project = matches!(change, Change::Down { .. });
         tokio::select! {
             ending = Box::pin(self.follow(console)) => return ending.map(Some),

@@ -187,12 +187,21 @@ async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> 
         host.shown()
     ))?;
     for view in projects {
-        let there = view.containers.iter().filter(|container| container.host == host.name);
-        let services: BTreeSet<_> = there.map(|it| it.instance.service.as_str()).collect();
+        let mut services = BTreeSet::new();
+        for container in view.containers.iter().filter(|container| container.host == host.name) {
+            services.insert(container.instance.service.as_str());
+            if let Some(why) = &container.report.keeps_data {
+                let text = format!(
+                    "{} starts elsewhere without its data on that host: it {why}.",
+                    container.name
+                );
+                console.print(printable(&text).collect::<String>())?;
+            }
+        }
         if !services.is_empty() {
             let (services, project) = (Vec::from_iter(services).join(", "), &view.name);
             console.print(format_args!(
-                "It has the secrets and the data of {services} in {project}."
+                "It may still run {services} of {project}, and knows their secrets."
             ))?;
         }
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use scheduler::Wanted;
 use scheduler::api::{ContainerView, HostChange, HostView};
+use scheduler::{Health, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::columns::printable;
@@ -136,6 +136,8 @@ pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) 
         for (view, ContainerView { name: container, host, instance, report, .. }) in containers {
             let is_here = host.eq_ignore_ascii_case(name);
             let has_failed = report.error.is_some() && !report.lacks_image;
+            let has_arrived =
+                report.order == instance.order && report.health != Some(Health::Starting);
             // A container of "run" ends by itself, and is not ordered to run.
             let runs = instance.wanted == Wanted::Run || instance.wanted.is_leaving();
             if is_here && runs {
@@ -147,14 +149,10 @@ pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) 
                 is_moving |= why.is_none();
                 stuck.extend(why.map(|why| format!("{container} can't move: {why}")));
                 here.insert(container.clone());
-            } else if !is_here
-                && (report.order == instance.order || has_failed)
-                && here.remove(container)
-            {
+            } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
                 say(&format!("{container} has moved to {host}."))?;
-                failures.extend(
-                    report.error.iter().map(|why| format!("{container} can't start: {why}")),
-                );
+                failures
+                    .extend(Trouble::of(instance, report).map(|it| format!("{container} {it}")));
                 changed_at = Instant::now();
             } else {
                 is_moving |= !is_here && here.contains(container);

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::api::{Change, Definition, Deployment};
 use crate::limits::{BLOB_BYTES_MAX, CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX};
-use crate::records::{Goal, Project, Service, Volume};
+use crate::records::{Goal, Project, Service};
 use crate::state::State;
 
 /// Why a command was not carried out.

@@ -83,7 +83,14 @@ impl Admin {
     ///
     /// See [`Self::state`].
     pub async fn summary(&self) -> Result<Summary> {
-        Ok(Summary::of(&self.state().await?))
+        let Snapshot { records, state } = self.read(|_| true).await?;
+        let mut summary = Summary::of(&state);
+        if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
+            summary
+                .problems
+                .insert(0, "no server leads the scheduler; the servers' logs say why".to_owned());
+        }
+        Ok(summary)
     }
 
     /// All projects.
@@ -140,6 +147,13 @@ impl Admin {
             let mut accepted =
                 Accepted { revision: changed.project.revision, ..Accepted::default() };
             if let Change::Up(deployment) = change {
+                let sent = changed
+                    .project
+                    .services
+                    .iter()
+                    .filter(|(it, _)| deployment.services.contains_key(*it));
+                accepted.templates =
+                    sent.map(|(it, service)| (it.clone(), service.template.clone())).collect();
                 accepted.decisions =
                     self.review_networks(&state, name, &mut changed.project).await?;
                 // The networks of Docker Compose have the same names, so the leader creates ours later.

@@ -211,6 +211,11 @@ impl<R: Runtime> Reconciler<R> {
         let mut report = shown.map(|container| container.report.clone()).unwrap_or_default();
         let is_free = self.work.is_free(&key, instance.order);
         report.is_crashing |= self.work.is_crashing(&key);
+        let is_unchecked = instance.is_watched && report.health.is_none();
+        if let Some(end) = self.work.end_of_probation(&key).filter(|_| is_unchecked) {
+            report.is_on_probation = true;
+            self.wake_by(end);
+        }
         if instance.wanted == Wanted::Prepare || self.work.is_busy(&key) || step.is_some() {
             self.templates.keep(&key.project, instance);
         }

@@ -24,6 +24,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A first failure is often a race with the start of a network or of another container, so a report has
 /// the error only after so many.
 const FAILURES_TO_REPORT: u32 = 3;
+/// How long a watched container without a health check has to run. Source: Swarm's `monitor`.
+const PROBATION: Duration = Duration::from_secs(5);
 /// A singleton that has run for this long counts as recovered. Source: Docker's restart policies.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
@@ -51,6 +53,8 @@ struct Memory {
     error: Option<RuntimeError>,
     retry_at: Option<Instant>,
     was_fenced: bool,
+    /// When this agent has last started the container.
+    started: Option<Instant>,
     /// How often a singleton was revived in a row, and when last.
     revived: Option<(u32, Instant)>,
     deleted_volumes: BTreeSet<String>,
@@ -112,6 +116,11 @@ impl<R: Runtime> Work<R> {
 
     pub(super) fn was_fenced(&self, key: &Key) -> bool {
         self.memory.get(key).is_some_and(|memory| memory.was_fenced)
+    }
+
+    /// When a container that has only just started counts as working.
+    pub(super) fn end_of_probation(&self, key: &Key) -> Option<Instant> {
+        Some(self.memory.get(key)?.started? + PROBATION).filter(|end| *end > time::now())
     }
 
     pub(super) fn is_crashing(&self, key: &Key) -> bool {
@@ -297,7 +306,9 @@ impl Memory {
                     (Some(error), Some(time::now() + pause(self.failures)));
                 return;
             }
-            Ok(Done::Step(Step::Start(_))) => self.was_fenced = false,
+            Ok(Done::Step(Step::Start(_))) => {
+                (self.was_fenced, self.started) = (false, Some(time::now()))
+            }
             Ok(Done::Step(Step::Revive(_))) => {
                 let recent =
                     self.revived.filter(|(count, at)| at.elapsed() < STABLE_AFTER + pause(*count));

@@ -11,7 +11,7 @@ use super::removal::remove;
 use super::survey::{Placed, Survey};
 use super::update::{Rollout, keep_if_ended};
 use crate::api::Action;
-use crate::records::{Goal, Instance, Service, Wanted};
+use crate::records::{Condition, Goal, Instance, Phase, Service, Wanted};
 use crate::state::Standing;
 use crate::summary::Trouble;
 
@@ -145,10 +145,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.draft.stuck(placed, &format!("{why}, but {obstacle}"));
             let is_with_its_data =
                 self.anchor.is_none_or(|it| !it.is_fixed || it.host == Some(placed.host));
+            let is_unsuited =
+                placed.standing == Standing::Up && suits(survey, service, placed.host).is_err();
+            if is_unsuited || !is_with_its_data {
+                self.draft.plan.progress.held_back.insert(placed.name.to_owned());
+            }
             if is_with_its_data {
                 self.rollout.update(placed, self.draft);
-            } else {
-                self.draft.plan.progress.held_back.insert(placed.name.to_owned());
             }
         } else if is_abandoned {
             self.draft.decide(Action::Remove, placed.name, placed.host, &why);
@@ -187,7 +190,23 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
         let elsewhere =
             self.anchor.filter(|it| it.host != Some(host) && (it.is_fixed || it.host.is_some()));
-        elsewhere.map(|anchor| anchor.reason.clone())
+        elsewhere.map(|anchor| anchor.reason.clone()).or_else(|| self.why_go_home(placed))
+    }
+
+    /// A command brings one copy with fixed ports back to the home host, where users expect them.
+    fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let (home, copies) = (survey.project.home.as_str(), survey.copies(name));
+        let may_go = !service.placement.ports.is_empty()
+            && self.anchor.is_none()
+            && service.started > placed.instance.revision
+            && copies.first().is_some_and(|first| first.name == placed.name)
+            && copies.iter().all(|copy| copy.host != home)
+            && survey.leaving.iter().all(|copy| copy.instance.service != name)
+            && survey.own_data(service, placed).is_none()
+            && admits(survey, service, home).is_ok()
+            && has_room(survey, service, home, self.loads.of(home)).is_ok();
+        may_go.then(|| format!("its ports are expected at the home host {home}"))
     }
 
     /// Why a container can't go to another host.
@@ -198,6 +217,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
         if let Some(why) = survey.own_data(service, placed) {
             return Some(format!("it has data on {}: {why}", placed.host));
+        }
+        let awaits = |other: &Service| {
+            other.depends_on.get(name).is_some_and(|it| it.condition == Condition::Completed)
+        };
+        let runs = placed.standing == Standing::Up && placed.report.phase == Phase::Running;
+        if runs && survey.project.services.values().any(awaits) {
+            return Some("another service waits for its end, so it may finish".to_owned());
         }
         match self.anchor {
             Some(Anchor { host: Some(host), reason, .. }) if *host != placed.host => {

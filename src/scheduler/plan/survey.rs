@@ -35,9 +35,9 @@ impl Placed<'_> {
 
     /// Whether it does its work, or has done it.
     pub(super) fn is_ready(&self) -> bool {
-        let Report { phase, health, is_crashing, .. } = *self.report;
+        let Report { phase, health, is_crashing, is_on_probation, .. } = *self.report;
         let runs = self.instance.wanted == Wanted::Run && self.is_done() && phase == Phase::Running;
-        runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
+        runs && health.map_or(!is_crashing && !is_on_probation, |health| health == Health::Healthy)
             || self.exit_code() == Some(0)
     }
 }
@@ -49,6 +49,8 @@ pub(super) struct Target {
     pub version: String,
     /// See [`Instance::follows`].
     pub follows: u64,
+    /// See [`Instance::attached_to`]. It is also 0 while one of those containers changes.
+    pub attached_to: u64,
 }
 
 /// One project with its containers.
@@ -86,6 +88,11 @@ impl<'a> Survey<'a> {
         for service in project.services.keys() {
             add_target(project, service, &mut targets);
         }
+        for (name, service) in &project.services {
+            if let Some(target) = targets.get_mut(name.as_str()) {
+                add_attachments(service, &staying, target);
+            }
+        }
         Self { state, name, project, leaving, staying, targets }
     }
 
@@ -113,7 +120,9 @@ impl<'a> Survey<'a> {
     /// Whether a container has to be replaced.
     pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
         let version = instance.incarnation.split('.').next().unwrap_or_default();
-        version != self.target(&instance.service).version
+        let target = self.target(&instance.service);
+        let are_known = instance.attached_to != 0 && target.attached_to != 0;
+        version != target.version || are_known && instance.attached_to != target.attached_to
     }
 
     /// Whether a container has to be restarted.
@@ -174,7 +183,28 @@ fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'
             follows = mix(follows ^ other.restarted, &target.version);
         }
     }
-    targets.insert(name, Target { version: format!("{version:016x}"), follows });
+    targets.insert(name, Target { version: format!("{version:016x}"), follows, attached_to: 0 });
+}
+
+/// A container keeps the namespaces of another one's present run. The Engine may restart that one, and a
+/// user may remove it, without any change of its service.
+fn add_attachments(
+    service: &Service,
+    staying: &BTreeMap<&str, Vec<Placed<'_>>>,
+    target: &mut Target,
+) {
+    let (mut ids, mut are_running) = (0, true);
+    for (name, dependency) in service.depends_on.iter().filter(|(_, it)| it.is_attached) {
+        let Some(other) = staying.get(name.as_str()).and_then(|copies| copies.first()) else {
+            continue;
+        };
+        are_running &= other.is_done() && !other.report.id.is_empty();
+        ids = mix(ids, &other.report.id);
+        if dependency.restarts {
+            target.follows = mix(target.follows, &other.report.started_at);
+        }
+    }
+    target.attached_to = if are_running { ids } else { 0 };
 }
 
 /// A hash that is the same in every release: FNV-1a, and then the last step of SplitMix64.

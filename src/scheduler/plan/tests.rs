@@ -337,9 +337,9 @@ fn down_deletes_only_the_volumes_that_the_files_own() {
     fleet.change(&Change::Up(deployment));
     fleet.change(&Change::Down { volumes: false, only: None });
     fleet.change(&Change::Down { volumes: true, only: Some(["new".to_owned()].into()) });
-    assert_eq!(Vec::from_iter(fleet.state.volumes.keys()), ["given-up", "old"]);
+    assert_eq!(fleet.state.volumes.keys().collect::<Vec<_>>(), ["given-up", "old"]);
     fleet.change(&Change::Down { volumes: true, only: None });
-    assert_eq!(Vec::from_iter(fleet.state.volumes.keys()), ["given-up"]);
+    assert_eq!(fleet.state.volumes.keys().collect::<Vec<_>>(), ["given-up"]);
 }
 
 #[test]
@@ -381,6 +381,66 @@ fn a_container_that_somebody_has_started_again_can_be_stopped() {
     }
     fleet.change(&Change::Stop([].into()));
     assert_eq!(fleet.ordered(Wanted::Stop), ["web-1"]);
+}
+
+#[test]
+fn a_copy_without_a_health_check_has_to_last_before_the_next_is_replaced() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"web": {"replicas": 2}}));
+    fleet.submit(&Fleet::deployment(&json!({"web": {"replicas": 2, "version": 2}})));
+    fleet.step();
+    assert!(fleet.state.assignments["p"]["h1"].instances["p-web-1"].is_watched);
+    let report = fleet.report("p-web-1");
+    (report.health, report.is_on_probation) = (None, true);
+    fleet.settle();
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
+    fleet.report("p-web-1").is_on_probation = false;
+    fleet.settle();
+    assert_eq!(fleet.ordered(Wanted::Run), ["web-1", "web-2"]);
+}
+
+#[test]
+fn a_container_follows_the_one_whose_namespace_it_shares() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"vpn": {}, "app": {"depends_on": {"vpn": {"is_attached": true, "restarts": true}}}}));
+    let id = fleet.report("p-app-1").id.clone();
+    fleet.report("p-vpn-1").started_at = "later".to_owned();
+    fleet.cut(&[], 0);
+    assert_eq!(
+        (fleet.ordered(Wanted::Run), fleet.report("p-app-1").id == id),
+        (vec!["app-1".to_owned()], true)
+    );
+    fleet.report("p-vpn-1").id = "another".to_owned();
+    fleet.cut(&[], 0);
+    assert_ne!(fleet.report("p-app-1").id, id);
+}
+
+#[test]
+fn up_brings_a_fixed_port_home_and_reports_a_constraint_that_it_cannot_meet() {
+    let mut fleet = Fleet::new(2);
+    let web = json!({"web": {"placement": {"ports": [{"address": null, "number": 80, "protocol": "tcp"}]}}});
+    fleet.up(&web);
+    fleet.cut(&["h1"], 5);
+    fleet.state.live.insert("h1".to_owned());
+    fleet.settle();
+    assert_eq!(fleet.hosts("web"), "h2");
+    fleet.up(&web);
+    assert_eq!(fleet.hosts("web"), "h1");
+    fleet.up(&json!({"web": {"placement": {"constraints": on("h9")}}}));
+    assert!(fleet.progress().held_back.contains("p-web-1"));
+}
+
+#[test]
+fn a_drain_lets_a_migration_finish() {
+    let mut fleet = Fleet::new(2);
+    fleet.submit(&Fleet::deployment(
+        &json!({"job": {}, "app": {"depends_on": {"job": {"condition": "completed"}}}}),
+    ));
+    fleet.step();
+    fleet.report("p-job-1").phase = Phase::Running;
+    let host = fleet.hosts("job");
+    fleet.drain(&host);
+    assert_eq!((fleet.hosts("job"), fleet.progress().stuck.len()), (host, 1));
 }
 
 #[test]

@@ -42,6 +42,7 @@ impl Rollout<'_, '_> {
             restart: service.restart,
             stop_seconds: service.stop_seconds,
             ended: None,
+            attached_to: self.survey.target(self.name).attached_to,
             revision: self.survey.project.revision,
             follows: self.survey.target(self.name).follows,
             ..instance.clone()
@@ -165,6 +166,7 @@ impl Rollout<'_, '_> {
             "its image, its settings or its files have changed"
         };
         draft.decide(Action::Replace, &name, placed.host, why);
+        let is_watched = self.service.is_global || self.service.replicas > 1;
         let is_renamed = name != placed.name;
         let former_name =
             is_renamed.then(|| placed.name.to_owned()).or_else(|| instance.former_name.clone());
@@ -172,7 +174,7 @@ impl Rollout<'_, '_> {
             draft.forget(placed);
         }
         let fresh = self.fresh(instance.number, instance.reason.clone(), draft);
-        draft.order(placed.host, &name, Instance { wanted, former_name, ..fresh });
+        draft.order(placed.host, &name, Instance { wanted, former_name, is_watched, ..fresh });
     }
 
     /// Starts or restarts a container, as far as the commands ask for that.
@@ -223,16 +225,7 @@ pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool 
     let is_final =
         instance.restart == Restart::Never || instance.restart == Restart::OnFailure && code == 0;
     if is_final {
-        let kept = Instance {
-            wanted: Wanted::Keep,
-            ended: Some(code),
-            is_singleton: false,
-            // The record outlives the host, and a later host with its name must not get the secrets.
-            template: String::new(),
-            credentials: None,
-            ..instance.clone()
-        };
-        draft.note(placed.host, placed.name, kept);
+        draft.note(placed.host, placed.name, kept(instance, code));
     }
     is_final
 }

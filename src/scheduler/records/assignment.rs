@@ -59,6 +59,10 @@ pub struct Instance {
     pub revision: u64,
     /// A hash of the versions of the services whose replacement or restart restarts this container.
     pub follows: u64,
+    /// A hash of the ids of the containers whose namespaces or mounts it uses; 0 if there are none.
+    pub attached_to: u64,
+    /// Whether other copies wait for it to work before they are replaced.
+    pub is_watched: bool,
     /// Why it is on this host.
     pub reason: String,
 }
@@ -126,6 +130,8 @@ pub struct Report {
     pub started_at: String,
     /// Whether the Engine has restarted it, and it has not run for long since.
     pub is_crashing: bool,
+    /// Whether it is watched, has no health check, and has only just started.
+    pub is_on_probation: bool,
     /// Its published ports, such as `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
     /// Why it has data that only this host has, such as a travelling file that it has changed.
@@ -195,7 +201,7 @@ pub struct Progress {
     pub blocked: BTreeMap<String, String>,
     /// The containers that should leave a drained or lost host and can't, each with the reason.
     pub stuck: BTreeMap<String, String>,
-    /// Those of them that are not updated either, because their service's data is elsewhere.
+    /// Those of them that break a rule of their service, such as a constraint.
     pub held_back: BTreeSet<String>,
     /// The services for which the leader still has something to do.
     pub busy_services: BTreeSet<String>,

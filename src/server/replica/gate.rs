@@ -3,8 +3,9 @@
 //! The servers are those in Raft's membership, also the learners, and those that gossip reports and that
 //! may be added soon. `model::Feature` has the version that each feature needs.
 
+use access::Facts as _;
 use base::codec;
-use base::model::{Command, Feature, Member, Unavailable};
+use base::model::{AUTHORITY_KEY, Command, Feature, Member, Unavailable};
 use raft::NodeId;
 
 use super::handle::Inner;
@@ -15,8 +16,12 @@ impl Inner {
         let members = self.members();
         let members: Vec<&Member> = members.iter().map(|member| &**member).collect();
         let status = self.raft.now();
-        // The cluster got its id when all servers could read that command.
-        let floor = if self.view.cluster().is_some() { Feature::ClusterId.version() } else { 0 };
+        // The cluster got its authority, and its id, when all servers had the version for that.
+        let floor = if self.view.entry(AUTHORITY_KEY).is_some() {
+            Feature::Identities.version()
+        } else {
+            self.view.cluster().map_or(0, |_| Feature::ClusterId.version())
+        };
         let peers = status.peers.keys().copied().filter(|node| *node != self.node);
         is_open(feature, peers, &members, floor)
     }

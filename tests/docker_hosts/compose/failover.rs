@@ -153,4 +153,13 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
     let started: Vec<_> = rest.iter().map(|host| host.run(&events).stdout).collect();
     let started: Vec<_> = started.iter().flat_map(|names| names.lines()).collect();
     assert_eq!((started.len(), BTreeSet::from_iter(&started).len()), (5, 5), "{started:?}");
+
+    // Servers that have never seen the third one in gossip can't ask it for its version.
+    for host in &rest {
+        host.stop_agent();
+    }
+    for host in &rest {
+        host.restart_agent();
+    }
+    chain.wait_for("compose down", seconds(60));
 }

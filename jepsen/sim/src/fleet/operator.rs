@@ -68,7 +68,7 @@ impl Operator {
             8..11 => self.drain_or_activate().await,
             _ => {
                 let volumes = self.rng.random_ratio(1, 3);
-                self.send(Change::Down { volumes }).await;
+                self.send(Change::Down { volumes, only: None }).await;
                 self.wanted.downs += 1;
                 self.wanted.purges += u32::from(volumes);
                 self.up(&SERVICES).await;

@@ -114,7 +114,10 @@ impl Scenario {
             return Err(self.explain("a command is never accepted").await);
         }
         self.converge(Some(&self.operator.wanted)).await?;
-        let down = timeout(CONVERGENCE_MAX, self.operator.send(Change::Down { volumes: true }));
+        let down = timeout(
+            CONVERGENCE_MAX,
+            self.operator.send(Change::Down { volumes: true, only: None }),
+        );
         down.await.map_err(|_elapsed| "down is never accepted")?;
         self.converge(None).await
     }
