@@ -366,7 +366,7 @@ fn a_command_waits_only_for_the_dependencies_that_it_starts() {
     fleet.change(&Change::Scale([("web".to_owned(), 2)].into()));
     assert_eq!(fleet.ordered(Wanted::Run), ["web-2"]);
     fleet.up(&json!({"db": {}, "web": web, "late": web}));
-    assert_eq!(fleet.steps.concat(), ["Prepare p-late-1@h1"]);
+    assert_eq!(fleet.steps.concat(), ["Prepare p-late-1@h1", "Remove p-web-2@h1"]);
     fleet.up(&json!({"late": web}));
     assert_eq!(fleet.ordered(Wanted::Run), ["late-1"]);
 }
@@ -431,6 +431,18 @@ fn up_brings_a_fixed_port_home_and_reports_a_constraint_that_it_cannot_meet() {
 }
 
 #[test]
+fn the_last_report_of_a_lost_host_still_ends_a_migration() {
+    let mut fleet = Fleet::new(2);
+    fleet.submit(&Fleet::deployment(
+        &json!({"job": {}, "app": {"depends_on": {"job": {"condition": "completed"}}}}),
+    ));
+    fleet.step();
+    let host = fleet.hosts("job");
+    fleet.cut(&[&host], 5);
+    assert_eq!(fleet.ordered(Wanted::Run), ["app-1"]);
+}
+
+#[test]
 fn a_drain_lets_a_migration_finish() {
     let mut fleet = Fleet::new(2);
     fleet.submit(&Fleet::deployment(
@@ -448,13 +460,13 @@ fn a_singleton_moves_only_when_its_host_has_surely_stopped_it() {
     let mut fleet = Fleet::new(3);
     fleet.up(&json!({"one": {"is_singleton": true, "stop_seconds": 10}}));
     let host = fleet.hosts("one");
-    fleet.cut(&[&host], 26);
+    fleet.cut(&[&host], 29);
     assert_eq!(fleet.hosts("one"), host);
     fleet.state.hosts.get_mut(&host).unwrap().is_away = true;
     fleet.cut(&[&host], 1000);
     assert!(fleet.progress().stuck["p-one-1"].contains("may still run"));
     fleet.state.hosts.get_mut(&host).unwrap().is_away = false;
-    fleet.cut(&[&host], 27);
+    fleet.cut(&[&host], 30);
     assert_ne!(fleet.hosts("one"), host);
 }
 

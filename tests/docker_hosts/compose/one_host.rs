@@ -69,7 +69,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
         seconds(10),
     );
     let interrupted = broken.try_shell(
-        "set -m; portolan compose up sick >log 2>&1 &
+        "compose stop -t 0 sick; set -m; portolan compose up sick >log 2>&1 &
          until grep -q 'sick-1 .*no database' log; do sleep 0.1; done
          kill -INT $!; wait $! || { cat log; docker ps --format '{{.Names}}'; }",
     );
