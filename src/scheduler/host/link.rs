@@ -22,6 +22,9 @@ use crate::runtime::Runtime;
 
 /// How often a host looks whether the store still has what it has written. A restore takes that back.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(20);
+/// How long a report waits for the containers that are just being created or started. So a host writes
+/// once for all of them, and not for each step.
+const LINGER: Duration = Duration::from_millis(500);
 /// How long the last write at a shutdown may take.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
@@ -44,6 +47,15 @@ pub(super) struct Findings {
     pub host: Option<Host>,
     /// By project; `None` while the assignments or the containers are unknown.
     pub statuses: Option<BTreeMap<String, Status>>,
+}
+
+impl Findings {
+    /// Whether no order is in the middle of its steps.
+    fn is_settled(&self) -> bool {
+        let mut reports =
+            self.statuses.iter().flatten().flat_map(|(_, status)| status.reports.values());
+        reports.all(|report| report.order != 0 || report.error.is_some())
+    }
 }
 
 /// The scheduler's part on a host.
@@ -214,6 +226,7 @@ impl HostAgent {
                 client.transact(part).await?;
             }
             if tokio::time::timeout_at(compare_at, findings.changed()).await.is_ok() {
+                drop(timeout(LINGER, findings.wait_for(Findings::is_settled)).await);
                 continue;
             }
             compare_at = time::now() + COMPARISON_INTERVAL;

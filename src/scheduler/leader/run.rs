@@ -199,9 +199,9 @@ impl<'a> Term<'a> {
             }
         };
         timeout(ECHO_MAX, echo).await.map_err(|_elapsed| End::Replaced)?;
-        // Reports that keep coming must not take more than half of a processor.
+        // Reports that keep coming must not take more than a quarter of a processor.
         if took > Duration::from_millis(2) {
-            tokio::time::sleep_until(began + took * 2).await;
+            tokio::time::sleep_until(began + took * 4).await;
         }
         Ok(has_writes)
     }
