@@ -57,8 +57,7 @@ fn leader(hosts: &[Host], leads_raft: bool) -> &Host {
 }
 
 fn come_back(victim: &Host) {
-    victim.power_on();
-    victim.restart_agent();
+    victim.power_on_with_agent();
     wait_for_cluster(victim, 3, 3);
 }
 

@@ -105,8 +105,7 @@ fn survive_a_drain_and_a_power_cut(shop: &Project<'_>, hosts: &[Host]) {
     );
     shop.fails("portolan status", &["shop-db-1 waits for its host"]);
     assert!(others.iter().all(|host| !host.run("docker volume ls").contains("shop_data")));
-    db.power_on();
-    db.restart_agent();
+    db.power_on_with_agent();
     wait_for_cluster(others[0], 3, 3);
     shop.wait_for(ROWS, seconds(60));
     assert_eq!(shop.field("migrate", "StartedAt"), migrated);

@@ -70,6 +70,16 @@ impl Host {
         self.start_agent(&options);
     }
 
+    /// Boots a host again, and starts its agent beside its Engine, as systemd does. An Engine that starts
+    /// alone waits for the driver of its networks.
+    pub(crate) fn power_on_with_agent(&self) {
+        std::thread::scope(|scope| {
+            scope.spawn(|| self.power_on());
+            self.wait_for_success("test -e /run/docker.pid", seconds(30));
+            self.restart_agent();
+        });
+    }
+
     /// Sends SIGTERM to the agent, and waits until it has ended.
     pub(crate) fn stop_agent(&self) -> ExitStatus {
         self.end_agent("TERM")
