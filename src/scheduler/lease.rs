@@ -5,13 +5,17 @@ use std::time::Duration;
 use base::model::SessionId;
 use base::time;
 use client::{Client, Lease, LeaseError, LeaseOptions};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::LEASE_TTL;
 
-/// How long a renewal may take. A server that has lost its power never answers, and the next try may
-/// reach another one.
-const RENEWAL_MAX: Duration = Duration::from_millis(1500);
+/// After this time without an answer, another renewal is sent. A server that has lost its power never
+/// answers, and the next try may reach another one. The first goes on, because a busy server is only slow.
+const REPEAT_AFTER: Duration = Duration::from_millis(1500);
+/// The pause after a renewal has failed.
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Goes on with the lease `earlier` if it still lasts, and else takes a new one.
 pub(crate) async fn take(
@@ -27,16 +31,23 @@ pub(crate) async fn take(
 /// successful renewal was sent.
 pub(crate) async fn keep(lease: &Lease, mut renewed: impl FnMut(Instant)) {
     let mut next = time::now() + lease.renew_interval();
+    let (mut pending, mut last) = (FuturesUnordered::new(), None);
     while !lease.is_outdated() {
-        sleep_until(next).await;
-        let sent = time::now();
-        match timeout(RENEWAL_MAX, lease.renew()).await {
-            Ok(Ok(())) => {
-                renewed(sent);
-                next = sent + lease.renew_interval();
+        tokio::select! {
+            () = sleep_until(next) => {
+                let sent = time::now();
+                pending.push(timeout(LEASE_TTL * 2, lease.renew()).map(move |answer| (sent, answer)));
+                next = sent + REPEAT_AFTER;
             }
-            Ok(Err(LeaseError::Ended)) => return,
-            Ok(Err(_)) | Err(_) => sleep(Duration::from_millis(100)).await,
+            Some((sent, answer)) = pending.next() => match answer {
+                Ok(Ok(())) if last < Some(sent) => {
+                    renewed(sent);
+                    (last, next) = (Some(sent), next.max(sent + lease.renew_interval()));
+                }
+                Ok(Err(LeaseError::Ended)) => return,
+                Ok(Err(_)) if pending.is_empty() => next = time::now() + PAUSE,
+                _ => {}
+            },
         }
     }
 }

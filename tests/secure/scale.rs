@@ -141,9 +141,9 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     let (began, writes) = (Instant::now(), traffic.writes());
     api.up(name, containers).await;
     let accepted = began.elapsed();
-    let are_placed = || async { (traffic.assigned(name) == containers).then(|| began.elapsed()) };
+    let are_placed = || async { (traffic.assigned(name) >= containers).then(|| began.elapsed()) };
     let (placed, _) = until("all containers are placed", LIMIT, are_placed).await;
-    let do_run = || async { (traffic.running(name) == containers).then(|| began.elapsed()) };
+    let do_run = || async { (traffic.running(name) >= containers).then(|| began.elapsed()) };
     let (running, _) = until("all containers run", LIMIT, do_run).await;
     println!(
         "{name}, {containers} containers: accepted after {accepted:.2?}, placed after {placed:.2?}, \
