@@ -307,7 +307,7 @@ impl Memory {
                 return;
             }
             Ok(Done::Step(Step::Start(_))) => {
-                (self.was_fenced, self.started) = (false, Some(time::now()))
+                (self.was_fenced, self.started) = (false, Some(time::now()));
             }
             Ok(Done::Step(Step::Revive(_))) => {
                 let recent =
