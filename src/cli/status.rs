@@ -252,8 +252,12 @@ impl Report {
         } else {
             super::network::problems(api).await
         };
-        let of_projects =
-            if leader.is_empty() { Vec::new() } else { super::compose::problems(api).await };
+        let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
+        let of_projects = if may_deploy && !leader.is_empty() {
+            super::compose::problems(api).await
+        } else {
+            Vec::new()
+        };
         Ok(Self {
             of_networks,
             of_projects,
