@@ -70,8 +70,9 @@ fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
     tasks: &Tasks,
     work: impl FnOnce(Shutdown) -> F + Send + 'static,
 ) {
-    let (identity, is_dev, mut shutdown) =
-        (local.identity.clone(), local.config.dev, tasks.shutdown());
+    let (identity, mut shutdown) = (local.identity.clone(), tasks.shutdown());
+    // Without Docker, `agent -dev` has no host to plan for.
+    let is_dev = local.config.dev && local.config.docker.register;
     tasks.spawn(async move {
         tokio::select! {
             () = certified(&identity), if !is_dev => {}
