@@ -60,6 +60,7 @@ pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay
         node_id: id.clone(),
         node_name: name.clone(),
         overlay,
+        engine_runs: Some(crate::docker::engine_runs),
     });
     let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };
     spawn_with_identity(local, tasks, |shutdown| host.run(docker, shutdown));

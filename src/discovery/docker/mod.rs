@@ -45,6 +45,7 @@ pub use list::list_services;
 pub use list::{ListError, Listed, list_ports};
 pub use naming::ContainerNaming;
 pub use networks::follow_networks;
+pub use process::engine_runs;
 pub use register::forget_containers;
 pub use remove::{Removal, RemovalError, remove_networks};
 pub use restart::restart_refused;

@@ -16,7 +16,7 @@ const SOCKET: &str = "/run/docker.sock";
 const LISTENS: &str = "00010000";
 
 /// Whether an Engine with default options runs, and has not begun to stop.
-pub(super) fn engine_runs() -> bool {
+pub fn engine_runs() -> bool {
     fs::read_to_string(PID_FILE).is_ok_and(|process| has_socket(process.trim()).unwrap_or(true))
 }
 

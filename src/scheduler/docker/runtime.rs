@@ -49,6 +49,8 @@ pub struct DockerOptions {
     pub node_name: String,
     /// The networks of the cluster, if this host takes part in them.
     pub overlay: Option<Overlay>,
+    /// Says without a request whether the Engine runs. systemd starts a stopped one at any connection.
+    pub engine_runs: Option<fn() -> bool>,
 }
 
 /// The Docker Engine of this host.

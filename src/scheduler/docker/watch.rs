@@ -64,6 +64,8 @@ pub(super) struct Cache {
     files: Changes,
     /// Whether `changed` has something to report.
     has_news: bool,
+    /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
+    has_run: bool,
     ticked: Instant,
 }
 
@@ -80,6 +82,7 @@ impl Cache {
             taken_over: BTreeSet::new(),
             files: Changes::default(),
             has_news: false,
+            has_run: false,
             ticked: time::now(),
         }
     }
@@ -144,6 +147,7 @@ impl Docker {
             cache.connection.as_ref().map(|connection| Arc::clone(&connection.engine))
         };
         let _connecting = self.connecting.lock().await;
+        self.check_that_it_runs()?;
         if let Some(engine) = current() {
             return Ok(engine);
         }
@@ -166,6 +170,18 @@ impl Docker {
         cache.host_changes += 1;
         self.wake.notify_one();
         Ok(engine)
+    }
+
+    /// A request would start an Engine again that an administrator has stopped.
+    fn check_that_it_runs(&self) -> Result {
+        let runs = self.options.engine_runs.is_some_and(|runs| runs());
+        let mut cache = self.cache.lock();
+        cache.has_run |= runs;
+        if cache.has_run && !runs {
+            cache.connection = None;
+            return Err(RuntimeError::Unreachable("it is stopped".to_owned()));
+        }
+        Ok(())
     }
 
     /// Notes that a call may have changed a container, or with `None` the inventory.
