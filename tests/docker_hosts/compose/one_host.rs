@@ -65,7 +65,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     broken.fails("portolan status", &["broken-job-1 on h1 has exited with code 3"]);
     host.wait_for_text(
         "curl -s 127.0.0.1:8500/metrics",
-        "portolan_containers_failing 1",
+        "portolan_containers_failing 2",
         seconds(10),
     );
     let interrupted = broken.try_shell(
