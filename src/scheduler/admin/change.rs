@@ -68,22 +68,20 @@ pub(crate) fn apply(
     }
     project.revision += 1;
     let (revision, mut blobs) = (project.revision, BTreeMap::new());
-    // A command waits only for the dependencies that it starts itself.
-    let start = |service: &mut Service, names: &BTreeSet<String>| {
+    // These commands wait for all conditions, so that none overtakes a migration.
+    let start = |service: &mut Service| {
         (service.goal, service.started) = (Goal::Running, revision);
-        let others =
-            service.depends_on.keys().filter(|it| !names.is_empty() && !names.contains(*it));
-        service.skipped = others.cloned().collect();
+        service.skipped.clear();
     };
     match change {
         Change::Up(deployment) => blobs = up(&mut project, deployment)?,
         Change::Start(names) => {
             let names = with_dependencies(&project, names);
-            for_each(&mut project, &names, |service| start(service, &names))?;
+            for_each(&mut project, &names, start)?;
         }
         Change::Stop(names) => for_each(&mut project, names, |it| it.goal = Goal::Stopped)?,
         Change::Restart(names) => for_each(&mut project, names, |service| {
-            start(service, names);
+            start(service);
             service.restarted = revision;
         })?,
         Change::Scale(counts) => {
@@ -92,7 +90,7 @@ pub(crate) fn apply(
                     return refuse(format!("{name} is global, and has one container on each host"));
                 }
                 for_each(&mut project, &BTreeSet::from([name.clone()]), |service| {
-                    start(service, &counts.keys().cloned().collect());
+                    start(service);
                     service.replicas = *count;
                 })?;
             }

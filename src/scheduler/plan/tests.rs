@@ -356,15 +356,13 @@ fn a_container_with_a_new_name_is_replaced_where_its_data_is() {
 }
 
 #[test]
-fn a_command_waits_only_for_the_dependencies_that_it_starts() {
+fn only_up_without_its_dependencies_skips_their_conditions() {
     let mut fleet = Fleet::new(1);
     let web = json!({"depends_on": {"db": {"condition": "healthy"}}});
     fleet.up(&json!({"db": {}, "web": web}));
     fleet.report("p-db-1").health = Some(Health::Starting);
-    fleet.change(&Change::Restart(["web".to_owned()].into()));
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
     fleet.change(&Change::Scale([("web".to_owned(), 2)].into()));
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-2"]);
+    assert_eq!(fleet.steps.concat(), ["Prepare p-web-2@h1"]);
     fleet.up(&json!({"db": {}, "web": web, "late": web}));
     assert_eq!(fleet.steps.concat(), ["Prepare p-late-1@h1", "Remove p-web-2@h1"]);
     fleet.up(&json!({"late": web}));
