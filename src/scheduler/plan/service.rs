@@ -199,6 +199,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let (home, copies) = (survey.project.home.as_str(), survey.copies(name));
         let may_go = !service.placement.ports.is_empty()
             && self.anchor.is_none()
+            // Its replacement would have to wait, perhaps for a migration that fails.
+            && self.rollout.gate == Gate::Open
             && service.started > placed.instance.revision
             && copies.first().is_some_and(|first| first.name == placed.name)
             && copies.iter().all(|copy| copy.host != home)

@@ -429,6 +429,33 @@ fn up_brings_a_fixed_port_home_and_reports_a_constraint_that_it_cannot_meet() {
 }
 
 #[test]
+fn a_fixed_port_stays_where_it_is_while_its_replacement_could_not_start() {
+    let mut fleet = Fleet::new(2);
+    let ports = json!([{"address": null, "number": 80, "protocol": "tcp"}]);
+    let project = json!({
+        "db": {"placement": {"constraints": on("h2")}},
+        "web": {"placement": {"ports": ports}, "depends_on": {"db": {"condition": "healthy"}}},
+    });
+    fleet.up(&project);
+    fleet.cut(&["h1"], 5);
+    fleet.state.live.insert("h1".to_owned());
+    fleet.report("p-db-1").health = Some(Health::Unhealthy);
+    fleet.up(&project);
+    assert_eq!((fleet.hosts("web"), fleet.steps.len()), ("h2".to_owned(), 0));
+}
+
+#[test]
+fn the_containers_of_a_stopped_agent_wait_for_a_minute() {
+    let mut fleet = Fleet::new(2);
+    fleet.up(&json!({"web": {"replicas": 2}}));
+    fleet.state.hosts.get_mut("h2").unwrap().is_away = true;
+    fleet.cut(&["h2"], 59);
+    assert_eq!(fleet.hosts("web"), "h1 h2");
+    fleet.cut(&["h2"], 60);
+    assert_eq!(fleet.hosts("web"), "h1 h1");
+}
+
+#[test]
 fn the_last_report_of_a_lost_host_still_ends_a_migration() {
     let mut fleet = Fleet::new(2);
     fleet.submit(&Fleet::deployment(
