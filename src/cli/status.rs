@@ -90,8 +90,8 @@ struct Report {
     refused: Vec<String>,
     /// What hosts report to be wrong with the networks, each with its cure.
     of_networks: Vec<String>,
-    /// What is wrong in Compose projects. Only the admin socket of a server says.
-    of_projects: Vec<String>,
+    /// What is wrong in Compose projects. `None` if this caller may not know.
+    of_projects: Option<Vec<String>>,
     /// The agent's identity, in a secure cluster.
     identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -197,6 +197,11 @@ impl Status {
             if !report.leader.is_empty() && super::network::exists_any(&api).await {
                 console.print("Networks are not tested here: run \"portolan network check\".")?;
             }
+            if report.of_projects.is_none() {
+                console.print(
+                    "Compose projects are not tested here: run this command with sudo on a server.",
+                )?;
+            }
         }
         Ok(problems.iter().map(|problem| problem.urgency as u8).max().unwrap_or_default())
     }
@@ -256,7 +261,7 @@ impl Report {
         let of_projects = if may_deploy && !leader.is_empty() {
             super::compose::problems(api).await
         } else {
-            Vec::new()
+            Some(Vec::new())
         };
         Ok(Self {
             of_networks,
@@ -437,7 +442,7 @@ impl Report {
 
     fn problems_of_networks(&self) -> impl Iterator<Item = Problem> {
         let problem = |what: &String| Problem { urgency: Urgency::Critical, what: what.clone() };
-        self.of_networks.iter().chain(&self.of_projects).map(problem)
+        self.of_networks.iter().chain(self.of_projects.iter().flatten()).map(problem)
     }
 
     /// The living members whose name belongs to a node with another id.

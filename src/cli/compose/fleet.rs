@@ -143,16 +143,18 @@ pub(super) fn not_deployed(name: &str) -> anyhow::Error {
     )
 }
 
-/// What is wrong in the projects. Only the admin socket of a server says; others get an empty list.
-pub(in crate::cli) async fn problems(api: &Api) -> Vec<String> {
+/// What is wrong in the projects. `None` for any caller but an administrator on a server.
+pub(in crate::cli) async fn problems(api: &Api) -> Option<Vec<String>> {
     let read = async {
         let answer = api.send(Method::GET, "internal/compose/summary", &[], Vec::new()).await?;
-        if matches!(answer.status, 403 | 404 | 409) {
-            return Ok(Vec::new());
-        }
-        anyhow::Ok(answer.expect_ok()?.json::<scheduler::Summary>()?.problems)
+        Ok::<_, anyhow::Error>(match answer.status {
+            403 => None,
+            // This version or this cluster has no scheduler.
+            404 | 409 => Some(Vec::new()),
+            _ => Some(answer.expect_ok()?.json::<scheduler::Summary>()?.problems),
+        })
     };
-    read.await.unwrap_or_else(|error| vec![format!("the projects can't be read: {error:#}")])
+    read.await.unwrap_or_else(|error| Some(vec![format!("the projects can't be read: {error:#}")]))
 }
 
 impl Engines for Fleet {

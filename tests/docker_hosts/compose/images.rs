@@ -48,6 +48,8 @@ fn images_secrets_and_files_travel() {
         "compose up -d",
         &["app-reader-1 has no place", "doesn't meet node.labels.trusted == yes"],
     );
+    app.fails("portolan status", &["app-reader-1 has no place"]);
+    assert!(h2.try_run("portolan status").contains("Compose projects are not tested here"));
     app.shell("portolan node label h3 trusted=yes; compose up -d --wait");
     for service in ["private", "built"] {
         let line = format!(
