@@ -195,6 +195,7 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
     let take = KvVerb::Cas { value: Bytes::from("a1"), flags: 0, index: Index(0) };
     let take = operation("\0block/1/1", take);
     let planted = Box::new(Backup { kv: vec![entry(AUTHORITY)], ..Backup::default() });
+    let deployment = Backup { kv: vec![entry("\0sched/assign/a1/shop")], ..Backup::default() };
     let ordinary = SessionId(Uuid::new_v4());
     vec![
         (Guest, Command::Kv(set("color"))),
@@ -209,6 +210,12 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
         (Nobody, Command::Kv(operation("\0", KvVerb::DeleteTree))),
         (Nobody, Command::Kv(set("\0access/host/x"))),
         (Nobody, Command::Kv(set("\0of-a-later-version"))),
+        (Owner, Command::Kv(set("\0sched/status/a1/shop"))),
+        (Nobody, Command::Kv(set("\0sched/assign/a1/shop"))),
+        (Nobody, Command::Kv(set("\0sched/settings/a1"))),
+        (Nobody, Command::Kv(set("\0sched/project/shop"))),
+        (Nobody, Command::Kv(operation("\0sched/status/a1/", KvVerb::DeleteTree))),
+        (Nobody, Command::Restore(Box::new(deployment))),
         (Owner, Command::Txn(vec![TxnOp::Kv(set("color")), TxnOp::Kv(set("\0host/a1"))])),
         (Nobody, Command::Txn(vec![TxnOp::Kv(operation(AUTHORITY, KvVerb::Get))])),
         (Guest, Command::SessionCreate(session(ordinary))),
@@ -241,7 +248,11 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
 fn queries() -> Vec<(Rank, Query)> {
     let mut all = Vec::new();
     let keys = [(Guest, "a"), (Host, "\0host/"), (Nobody, "\0"), (Nobody, AUTHORITY)];
-    for (rank, key) in keys.into_iter().chain([(Guest, "")]) {
+    for (rank, key) in keys.into_iter().chain([
+        (Nobody, "\0sched/"),
+        (Nobody, "\0sched/project/shop"),
+        (Guest, ""),
+    ]) {
         let prefix = || key.to_owned();
         all.push((rank, Query::Kv(prefix())));
         all.push((rank, Query::KvTree(prefix())));
@@ -250,6 +261,16 @@ fn queries() -> Vec<(Rank, Query)> {
         let rank = if key.is_empty() { Nobody } else { rank };
         all.push((rank, Query::KvChanges { prefix: prefix(), since: Index(0) }));
     }
+    // A host reads a description with secrets only by its full key.
+    let blobs = || "\0sched/blob/shop/".to_owned();
+    all.extend([
+        (Host, Query::Kv(blobs() + "0123")),
+        (Nobody, Query::KvTree(blobs())),
+        (Nobody, Query::KvKeys { prefix: blobs(), separator: String::new() }),
+        (Nobody, Query::KvChanges { prefix: blobs(), since: Index(0) }),
+        (Nobody, Query::Txn(vec![TxnOp::Kv(operation(&blobs(), KvVerb::GetTree))])),
+        (Owner, Query::KvTree("\0sched/assign/a1/".to_owned())),
+    ]);
     let by_name = [
         Query::NodeSessions,
         Query::CatalogService,

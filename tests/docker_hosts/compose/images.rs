@@ -51,6 +51,10 @@ fn images_secrets_and_files_travel() {
     app.fails("portolan status", &["app-reader-1 has no place"]);
     assert!(h2.try_run("portolan status").contains("Compose projects are not tested here"));
     app.shell("portolan node label h3 trusted=yes; compose up -d --wait");
+    assert!(
+        app.shell("portolan node capacity -cpus 3 -memory 6g h2")
+            .contains("3.00 processors and 6144 MiB")
+    );
     for service in ["private", "built"] {
         let line = format!(
             "docker inspect -f '{{{{.Image}}}}' $(docker ps -q --filter name=app-{service})"
@@ -71,7 +75,13 @@ fn images_secrets_and_files_travel() {
         host.try_run(&format!("{line} -s")).succeeded()
     };
     assert_eq!([h2, h3].map(has_secret), [false, true]);
-    assert!(!h1.run("portolan snapshot save -http-addr=127.0.0.1:8500 /run/open.snap; zcat /run/open.snap | strings").contains("sched/"));
+    let has_projects = |flags: &str| {
+        let line = format!(
+            "portolan snapshot save {flags} /run/a.snap; zcat /run/a.snap | strings; rm /run/a.snap"
+        );
+        h1.run(&line).contains("sched/")
+    };
+    assert_eq!(["", "-http-addr=127.0.0.1:8500"].map(has_projects), [true, false]);
     let read = "compose exec -T reader cat /run/secrets/password /greeting /scratch/kept";
     app.shell("compose exec -T reader sh -c 'echo ! >/scratch/kept'");
     app.write("password", "second-secret,");
