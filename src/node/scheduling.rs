@@ -54,7 +54,6 @@ pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay
     };
     let data_dir = std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
     let docker = Docker::new(DockerOptions {
-        socket: None,
         files: data_dir.join("compose"),
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),

@@ -80,7 +80,7 @@ enum Unreachable {
     Silent(String),
 }
 
-/// The connection to a host, which all wait for who need it.
+/// The connection to a host. All tasks that need it share this future.
 type Calling = Shared<oneshot::Receiver<Result<Link, Unreachable>>>;
 
 /// The ways of this node to the Engines. Only those of a server lead to other hosts. Cheap to clone.

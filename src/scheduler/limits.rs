@@ -20,7 +20,7 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The approximate size of a transaction, in bytes.
 pub(crate) const TRANSACTION_BYTES: usize = 1024 * 1024;
 /// Maximum length of a template, in bytes. One command of the store has to hold it.
-pub(crate) const BLOB_BYTES_MAX: usize = 3 * 1024 * 1024 + 512 * 1024;
+pub(crate) const TEMPLATE_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// Maximum length of a project's record, in bytes.
 pub(crate) const PROJECT_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of containers of a project.

@@ -15,8 +15,6 @@ const PROBLEMS_MAX: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
-    /// The number of projects.
-    pub projects: usize,
     /// The containers that run.
     pub running: usize,
     /// The containers that have no host, or whose host is down.
@@ -75,7 +73,7 @@ impl Trouble {
 impl Summary {
     /// Counts.
     pub fn of(state: &State) -> Self {
-        let mut summary = Self { projects: state.projects.len(), ..Self::default() };
+        let mut summary = Self::default();
         let vanished = vanished_together(state);
         if !vanished.is_empty() && !state.assignments.is_empty() {
             summary.problems.push(format!(

@@ -250,11 +250,6 @@ impl Up {
         let at_any_exit = *abort_on_container_exit || exit_code_from.is_some();
         let mut view = Some(first.clone()).filter(|_| at_any_exit || *abort_on_container_failure);
         while let Some(current) = view {
-            let dependencies = current.project.services.values().flat_map(|it| &it.depends_on);
-            let jobs: BTreeSet<_> = dependencies
-                .filter(|(_, it)| it.condition == scheduler::Condition::Completed)
-                .map(|(name, _)| name)
-                .collect();
             let started = current
                 .containers
                 .iter()
@@ -264,10 +259,11 @@ impl Up {
                 it.report.order == it.instance.order
                     && matches!(it.report.phase, Phase::Exited | Phase::Restarting)
             });
-            let counts = |service, code| {
+            let counts = |service: &String, code| {
                 code != 0
                     || at_any_exit
-                        && (!jobs.contains(service) || exit_code_from.as_ref() == Some(service))
+                        && (!current.project.is_job(service)
+                            || exit_code_from.as_ref() == Some(service))
             };
             if let Some(exited) =
                 ended.clone().find(|it| counts(&it.instance.service, it.report.exit_code))

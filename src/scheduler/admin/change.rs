@@ -8,7 +8,7 @@ use overlay::DirectoryError;
 use sha2::{Digest as _, Sha256};
 
 use crate::api::{Change, Definition, Deployment};
-use crate::limits::{BLOB_BYTES_MAX, CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX};
+use crate::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
 use crate::records::{Goal, Project, Service};
 use crate::state::State;
 
@@ -132,9 +132,9 @@ fn up(project: &mut Project, deployment: &Deployment) -> Result<BTreeMap<String,
                     id
                 };
                 let raw = Raw::of(template);
-                if raw.0.len() > BLOB_BYTES_MAX {
+                if raw.0.len() > TEMPLATE_BYTES_MAX {
                     return refuse(format!(
-                        "{name} may have {BLOB_BYTES_MAX} bytes with its files and secrets"
+                        "{name} may have {TEMPLATE_BYTES_MAX} bytes with its files and secrets"
                     ));
                 }
                 let (template, credentials) =

@@ -1,6 +1,5 @@
 //! A connection to the Engine, and its errors.
 
-use std::path::Path;
 use std::time::Duration;
 
 use bollard::errors::Error;
@@ -28,11 +27,8 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    pub(super) async fn connect(socket: Option<&Path>) -> Result<Self> {
-        let client = match socket {
-            Some(path) => bollard::Docker::connect_with_host(&format!("unix://{}", path.display())),
-            None => bollard::Docker::connect_with_defaults(),
-        };
+    pub(super) async fn connect() -> Result<Self> {
+        let client = bollard::Docker::connect_with_defaults();
         let client = client.map_err(|error| RuntimeError::Unreachable(error.to_string()))?;
         let client = client.with_timeout(Duration::from_secs(CHANGE_SECONDS_MAX));
         let (version, info) = (ask(client.version()).await?, ask(client.info()).await?);

@@ -37,8 +37,6 @@ const KILL_MAX: Duration = Duration::from_mins(1);
 /// What [`Docker`] needs to know of its host.
 #[derive(Clone, Default)]
 pub struct DockerOptions {
-    /// The Engine's socket. Without it, `DOCKER_HOST` or Docker's default counts.
-    pub socket: Option<PathBuf>,
     /// The folder for travelling files and configs. The Engine must see it at the same path.
     pub files: PathBuf,
     /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
@@ -53,7 +51,7 @@ pub struct DockerOptions {
     pub engine_runs: Option<fn() -> bool>,
 }
 
-/// The Docker Engine of this host.
+/// The Docker Engine of this host, at `DOCKER_HOST` or at Docker's default socket.
 pub struct Docker {
     pub(super) options: DockerOptions,
     pub(super) cache: Mutex<Cache>,

@@ -143,7 +143,7 @@ impl Docker {
         let current = || {
             let mut cache = self.cache.lock();
             cache.receive(&mut Context::from_waker(Waker::noop()));
-            self.wake.notify_one(); // the stream has forgotten who waits for it
+            self.wake.notify_one(); // this poll has replaced the waker of the waiting task
             cache.connection.as_ref().map(|connection| Arc::clone(&connection.engine))
         };
         let _connecting = self.connecting.lock().await;
@@ -151,7 +151,7 @@ impl Docker {
         if let Some(engine) = current() {
             return Ok(engine);
         }
-        let engine = Arc::new(Engine::connect(self.options.socket.as_deref()).await?);
+        let engine = Arc::new(Engine::connect().await?);
         // The Engine creates its default network anew at each start.
         let bridge =
             ask(async { found(engine.client.inspect_network("bridge", None).await) }).await?;

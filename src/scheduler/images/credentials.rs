@@ -40,7 +40,7 @@ pub struct Keychain {
 /// A folder with a `config.json`.
 struct Folder {
     path: PathBuf,
-    /// The user who has called `sudo`, if it is that user's folder.
+    /// The caller of `sudo`, if it is that user's folder.
     owner: Option<User>,
 }
 

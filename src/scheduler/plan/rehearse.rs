@@ -1,11 +1,9 @@
 //! Plans all steps of a change, with hosts that succeed at once.
 
-use std::collections::BTreeSet;
-
 use super::draft::Plan;
 use super::planner::plan_all;
 use crate::api::{Action, Decision};
-use crate::records::{Condition, Health, Instance, Phase, Project, Report, Status, Wanted};
+use crate::records::{Health, Instance, Phase, Report, Status, Wanted};
 use crate::state::{Standing, State};
 
 /// Maximum number of steps. A project needs a few for each level of its dependencies.
@@ -38,7 +36,7 @@ pub(super) fn carry_out(state: &mut State, plan: &Plan) -> bool {
     let Some(project) = state.projects.get(&plan.project) else { return false };
     let assignments = state.assignments.get(&plan.project).into_iter().flatten();
     let up: Vec<_> = assignments.filter(|(host, _)| state.standing(host) == Standing::Up).collect();
-    let (jobs, mut has_changed) = (jobs(project), false);
+    let mut has_changed = false;
     for (host, assignment) in up {
         let statuses = state.statuses.entry(plan.project.clone()).or_default();
         let Status { reports, deleted_volumes, .. } = statuses.entry(host.clone()).or_default();
@@ -47,19 +45,12 @@ pub(super) fn carry_out(state: &mut State, plan: &Plan) -> bool {
         for (name, instance) in &assignment.instances {
             let report = reports.entry(name.clone()).or_default();
             if report.order != instance.order && instance.wanted != Wanted::Keep {
-                *report = success(instance, report, jobs.contains(instance.service.as_str()));
+                *report = success(instance, report, project.is_job(&instance.service));
                 has_changed = true;
             }
         }
     }
     has_changed
-}
-
-/// The services whose end another one waits for.
-fn jobs(project: &Project) -> BTreeSet<&str> {
-    let dependencies = project.services.values().flat_map(|service| &service.depends_on);
-    let awaited = dependencies.filter(|(_, it)| it.condition == Condition::Completed);
-    awaited.map(|(name, _)| name.as_str()).collect()
 }
 
 fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {

@@ -11,7 +11,7 @@ use super::removal::remove;
 use super::survey::{Placed, Survey};
 use super::update::{Rollout, keep_if_ended};
 use crate::api::Action;
-use crate::records::{Condition, Goal, Instance, Phase, Service, Wanted};
+use crate::records::{Goal, Instance, Phase, Service, Wanted};
 use crate::state::Standing;
 use crate::summary::Trouble;
 
@@ -220,11 +220,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if let Some(why) = survey.own_data(service, placed) {
             return Some(format!("it has data on {}: {why}", placed.host));
         }
-        let awaits = |other: &Service| {
-            other.depends_on.get(name).is_some_and(|it| it.condition == Condition::Completed)
-        };
         let runs = placed.standing == Standing::Up && placed.report.phase == Phase::Running;
-        if runs && survey.project.services.values().any(awaits) {
+        if runs && survey.project.is_job(name) {
             return Some("another service waits for its end, so it may finish".to_owned());
         }
         match self.anchor {

@@ -41,6 +41,14 @@ pub struct Project {
     pub salt: String,
 }
 
+impl Project {
+    /// Whether another service waits for the end of this one.
+    pub fn is_job(&self, service: &str) -> bool {
+        let mut dependencies = self.services.values().filter_map(|it| it.depends_on.get(service));
+        dependencies.any(|dependency| dependency.condition == Condition::Completed)
+    }
+}
+
 /// What the planner knows of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -7,11 +7,9 @@ use compose::Place;
 use super::deploy::architecture_in_go;
 use super::draft::Draft;
 use crate::api::{Definition, Deployment};
+use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::records::{Condition, Dependency, Image, Platform};
 use crate::template::Credentials;
-
-/// Maximum size of a template as JSON, in bytes. It is one value in the store.
-const TEMPLATE_BYTES_MAX: usize = 3 << 20;
 
 /// What the translation needs besides the project.
 #[derive(Clone, Debug, Default)]

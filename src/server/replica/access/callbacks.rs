@@ -21,7 +21,7 @@ use super::callers::admit;
 use super::records::Access;
 use crate::replica::handle::Replica;
 
-/// Who waits for a connection, by the name of the host.
+/// The tasks that wait for a connection, by the name of the host.
 #[derive(Default)]
 pub(super) struct Expected(Mutex<BTreeMap<String, oneshot::Sender<(Revocable, raft::WriteHalf)>>>);
 
