@@ -132,6 +132,9 @@ pub struct Report {
     pub is_crashing: bool,
     /// Whether it is watched, has no health check, and has only just started.
     pub is_on_probation: bool,
+    /// Whether it runs and is ready for requests: it is healthy, or has no health check and listens on a
+    /// port. If its service has an address, the store has it among the ready copies by now.
+    pub is_serving: bool,
     /// Its published ports, such as `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
     /// Why it has data that only this host has, such as a travelling file that it has changed.
