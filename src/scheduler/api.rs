@@ -42,6 +42,8 @@ pub enum Change {
         /// Whether their anonymous volumes are deleted.
         volumes: bool,
     },
+    /// Brings back a version of the history; by default the last one before the present that has not failed.
+    Rollback(Option<u64>),
     /// Removes all containers and networks, and then the project.
     Down {
         /// Whether its named and anonymous volumes are deleted.
@@ -139,6 +141,8 @@ pub enum Action {
     Stop,
     /// A container is removed.
     Remove,
+    /// A service goes back to its earlier version.
+    RollBack,
     /// No host fits a container.
     Unplaced,
     /// A container can't leave its host.

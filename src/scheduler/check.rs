@@ -60,11 +60,14 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
         }
     }
     let unchanged = before.iter().filter(|(host, _)| !plan.assignments.contains_key(*host));
-    let mut names = BTreeSet::new();
+    let (mut names, mut singletons) = (BTreeSet::new(), BTreeSet::new());
     for (host, assignment) in unchanged.chain(&plan.assignments) {
         for (name, instance) in &assignment.instances {
+            let may_run = matches!(instance.wanted, Wanted::Run | Wanted::Retire);
             if !instance.wanted.is_leaving() && !names.insert(name) {
                 report(name, host, "it would be on two hosts");
+            } else if instance.is_singleton && may_run && !singletons.insert(name) {
+                report(name, host, "a singleton could run twice");
             }
         }
     }
@@ -92,7 +95,8 @@ impl Checker<'_> {
     fn of_old(&self, host: &str, name: &str, old: &Instance, new: Option<&Instance>) -> Rule {
         let (state, standing) = (self.state, self.state.standing(host));
         let report = self.report(host, name);
-        let is_gone = old.wanted.is_leaving() && report.is_some_and(|it| it.order == old.order);
+        let is_removed = matches!(old.wanted, Wanted::Remove | Wanted::Purge);
+        let is_gone = is_removed && report.is_some_and(|it| it.order == old.order);
         if new.is_none() && !is_gone {
             let is_lost = matches!(standing, Standing::Lost | Standing::Removed);
             require(is_lost, "it would be forgotten while its host is not lost")?;
@@ -126,6 +130,10 @@ impl Checker<'_> {
         }
         let service = self.project.services.get(&new.service).ok_or("it has no service")?;
         require(self.state.standing(host) == Standing::Up, "its host is not up")?;
+        let has_storage =
+            !service.placement.volumes.is_empty() || service.placement.stays.is_some();
+        let is_alone = has_storage || new.is_singleton || old.is_some_and(|it| it.is_singleton);
+        require(new.relieves.is_none() || !is_alone, "it would run beside its predecessor")?;
         if !service.is_global {
             self.has_its_data(host, service)?;
         }

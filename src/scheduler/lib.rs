@@ -17,7 +17,8 @@
 //! # Invariants
 //!
 //! - **All users of a volume are on the host that has it**, and wait for that host.
-//! - **A name has one container**, except on a host that is lost. A singleton has one even then.
+//! - **A name has one container**, except on a host that is lost, and while a new one relieves an old one. A
+//!   singleton has one even then, and so has a service with storage.
 //! - **The store refuses the writes of an earlier leader.**
 //! - **An order that is carried out twice starts nothing twice.**
 //! - **Without the store, containers are left alone**, except for singletons.
@@ -58,8 +59,9 @@ pub use leader::Leader;
 pub use plan::{Plan, plan};
 pub use records::{
     Assignment, Attribute, Condition, Constraint, Dependency, Goal, Health, Host, HostSettings,
-    Image, Instance, Loss, Network, Phase, Placement, Platform, Port, Progress, Project, Report,
-    Resources, Restart, Service, Status, Volume, VolumeHost, Wanted,
+    Image, Instance, Loss, Network, OnFailure, Phase, Placement, Platform, Policy, Port, Progress,
+    Project, Report, Resources, Restart, Service, Setback, Status, Trial, Verdict, Version, Volume,
+    VolumeHost, Wanted,
 };
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
 pub use state::{ByProject, Standing, State};

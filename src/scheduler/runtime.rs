@@ -40,7 +40,7 @@ pub struct Container {
     pub is_singleton: bool,
     /// Whether a reboot or the end of the engine has stopped it, or has kept it from starting again.
     pub was_interrupted: bool,
-    /// Its state. `order`, `error` and `lacks_image` are not set.
+    /// Its state. `order`, `verdict`, `error` and `lacks_image` are not set.
     pub report: Report,
 }
 

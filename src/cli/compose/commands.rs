@@ -36,11 +36,13 @@ commands! {
     Down(super::lifecycle::Down), dry_run: true;
     Events(super::events::Events), dry_run: false;
     Exec(super::exec::Exec), dry_run: false;
+    History(super::history::History), dry_run: false;
     Logs(super::logs::Logs), dry_run: false;
     Ls(super::ps::Ls), dry_run: false;
     Ps(super::ps::Ps), dry_run: false;
     Pull(super::pull::Pull), dry_run: true;
     Restart(super::lifecycle::Restart), dry_run: true;
+    Rollback(super::history::Rollback), dry_run: true;
     Run(super::run::Run), dry_run: true;
     Scale(super::lifecycle::Scale), dry_run: true;
     Start(super::lifecycle::Start), dry_run: true;

@@ -16,6 +16,7 @@ mod deployment;
 mod events;
 mod exec;
 mod fleet;
+mod history;
 mod images;
 mod invocation;
 mod lifecycle;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Health, Phase, Trouble, Wanted};
+use scheduler::{Health, Phase, Service, Trouble, Verdict, Wanted};
 
 /// How long an error must last. It may be one from before the command, or a race that the host wins next.
 const ERROR_PATIENCE: Duration = Duration::from_millis(1500);
@@ -59,6 +59,11 @@ impl Expectation {
         self.is_planned(view) && !self.is_busy(view) && (!self.needs_health || is_healthy())
     }
 
+    /// Why the leader has rolled this command's update of a service back.
+    pub(super) fn setback<'a>(&self, service: &'a Service) -> Option<&'a str> {
+        service.setback.as_ref().filter(|it| it.revision >= self.revision).map(|it| it.why.as_str())
+    }
+
     fn is_planned(&self, view: &ProjectView) -> bool {
         view.progress.revision >= self.revision
     }
@@ -70,7 +75,8 @@ impl Expectation {
         let is_undone = |it: &ContainerView| {
             let is_open =
                 it.instance.wanted != Wanted::Keep && it.report.order != it.instance.order;
-            it.is_host_up && (is_open || it.instance.wanted.is_leaving())
+            it.is_host_up
+                && (is_open || matches!(it.instance.wanted, Wanted::Remove | Wanted::Purge))
         };
         view.project.is_ending
             || view.progress.is_busy && is_own
@@ -84,7 +90,12 @@ impl Expectation {
         }
         let mut add = |text, patience| all.insert(Obstacle { text, patience });
         for (name, sent) in &self.templates {
-            if view.project.services.get(name).is_none_or(|service| service.template != *sent) {
+            if view
+                .project
+                .services
+                .get(name)
+                .is_none_or(|it| it.template != *sent && self.setback(it).is_none())
+            {
                 add(format!("another command has changed the service {name}"), Duration::ZERO);
             }
         }
@@ -114,6 +125,17 @@ impl Expectation {
                         .unwrap_or_else(|| format!("{host} is down"));
                     add(format!("{name}: {why}"), HOST_PATIENCE)
                 }
+                // The leader decides what follows from a trial.
+                _ if instance.verdict(report) == Some(&Verdict::Failing) => false,
+                Some(it) if instance.verdict(report).is_some_and(|it| *it != Verdict::Pending) => {
+                    let counts = self.needs_health || matches!(it, Trouble::Error(_));
+                    counts && add(format!("{name} on {host} {it}"), ERROR_PATIENCE)
+                }
+                Some(Trouble::Exited(_) | Trouble::Unhealthy | Trouble::Restarting)
+                    if instance.trial.is_some() =>
+                {
+                    false
+                }
                 Some(it @ Trouble::Error(_)) => {
                     add(format!("{name} on {host} {it}"), ERROR_PATIENCE)
                 }
@@ -130,24 +152,43 @@ impl Expectation {
             };
         }
         if is_idle {
-            let is_own = progress.unplaced_services.iter().any(|name| self.concerns(name));
-            for (name, why) in progress.unplaced.iter().filter(|_| is_own) {
-                add(format!("{name} has no place: {why}"), Duration::ZERO);
-            }
-            for (name, why) in progress.blocked.iter().filter(|(name, _)| self.concerns(name)) {
-                add(format!("{name} can't go on: {why}"), Duration::ZERO);
-            }
-            let is_container = |name: &String| view.containers.iter().any(|it| it.name == *name);
-            for (name, why) in &progress.stuck {
-                if progress.held_back.contains(name) || !is_container(name) {
-                    add(format!("{name}: {why}"), Duration::ZERO);
-                }
-            }
+            all.extend(
+                self.verdicts(view)
+                    .into_iter()
+                    .map(|text| Obstacle { text, patience: Duration::ZERO }),
+            );
         }
         // Without --wait, a container that has started may do what it likes.
         if !self.needs_health && self.is_met(view) {
             all.retain(|obstacle| obstacle.patience != RESTART_PATIENCE);
         }
+        all
+    }
+
+    /// What the leader could not do. This is final when it has nothing else to do.
+    fn verdicts(&self, view: &ProjectView) -> Vec<String> {
+        let (mut all, progress) = (Vec::new(), &view.progress);
+        let is_own = progress.unplaced_services.iter().any(|name| self.concerns(name));
+        let unplaced = progress.unplaced.iter().filter(|_| is_own);
+        all.extend(unplaced.map(|(name, why)| format!("{name} has no place: {why}")));
+        let blocked = progress.blocked.iter().filter(|(name, _)| self.concerns(name));
+        all.extend(blocked.map(|(name, why)| format!("{name} can't go on: {why}")));
+        let is_container = |name: &String| view.containers.iter().any(|it| it.name == *name);
+        let stuck = progress
+            .stuck
+            .iter()
+            .filter(|(name, _)| progress.held_back.contains(*name) || !is_container(name));
+        all.extend(stuck.map(|(name, why)| format!("{name}: {why}")));
+        let mut undone = BTreeMap::<_, Vec<_>>::new();
+        for (name, service) in view.project.services.iter().filter(|(name, _)| self.concerns(name))
+        {
+            if let Some(why) = self.setback(service) {
+                undone.entry(why).or_default().push(name.as_str());
+            }
+        }
+        all.extend(undone.into_iter().map(|(why, names)| {
+            format!("{why}, so the update of {} was rolled back", names.join(" and "))
+        }));
         all
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use scheduler::api::{Action, Change, ContainerView, Decision, Manner, ProjectView};
-use scheduler::{Health, Phase, Trouble, Wanted};
+use scheduler::{Health, Phase, Trouble, Verdict, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::deployment::shown;
 use super::fleet::Fleet;
@@ -30,6 +30,10 @@ const PROBATION: Duration = Duration::from_millis(500);
 /// How many failing containers show their logs, and how many lines each.
 const LOGS_MAX: usize = 3;
 const LOG_LINES: usize = 20;
+const LOG_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The last lines of containers, by name.
+type Logs = BTreeMap<String, Vec<String>>;
 
 /// A change with what its command waits for.
 pub(super) struct Errand<'a> {
@@ -92,7 +96,7 @@ impl<'a> Errand<'a> {
     async fn follow(&self, console: &mut Console<'_>) -> Result<Ending> {
         let (began, mut board) = (Instant::now(), Board::new(self.invocation.progress()));
         let (mut seen, mut met_since) = (BTreeMap::<Obstacle, Instant>::new(), None);
-        let mut starts = BTreeMap::new();
+        let (mut starts, mut logs) = (BTreeMap::new(), BTreeMap::new());
         let mut after = None;
         while let Some(view) = self.read(after).await? {
             let is_planned = view.progress.revision >= self.expectation.revision;
@@ -103,6 +107,7 @@ impl<'a> Errand<'a> {
                     "The change is stored, but no server plans it; \"portolan status\" shows what is wrong"
                 );
             }
+            self.save_logs(&view, &mut logs).await;
             let obstacles = self.expectation.obstacles(&view);
             seen.retain(|obstacle, _| obstacles.contains(obstacle));
             for obstacle in obstacles {
@@ -111,7 +116,7 @@ impl<'a> Errand<'a> {
             let is_late = self.limit.is_some_and(|limit| began.elapsed() > limit);
             if is_late || seen.iter().any(|(obstacle, since)| since.elapsed() >= obstacle.patience)
             {
-                return self.fail(view, seen.into_keys().collect(), console).await;
+                return self.fail(view, seen.into_keys().collect(), logs, console).await;
             }
             // A program that fails at its start runs for a moment too.
             let unchecked =
@@ -155,10 +160,27 @@ impl<'a> Errand<'a> {
         }
     }
 
+    /// Reads the last lines of the containers that fail in an update, before a rollback removes them.
+    async fn save_logs(&self, view: &ProjectView, logs: &mut Logs) {
+        let is_failing =
+            |it: &&ContainerView| it.instance.verdict(&it.report) == Some(&Verdict::Failing);
+        for container in self.expectation.containers(view).filter(is_failing) {
+            if logs.len() < LOGS_MAX && !logs.contains_key(&container.name) {
+                logs.insert(container.name.clone(), self.log(container).await);
+            }
+        }
+    }
+
+    async fn log(&self, container: &ContainerView) -> Vec<String> {
+        let lines = timeout(LOG_WAIT_MAX, last_lines(self.fleet, container, LOG_LINES)).await;
+        lines.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
     async fn fail(
         &self,
         view: ProjectView,
         obstacles: Vec<Obstacle>,
+        mut logs: Logs,
         console: &mut Console<'_>,
     ) -> Result<Ending> {
         let is_troubled = |it: &&ContainerView| {
@@ -167,10 +189,12 @@ impl<'a> Errand<'a> {
             is_late || is_named && Trouble::of(&it.instance, &it.report).is_some()
         };
         for container in view.containers.iter().filter(is_troubled).take(LOGS_MAX) {
-            let lines = last_lines(self.fleet, container, LOG_LINES).await.unwrap_or_default();
-            for line in lines {
-                console.print_error(format_args!("{}  | {line}", container.name))?;
-            }
+            logs.insert(container.name.clone(), self.log(container).await);
+        }
+        for (name, lines) in logs {
+            lines
+                .iter()
+                .try_for_each(|line| console.print_error(format_args!("{name}  | {line}")))?;
         }
         let mut texts = BTreeSet::new();
         for obstacle in &obstacles {
@@ -184,8 +208,18 @@ impl<'a> Errand<'a> {
                 "Error: the containers are not ready within the time of --wait-timeout",
             )?;
         }
-        console
-            .print_error("The fleet keeps trying. \"portolan compose ps -a\" shows the state.")?;
+        let mut services = view.project.services.iter();
+        let advice = if services
+            .clone()
+            .any(|(name, it)| it.is_changing() && view.progress.blocked.contains_key(name))
+        {
+            "\"portolan compose up\" tries again, and \"portolan compose rollback\" goes back."
+        } else if services.any(|(_, it)| self.expectation.setback(it).is_some()) {
+            "\"portolan compose history\" shows the versions."
+        } else {
+            "The fleet keeps trying. \"portolan compose ps -a\" shows the state."
+        };
+        console.print_error(advice)?;
         Ok(Ending { code: FAILED, view: Some(view) })
     }
 }
@@ -207,6 +241,7 @@ pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> R
             Action::Restart => "restart",
             Action::Stop => "stop",
             Action::Remove => "remove",
+            Action::RollBack => "roll back",
             Action::Unplaced => "no place",
             Action::Stuck => "can't move",
             Action::CreateNetwork => "create network",
@@ -231,9 +266,13 @@ pub(super) fn state(ContainerView { instance, report, is_host_up, .. }: &Contain
         _ if report.lacks_image => "getting the image",
         _ if report.error.is_some() => "failing",
         (Wanted::Remove | Wanted::Purge, ..) => "removing",
+        (Wanted::Retire, ..) => "moving away",
         (Wanted::Stop, ..) if !is_done => "stopping",
         (Wanted::Stop, ..) => "stopped",
         (_, Phase::Pulling, _) => "pulling",
+        (Wanted::Run, ..) if !is_done && instance.verdict(report).is_some_and(Verdict::works) => {
+            "taking over"
+        }
         (Wanted::Run, ..) if !is_done => "starting",
         (_, Phase::Absent, _) => "creating",
         (_, Phase::Created, _) => "created",
@@ -254,7 +293,13 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
     let mut services = BTreeMap::<_, (BTreeMap<String, usize>, BTreeSet<&str>)>::new();
     for container in expectation.containers(view) {
         let (states, hosts) = services.entry(&container.instance.service).or_default();
-        *states.entry(state(container)).or_default() += 1;
+        let service = view.project.services.get(&container.instance.service);
+        let is_old = service
+            .is_some_and(|it| it.is_changing() && it.template != container.instance.template)
+            && container.instance.wanted == Wanted::Run;
+        *states
+            .entry(if is_old { "to replace".to_owned() } else { state(container) })
+            .or_default() += 1;
         hosts.insert(&container.host);
     }
     let line = |(name, (states, hosts)): (&String, (BTreeMap<String, usize>, BTreeSet<&str>))| {
@@ -265,7 +310,9 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             ..=HOSTS_MAX => Vec::from_iter(hosts).join(", "),
             count => format!("{count} hosts"),
         };
+        let is_restoring = view.project.services.get(name).is_some_and(|it| it.is_restoring);
         let waiting = view.progress.waiting.get(name).map(|what| format!("; waits for {what}"));
+        let waiting = waiting.or_else(|| is_restoring.then(|| "; rolls back".to_owned()));
         (
             name.clone(),
             shown(&format!("{} on {hosts}{}", states.join(", "), waiting.unwrap_or_default())),

@@ -15,7 +15,7 @@ use crate::cli::columns::{row, table};
 use crate::cli::console::{Console, DONE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
+pub(super) enum Format {
     Table,
     Json,
 }
@@ -160,7 +160,9 @@ fn status(container: &ContainerView) -> Status {
             Status::Exited
         }
         _ if !container.is_host_up => Status::Dead,
-        _ if container.instance.wanted.is_leaving() => Status::Removing,
+        _ if matches!(container.instance.wanted, Wanted::Remove | Wanted::Purge) => {
+            Status::Removing
+        }
         Phase::Absent | Phase::Pulling | Phase::Created => Status::Created,
         Phase::Running => Status::Running,
         Phase::Paused => Status::Paused,

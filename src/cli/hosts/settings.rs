@@ -133,11 +133,17 @@ pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) 
         let (projects, mut stuck, mut is_moving) = (fleet.projects().await?, Vec::new(), false);
         let containers =
             projects.iter().flat_map(|view| view.containers.iter().map(move |it| (view, it)));
+        let is_left = |it: &ContainerView| {
+            it.host.eq_ignore_ascii_case(name) && it.instance.wanted.is_leaving()
+        };
+        let left: BTreeSet<_> =
+            containers.clone().filter(|(_, it)| is_left(it)).map(|(_, it)| &it.name).collect();
         for (view, ContainerView { name: container, host, instance, report, .. }) in containers {
             let is_here = host.eq_ignore_ascii_case(name);
             let has_failed = report.error.is_some() && !report.lacks_image;
-            let has_arrived =
-                report.order == instance.order && report.health != Some(Health::Starting);
+            let has_arrived = report.order == instance.order
+                && report.health != Some(Health::Starting)
+                && !(instance.wanted == Wanted::Prepare && instance.has_run);
             // A container of "run" ends by itself, and is not ordered to run.
             let runs = instance.wanted == Wanted::Run || instance.wanted.is_leaving();
             if is_here && runs {
@@ -149,6 +155,8 @@ pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) 
                 is_moving |= why.is_none();
                 stuck.extend(why.map(|why| format!("{container} can't move: {why}")));
                 here.insert(container.clone());
+            } else if left.contains(container) {
+                // Its predecessor stands for both.
             } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
                 say(&format!("{container} has moved to {host}."))?;
                 failures

@@ -7,10 +7,12 @@ use client::{Raw, Record};
 use overlay::DirectoryError;
 use sha2::{Digest as _, Sha256};
 
+use super::history;
 use crate::api::{Change, Definition, Deployment};
 use crate::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
-use crate::records::{Goal, Project, Service};
+use crate::records::{Goal, Health, Phase, Project, Service};
 use crate::state::State;
+use crate::summary::Trouble;
 
 /// Why a command was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -46,19 +48,30 @@ pub(crate) struct Changed {
     pub blobs: BTreeMap<String, Raw>,
 }
 
-/// `first` is the record of a new project before its first command.
+/// What a command needs besides the state.
+pub(crate) struct Given<'a> {
+    /// The record of a new project before its first command.
+    pub first: Project,
+    /// The time, in seconds since 1970.
+    pub now: u64,
+    /// Returns a blob of the project.
+    pub blob: &'a dyn Fn(&str) -> Option<Raw>,
+}
+
 pub(crate) fn apply(
     state: &State,
     name: &str,
     change: &Change,
-    first: Project,
+    given: &Given<'_>,
 ) -> Result<Changed, AdminError> {
     let owned = || state.volumes.iter().filter(|(_, it)| it.project == name).map(|(it, _)| it);
     let mut project = match (state.projects.get(name), change) {
         (Some(project), _) => project.clone(),
-        (None, Change::Up(_)) => first,
+        (None, Change::Up(_)) => given.first.clone(),
         // The volumes outlive a project, and `down -v` still deletes them.
-        (None, Change::Down { volumes: true, .. }) if owned().next().is_some() => first,
+        (None, Change::Down { volumes: true, .. }) if owned().next().is_some() => {
+            given.first.clone()
+        }
         (None, _) => return Err(AdminError::NotFound(format!("there is no project {name}"))),
     };
     if project.is_ending && !matches!(change, Change::Down { .. }) {
@@ -67,33 +80,14 @@ pub(crate) fn apply(
         ));
     }
     project.revision += 1;
-    let (revision, mut blobs) = (project.revision, BTreeMap::new());
-    // These commands wait for all conditions, so that none overtakes a migration.
-    let start = |service: &mut Service| {
-        (service.goal, service.started) = (Goal::Running, revision);
-        service.skipped.clear();
-    };
+    let (mut blobs, mut restores) = (BTreeMap::new(), None);
     match change {
-        Change::Up(deployment) => blobs = up(&mut project, deployment)?,
-        Change::Start(names) => {
-            let names = with_dependencies(&project, names);
-            for_each(&mut project, &names, start)?;
+        Change::Up(deployment) => blobs = up(&mut project, deployment, &working(state, name))?,
+        Change::Rollback(number) => {
+            restores = Some(history::restore(&mut project, *number, given)?);
         }
-        Change::Stop(names) => for_each(&mut project, names, |it| it.goal = Goal::Stopped)?,
-        Change::Restart(names) => for_each(&mut project, names, |service| {
-            start(service);
-            service.restarted = revision;
-        })?,
-        Change::Scale(counts) => {
-            for (name, count) in counts {
-                if project.services.get(name).is_some_and(|service| service.is_global) {
-                    return refuse(format!("{name} is global, and has one container on each host"));
-                }
-                for_each(&mut project, &BTreeSet::from([name.clone()]), |service| {
-                    start(service);
-                    service.replicas = *count;
-                })?;
-            }
+        Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Scale(_) => {
+            command(&mut project, change)?;
         }
         Change::Remove { services, volumes } => {
             project.services.retain(|name, _| !services.contains(name));
@@ -112,13 +106,86 @@ pub(crate) fn apply(
     if !project.is_ending {
         tidy(state, name, &mut project);
     }
-    if matches!(change, Change::Up(_) | Change::Scale(_)) {
+    if matches!(change, Change::Up(_) | Change::Scale(_) | Change::Rollback(_)) {
         validate(state, name, &project)?;
+    }
+    // `run` sends its dependencies too, and may come after `scale`.
+    let is_run = matches!(change, Change::Up(it) if it.services.values().any(|it| it.service.one_off_of.is_some()));
+    if matches!(change, Change::Up(_) | Change::Rollback(_)) && !is_run {
+        blobs.extend(history::record(&mut project, restores, given));
     }
     Ok(Changed { project, blobs })
 }
 
-fn up(project: &mut Project, deployment: &Deployment) -> Result<BTreeMap<String, Raw>, AdminError> {
+/// Applies a command that changes no definition.
+fn command(project: &mut Project, change: &Change) -> Result<(), AdminError> {
+    let revision = project.revision;
+    // These commands wait for all conditions, so that none overtakes a migration.
+    let start = |service: &mut Service| {
+        (service.goal, service.started) = (Goal::Running, revision);
+        service.skipped.clear();
+    };
+    match change {
+        Change::Start(names) => for_each(project, &with_dependencies(project, names), start),
+        Change::Stop(names) => for_each(project, names, |it| it.goal = Goal::Stopped),
+        Change::Restart(names) => for_each(project, names, |service| {
+            start(service);
+            service.restarted = revision;
+        }),
+        Change::Scale(counts) => counts.iter().try_for_each(|(name, count)| {
+            if project.services.get(name).is_some_and(|service| service.is_global) {
+                return refuse(format!("{name} is global, and has one container on each host"));
+            }
+            for_each(project, &BTreeSet::from([name.clone()]), |service| {
+                start(service);
+                service.replicas = *count;
+                if let Some(previous) = service
+                    .previous
+                    .as_mut()
+                    .filter(|it| it.container_name.is_none() && !it.is_singleton)
+                {
+                    previous.replicas = *count;
+                }
+            })
+        }),
+        Change::Up(_) | Change::Rollback(_) | Change::Remove { .. } | Change::Down { .. } => Ok(()),
+    }
+}
+
+/// The services of which a copy does its work, or as a job has done it. Only these are worth a rollback.
+fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
+    let mut services = BTreeSet::new();
+    for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
+        let status = state.statuses.get(name).and_then(|all| all.get(host));
+        for (container, instance) in &assignment.instances {
+            let Some(report) = status.and_then(|it| it.reports.get(container)) else { continue };
+            let runs = report.phase == Phase::Running && report.health != Some(Health::Starting);
+            let is_job = || state.projects.get(name).is_some_and(|it| it.is_job(&instance.service));
+            if runs && Trouble::of(instance, report).is_none()
+                || instance.ended == Some(0) && is_job()
+            {
+                services.insert(instance.service.as_str());
+            }
+        }
+    }
+    services
+}
+
+/// The version to which an update from `old` to `new` goes back if it fails.
+fn fallback(old: &Service, new: &Service, works: bool) -> Option<Box<Service>> {
+    let identity = |it: &Service| {
+        (it.template.clone(), it.recreated, it.is_singleton, it.container_name.clone())
+    };
+    let is_update = identity(old) != identity(new) && (works || old.is_restoring);
+    let settled = || Service { is_restoring: false, setback: None, ..old.clone() };
+    old.previous.clone().or_else(|| is_update.then(settled).map(Box::new))
+}
+
+fn up(
+    project: &mut Project,
+    deployment: &Deployment,
+    working: &BTreeSet<&str>,
+) -> Result<BTreeMap<String, Raw>, AdminError> {
     let (revision, mut blobs) = (project.revision, BTreeMap::new());
     project.services.retain(|name, _| !deployment.orphans.contains(name));
     for (name, Definition { service, template, credentials }) in &deployment.services {
@@ -147,6 +214,9 @@ fn up(project: &mut Project, deployment: &Deployment) -> Result<BTreeMap<String,
         if deployment.recreate.contains(name) {
             new.recreated = revision;
         }
+        new.previous =
+            old.as_ref().and_then(|old| fallback(old, &new, working.contains(name.as_str())));
+        (new.setback, new.is_restoring) = (None, false);
         (new.goal, new.started) = match (deployment.create_only.contains(name), &old) {
             (true, old) => (Goal::Created, old.as_ref().map_or(0, |old| old.started)),
             (false, _) => (Goal::Running, revision),
@@ -166,7 +236,7 @@ fn up(project: &mut Project, deployment: &Deployment) -> Result<BTreeMap<String,
 }
 
 /// The id is also the permission to read the blob, so it has 128 bits that no host can guess.
-fn blob_id(salt: &str, blob: &Raw) -> String {
+pub(super) fn blob_id(salt: &str, blob: &Raw) -> String {
     let hash = Sha256::new().chain_update(salt).chain_update(blob.encode(None)).finalize();
     format!("{:032x}", hash.iter().take(16).fold(0_u128, |id, byte| id << 8 | u128::from(*byte)))
 }
@@ -175,7 +245,8 @@ fn blob_id(salt: &str, blob: &Raw) -> String {
 /// project has given up.
 fn tidy(state: &State, name: &str, project: &mut Project) {
     let Project { services, volumes, purged, .. } = project;
-    volumes.retain(|volume, _| services.values().any(|it| it.placement.volumes.contains(volume)));
+    let users = || services.values().flat_map(|it| [Some(it), it.previous.as_deref()]).flatten();
+    volumes.retain(|volume, _| users().any(|it| it.placement.volumes.contains(volume)));
     let assignments = state.assignments.get(name).into_iter().flat_map(BTreeMap::values);
     let instances = assignments.flat_map(|assignment| assignment.instances.values());
     let with_containers: BTreeSet<_> = instances.map(|instance| &instance.service).collect();

@@ -9,7 +9,7 @@ use base::time;
 use client::{Client, Raw, Record as _, Stored};
 use overlay::Directory;
 
-use super::change::{AdminError, Changed, apply, is_name, refuse};
+use super::change::{AdminError, Changed, Given, apply, is_name, refuse};
 use super::views;
 use crate::api::{
     Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
@@ -142,7 +142,13 @@ impl Admin {
             if let Some(key) = state.unreadable.first() {
                 return refuse(format!("a newer version wrote {key}; upgrade this server"));
             }
-            let mut changed = apply(&state, name, change, self.first_record(change))?;
+            let mut changed = {
+                let blob = |id: &str| {
+                    Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone())
+                };
+                let (first, now) = (self.first_record(change), time::wall_seconds());
+                apply(&state, name, change, &Given { first, now, blob: &blob })?
+            };
             changed.project.timeout = timeout;
             let mut accepted =
                 Accepted { revision: changed.project.revision, ..Accepted::default() };
@@ -161,6 +167,15 @@ impl Admin {
                 if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
                     networks::create(directory, &self.name, &deployment.networks).await?;
                 }
+            }
+            if matches!(change, Change::Rollback(_)) {
+                let restored = changed
+                    .project
+                    .services
+                    .iter()
+                    .filter(|(_, it)| it.started == accepted.revision);
+                accepted.templates =
+                    restored.map(|(it, service)| (it.clone(), service.template.clone())).collect();
             }
             if is_dry_run {
                 state.projects.insert(name.to_owned(), changed.project);

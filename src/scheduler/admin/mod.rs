@@ -1,11 +1,12 @@
 //! What a server does for an administrator. `change` turns a command into the project's next record
-//! (pure), `handle` writes it, and `views` answers questions.
+//! (pure), `history` keeps the earlier ones, `handle` writes it, and `views` answers questions.
 
 mod change;
 mod handle;
+mod history;
 mod views;
 
 pub use change::AdminError;
 #[cfg(test)]
-pub(crate) use change::apply;
+pub(crate) use change::{Given, apply};
 pub use handle::Admin;

@@ -14,6 +14,7 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
         ..ProjectView::default()
     };
     view.project.salt.clear();
+    view.project.kept_blobs.clear();
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         let address =

@@ -17,7 +17,7 @@ use super::reconcile::Reconciler;
 use crate::batch::Batch;
 use crate::lease;
 use crate::limits::{RETRY_PAUSE, SINGLETON_PATIENCE};
-use crate::records::{Assignment, Host, Status, keys};
+use crate::records::{Assignment, Host, Status, Verdict, keys};
 use crate::runtime::Runtime;
 
 /// How often a host looks whether the store still has what it has written. A restore takes that back.
@@ -54,7 +54,10 @@ impl Findings {
     fn is_settled(&self) -> bool {
         let mut reports =
             self.statuses.iter().flatten().flat_map(|(_, status)| status.reports.values());
-        reports.all(|report| report.order != 0 || report.error.is_some())
+        reports.all(|report| {
+            let is_judged = report.verdict.as_ref().is_some_and(|(_, it)| *it != Verdict::Pending);
+            report.order != 0 || report.error.is_some() || is_judged
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `link` talks to the store: it holds the host's lease, reads the assignments and writes the reports.
 //! `reconcile` compares them with the Engine, `steps` decides the next thing to do for one container, and
-//! `images` and `work` do it. That
+//! `images` and `work` do it. `trial` says whether a new container works. That
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
@@ -12,6 +12,7 @@ mod images;
 mod link;
 mod reconcile;
 mod steps;
+mod trial;
 mod work;
 
 pub use link::HostAgent;

@@ -11,9 +11,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::images::{Readiness, Templates};
 use super::link::{Assignments, Findings, Orders};
-use super::steps::{Step, current, next_step};
+use super::steps::{Notes, Step, current, next_step};
+use super::trial::{Evidence, Judge};
 use super::work::{Key, Means, Work};
-use crate::records::{Assignment, Instance, Phase, Report, Status, Wanted};
+use crate::records::{Assignment, Instance, Phase, Report, Status, Verdict, Wanted};
 use crate::runtime::{Container, Runtime, RuntimeError};
 
 /// A singleton starts only if the lease has at least this time left.
@@ -162,7 +163,7 @@ impl<R: Runtime> Reconciler<R> {
         {
             let key = Key::new(project, name);
             if let Some(step) =
-                next_step(None, containers, false).filter(|_| self.work.is_free(&key, 0))
+                next_step(None, containers, Notes::default()).filter(|_| self.work.is_free(&key, 0))
             {
                 self.work.start(key, step, Means::default());
             }
@@ -173,10 +174,17 @@ impl<R: Runtime> Reconciler<R> {
         for (name, instance) in &assignment.instances {
             let containers = found.get(name.as_str()).map_or(&[][..], Vec::as_slice);
             let key = Key::new(project, name);
-            let step = next_step(Some(instance), containers, self.work.was_fenced(&key));
+            let verdict = self.judge(&key, instance, containers);
+            let is_unproven = verdict.as_ref().is_some_and(|(_, it)| !it.works());
+            let notes = Notes { was_fenced: self.work.was_fenced(&key), is_unproven };
+            let step = next_step(Some(instance), containers, notes);
+            // A replacement that has failed is as far as it will get.
+            let has_failed = matches!(verdict, Some((_, Verdict::Failed(_))));
+            let step = step.filter(|step| !(has_failed && *step == Step::Wait));
             let step = if waits && instance.wanted.is_active() { Some(Step::Pull) } else { step };
             let is_held = instance.is_singleton && !may_start_singletons;
             let mut report = self.advance(key, (instance, containers), step, is_held);
+            report.verdict = verdict;
             have_images &= report.order == instance.order;
             if waits {
                 report.order = 0;
@@ -197,6 +205,27 @@ impl<R: Runtime> Reconciler<R> {
         status
     }
 
+    fn judge(
+        &mut self,
+        key: &Key,
+        instance: &Instance,
+        containers: &[&Container],
+    ) -> Option<(u64, Verdict)> {
+        let trial = instance.trial?;
+        if instance.wanted != Wanted::Run {
+            *self.work.judge(key) = Judge::default();
+            return None;
+        }
+        // The failures of an earlier order don't count, and a start has not ended before its hooks have.
+        self.work.is_free(key, instance.order);
+        let report = current(instance, containers).map(|container| &container.report);
+        let report = report.filter(|_| !self.work.is_starting(key));
+        let evidence = Evidence { instance, report, error: self.work.refusal(key) };
+        let (verdict, due) = self.work.judge(key).judge(trial, evidence, time::now());
+        self.wake_by(due.unwrap_or(self.wake_at));
+        Some((trial.id, verdict))
+    }
+
     /// Starts the next step of a container if that is possible now, and reports on it.
     fn advance(
         &mut self,
@@ -205,17 +234,15 @@ impl<R: Runtime> Reconciler<R> {
         step: Option<Step>,
         is_held: bool,
     ) -> Report {
-        // An outdated container that still runs says more than its replacement that doesn't.
+        // An outdated container that still runs says more than a replacement that was not yet started.
+        let own = current(instance, containers);
+        let started =
+            own.filter(|it| instance.wanted == Wanted::Run && it.report.phase != Phase::Created);
         let alive = containers.iter().copied().find(|it| it.report.phase.is_alive());
-        let shown = alive.or_else(|| current(instance, containers)).or(containers.first().copied());
+        let shown = started.or(alive).or(own).or(containers.first().copied());
         let mut report = shown.map(|container| container.report.clone()).unwrap_or_default();
         let is_free = self.work.is_free(&key, instance.order);
         report.is_crashing |= self.work.is_crashing(&key);
-        let is_unchecked = instance.is_watched && report.health.is_none();
-        if let Some(end) = self.work.end_of_probation(&key).filter(|_| is_unchecked) {
-            report.is_on_probation = true;
-            self.wake_by(end);
-        }
         if instance.wanted == Wanted::Prepare || self.work.is_busy(&key) || step.is_some() {
             self.templates.keep(&key.project, instance);
         }
@@ -252,7 +279,7 @@ impl<R: Runtime> Reconciler<R> {
                 return Report { error: Some(super::work::text(&error)), lacks_image, ..report };
             }
         };
-        if is_free && !(is_start && is_held) {
+        if is_free && step != Step::Wait && !(is_start && is_held) {
             self.work.start(key, step, Means { with: template, timeout: instance.timeout });
         }
         report

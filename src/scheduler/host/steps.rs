@@ -8,6 +8,8 @@ use crate::runtime::Container;
 pub(super) enum Step {
     /// Only get the image.
     Pull,
+    /// Nothing yet: the old container runs on until the new one works.
+    Wait,
     Create {
         predecessor: Option<String>,
     },
@@ -36,16 +38,24 @@ pub(super) fn current<'a>(
     containers.iter().copied().find(|container| container.incarnation == instance.incarnation)
 }
 
-/// `None` if the order is carried out. `containers` are all that have the instance's name. `was_fenced`
-/// says that this host has stopped the container for lack of a lease.
+/// What the host knows of a container, and the engine doesn't.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Notes {
+    /// Whether this host has stopped it for lack of a lease.
+    pub was_fenced: bool,
+    /// Whether its trial has not yet shown that it works.
+    pub is_unproven: bool,
+}
+
+/// `None` if the order is carried out. `containers` are all that have the instance's name.
 pub(super) fn next_step(
     instance: Option<&Instance>,
     containers: &[&Container],
-    was_fenced: bool,
+    Notes { was_fenced, is_unproven }: Notes,
 ) -> Option<Step> {
     let Some(instance) = instance else { return containers.first().map(|it| remove(it, false)) };
     match instance.wanted {
-        Wanted::Keep => None,
+        Wanted::Keep | Wanted::Retire => None,
         Wanted::Pull => Some(Step::Pull),
         Wanted::Remove | Wanted::Purge => {
             containers.first().map(|it| remove(it, instance.wanted == Wanted::Purge))
@@ -58,8 +68,19 @@ pub(super) fn next_step(
             let Some(current) = current(instance, containers) else {
                 return Some(create(containers));
             };
+            let mut others = containers.iter().filter(|it| it.report.id != current.report.id);
+            if instance.relieves.is_some() && containers.len() > 1 {
+                if !current.has_temporary_name && current.report.phase == Phase::Exited {
+                    // A rollback has come too late to keep this one, so it is created anew.
+                    return Some(remove(current, false));
+                }
+                let is_served = others.clone().any(|it| it.report.phase == Phase::Running);
+                if current.has_temporary_name && is_unproven && is_served {
+                    return start(instance, current, was_fenced).or(Some(Step::Wait));
+                }
+            }
             // The replacement exists and has the volumes, so nothing is lost with the old one.
-            if let Some(old) = containers.iter().find(|it| it.report.id != current.report.id) {
+            if let Some(old) = others.next() {
                 return Some(remove(old, false));
             }
             if current.has_temporary_name {
@@ -75,7 +96,12 @@ fn create(outdated: &[&Container]) -> Step {
     let unfinished = outdated.iter().find(|it| it.has_temporary_name);
     match (unfinished, outdated) {
         (Some(unfinished), [_]) => Step::Rename(unfinished.report.id.clone()),
-        (Some(unfinished), _) => remove(unfinished, false),
+        (Some(unfinished), _) => {
+            let has_taken_over = |old: &&&Container| {
+                unfinished.report.phase.is_alive() && !old.report.phase.is_alive()
+            };
+            remove(outdated.iter().find(has_taken_over).unwrap_or(unfinished), false)
+        }
         (None, _) => Step::Create { predecessor: outdated.first().map(|it| it.report.id.clone()) },
     }
 }
@@ -133,7 +159,19 @@ mod tests {
         let again = Instance { stale_start: Some("noon".to_owned()), ..run.clone() };
         let done = Instance { stale_start: Some("morning".to_owned()), ..run.clone() };
         let singleton = Instance { is_singleton: true, restart: Restart::Always, ..run.clone() };
+        let first = Instance { relieves: Some("old".to_owned()), ..run.clone() };
+        let unproven = Instance { trial: Some(crate::Trial::default()), ..first.clone() };
+        let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
+            (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
+            (&unproven, "a:old:running b:new:running:temporary", "Some(Wait)"),
+            (&unproven, "a:old:running b:new:exited:temporary", "Some(Wait)"),
+            (&unproven, "a:old:exited b:new:running:temporary", removal),
+            (&first, "a:old:running b:new:running:temporary", r#"Some(Stop("a"))"#),
+            (&unproven, "a:old:running b:bad:running:temporary", r#"Some(Stop("b"))"#),
+            (&unproven, "a:old:exited b:bad:running:temporary", removal),
+            (&unproven, "a:new:running b:bad:running:temporary", r#"Some(Stop("b"))"#),
+            (&unproven, "a:new:exited b:bad:running:temporary", removal),
             (&run, "", "Some(Create { predecessor: None })"),
             (&run, "a:old:running", r#"Some(Create { predecessor: Some("a") })"#),
             (&run, "a:old:running b:new:created:temporary", r#"Some(Stop("a"))"#),
@@ -161,7 +199,8 @@ mod tests {
             ),
         ] {
             let all: Vec<_> = containers.split_whitespace().map(container).collect();
-            let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), false);
+            let notes = Notes { was_fenced: false, is_unproven: instance.trial.is_some() };
+            let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), notes);
             assert_eq!(format!("{step:?}"), expected, "{containers}");
         }
     }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::link::Assignments;
 use super::steps::Step;
+use super::trial::Judge;
 use crate::limits::ERROR_CHARS_MAX;
 use crate::records::Instance;
 use crate::runtime::{Container, Creation, Runtime, RuntimeError};
@@ -24,8 +25,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A first failure is often a race with the start of a network or of another container, so a report has
 /// the error only after so many.
 const FAILURES_TO_REPORT: u32 = 3;
-/// How long a watched container without a health check has to run. Source: Swarm's `monitor`.
-const PROBATION: Duration = Duration::from_secs(5);
 /// A singleton that has run for this long counts as recovered. Source: Docker's restart policies.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
@@ -44,17 +43,19 @@ impl Key {
 
 /// What is remembered of a key between two comparisons.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Memory {
     /// The order that the failures belong to.
     order: u64,
     is_busy: bool,
+    /// Whether the call that is under way is a start.
+    is_starting: bool,
     is_seen: bool,
     failures: u32,
     error: Option<RuntimeError>,
     retry_at: Option<Instant>,
     was_fenced: bool,
-    /// When this agent has last started the container.
-    started: Option<Instant>,
+    judge: Judge,
     /// How often a singleton was revived in a row, and when last.
     revived: Option<(u32, Instant)>,
     deleted_volumes: BTreeSet<String>,
@@ -114,13 +115,16 @@ impl<R: Runtime> Work<R> {
         self.memory.get(key).is_some_and(|memory| memory.is_busy)
     }
 
+    pub(super) fn is_starting(&self, key: &Key) -> bool {
+        self.memory.get(key).is_some_and(|memory| memory.is_busy && memory.is_starting)
+    }
+
     pub(super) fn was_fenced(&self, key: &Key) -> bool {
         self.memory.get(key).is_some_and(|memory| memory.was_fenced)
     }
 
-    /// When a container that has only just started counts as working.
-    pub(super) fn end_of_probation(&self, key: &Key) -> Option<Instant> {
-        Some(self.memory.get(key)?.started? + PROBATION).filter(|end| *end > time::now())
+    pub(super) fn judge(&mut self, key: &Key) -> &mut Judge {
+        &mut self.memory.entry(key.clone()).or_default().judge
     }
 
     pub(super) fn is_crashing(&self, key: &Key) -> bool {
@@ -131,6 +135,16 @@ impl<R: Runtime> Work<R> {
     pub(super) fn error(&self, key: &Key) -> Option<String> {
         let memory = self.memory.get(key).filter(|memory| memory.failures >= FAILURES_TO_REPORT)?;
         memory.error.as_ref().map(text)
+    }
+
+    /// Why a container can't start, if that is its own fault.
+    pub(super) fn refusal(&self, key: &Key) -> Option<String> {
+        let memory = self.memory.get(key)?;
+        match memory.error.as_ref()? {
+            error @ RuntimeError::Hook(_) => Some(text(error)),
+            RuntimeError::Failed(_) => self.error(key),
+            RuntimeError::Unreachable(_) | RuntimeError::NoImage(_) => None,
+        }
     }
 
     /// Whether a call has just failed for lack of the image.
@@ -208,6 +222,7 @@ impl<R: Runtime> Work<R> {
     pub(super) fn start(&mut self, key: Key, step: Step, Means { with, timeout }: Means) {
         let (runtime, calls, names) =
             (Arc::clone(&self.runtime), Arc::clone(&self.calls), key.clone());
+        self.memory.entry(key.clone()).or_default().is_starting = matches!(step, Step::Start(_));
         self.spawn(key, async move {
             // A singleton must not wait, because its lease may end meanwhile.
             let waits = with.as_ref().is_some_and(|(instance, _)| !instance.is_singleton);
@@ -231,7 +246,7 @@ impl<R: Runtime> Work<R> {
                 (Step::Rename(id), _) => runtime.rename(id, &names.name).await?,
                 (Step::Stop(id), _) => runtime.stop(id, timeout).await?,
                 (Step::Remove { id, with_volumes }, _) => runtime.remove(id, *with_volumes).await?,
-                (Step::Pull, _)
+                (Step::Pull | Step::Wait, _)
                 | (Step::Create { .. } | Step::Start(_) | Step::Revive(_), None) => {}
             }
             Ok(Done::Step(step))
@@ -306,9 +321,7 @@ impl Memory {
                     (Some(error), Some(time::now() + pause(self.failures)));
                 return;
             }
-            Ok(Done::Step(Step::Start(_))) => {
-                (self.was_fenced, self.started) = (false, Some(time::now()));
-            }
+            Ok(Done::Step(Step::Start(_))) => self.was_fenced = false,
             Ok(Done::Step(Step::Revive(_))) => {
                 let recent =
                     self.revived.filter(|(count, at)| at.elapsed() < STABLE_AFTER + pause(*count));

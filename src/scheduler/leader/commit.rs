@@ -11,7 +11,7 @@ use client::{Collection, Operation, Raw, Record};
 use super::mirror::Mirror;
 use crate::batch::Batch;
 use crate::plan::Plan;
-use crate::records::{Assignment, Loss, keys};
+use crate::records::{Assignment, Loss, Service, keys};
 
 /// The writes of one round.
 pub(super) struct Writes<'a> {
@@ -39,6 +39,12 @@ impl<'a> Writes<'a> {
 
     pub(super) fn add_plan(&mut self, plan: &Plan) {
         let project = &plan.project;
+        if let Some(record) = &plan.record {
+            let key = format!("{}{project}", keys::PROJECT);
+            let stored = self.mirror.stored(&key);
+            let raw = Raw(record.encode(stored.map(|stored| &stored.value.0)));
+            self.batch.add(self.all.save(&key, stored, &raw), raw.0.len());
+        }
         for (name, host) in &plan.volumes {
             self.put(&format!("{}{name}", keys::VOLUME), host.as_ref(), None);
         }
@@ -68,13 +74,12 @@ impl<'a> Writes<'a> {
         let services = state.projects.get(project).into_iter().flat_map(|it| it.services.values());
         let assignments = state.assignments.get(project).into_iter().flat_map(BTreeMap::values);
         let instances = assignments.flat_map(|assignment| assignment.instances.values());
-        let users = services
-            .map(|it| (&it.template, &it.credentials))
-            .chain(instances.map(|it| (&it.template, &it.credentials)));
-        let used: BTreeSet<_> = users
-            .flat_map(|(template, credentials)| [Some(template.as_str()), credentials.as_deref()])
-            .flatten()
-            .collect();
+        let of_containers =
+            instances.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
+        let of_history =
+            state.projects.get(project).into_iter().flat_map(|it| it.kept_blobs.keys());
+        let used = services.flat_map(Service::blobs).chain(of_containers.flatten());
+        let used: BTreeSet<_> = used.chain(of_history.map(String::as_str)).collect();
         // A blob that is newer than the project belongs to an `up` that is under way.
         let version = self.mirror.version(&format!("{}{project}", keys::PROJECT));
         let prefix = format!("{}{project}/", keys::BLOB);

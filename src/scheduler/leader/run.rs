@@ -174,7 +174,7 @@ impl<'a> Term<'a> {
         writes.add_losses(&losses);
         for plan in &plans {
             writes.add_plan(plan);
-            if !plan.progress.is_busy && !plan.has_ended {
+            if !plan.progress.is_busy && !plan.has_ended && plan.record.is_none() {
                 writes.add_garbage(&plan.project);
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::survey::{Placed, mix};
 use crate::api::{Action, Decision};
-use crate::records::{Assignment, Instance, Progress, VolumeHost, Wanted};
+use crate::records::{Assignment, Instance, Progress, Project, VolumeHost, Wanted};
 use crate::state::{Standing, State};
 
 /// The next step for one project.
@@ -12,6 +12,8 @@ use crate::state::{Standing, State};
 pub struct Plan {
     /// The project.
     pub project: String,
+    /// Its new record, if an update has ended. The plan holds only if no command has come since.
+    pub record: Option<Project>,
     /// The assignments that change, by host. An empty one is deleted.
     pub assignments: BTreeMap<String, Assignment>,
     /// The volumes that get a host, or with `None` are forgotten.
@@ -31,6 +33,7 @@ pub struct Plan {
 impl Plan {
     /// Changes a state as the leader's write changes the store.
     pub fn apply_to(&self, state: &mut State) {
+        state.projects.extend(self.record.clone().map(|record| (self.project.clone(), record)));
         let assignments = state.assignments.entry(self.project.clone()).or_default();
         assignments.extend(self.assignments.clone());
         assignments.retain(|_, assignment| *assignment != Assignment::default());

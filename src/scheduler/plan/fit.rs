@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::survey::Survey;
 use crate::limits::CONTAINERS_A_HOST_MAX;
-use crate::records::{Constraint, Platform, Port, Resources, Service};
+use crate::records::{Constraint, Platform, Port, Resources, Service, Wanted};
 use crate::state::{Standing, State};
 
 /// Why a host doesn't fit. The text follows the host's name.
@@ -109,7 +109,11 @@ fn count(state: &State) -> BTreeMap<&str, Load<'_>> {
             let load = loads.entry(host.as_str()).or_default();
             for instance in assignment.instances.values() {
                 match project.services.get_key_value(&instance.service) {
-                    Some((name, service)) if instance.wanted.is_active() => load.add(name, service),
+                    Some((name, service))
+                        if instance.wanted.is_active() || instance.wanted == Wanted::Retire =>
+                    {
+                        load.add(name, service);
+                    }
                     _ => load.containers += 1,
                 }
             }

@@ -12,16 +12,19 @@
 //! | `fit`, `choose` | whether a host fits a service; the best one |
 //! | `order` | whether the dependencies of a service let it start |
 //! | `service`, `update` | the containers that a service gets and loses; the next order of each one |
+//! | `pace`, `conclusion` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `removal` | containers that leave, and the end of a project |
 //! | `losses` | when a host counts as gone |
 //! | `rehearse` | all steps of a change, for `--dry-run` |
 
 mod anchors;
 mod choose;
+mod conclusion;
 mod draft;
 mod fit;
 mod losses;
 mod order;
+mod pace;
 mod planner;
 mod rehearse;
 mod removal;

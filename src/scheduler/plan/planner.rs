@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::anchors::{Anchor, Claims, anchors, volumes};
+use super::conclusion::{complete, roll_back};
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
-use super::removal::{end, finish_removals, remove_unwanted};
+use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
 use super::service::ServicePlanner;
 use super::survey::Survey;
-use crate::records::{Goal, Project, VolumeHost};
+use crate::records::{Goal, Project, VolumeHost, Wanted};
 use crate::state::{Standing, State};
 
 /// Plans the next step of these projects. A later plan counts on the earlier ones. `seed` decides between
@@ -46,7 +47,11 @@ fn plan_project<'a>(
     claims: &mut Claims<'a>,
     draft: &mut Draft<'a>,
 ) {
+    if !survey.project.is_ending && roll_back(survey, draft) {
+        return;
+    }
     let gone = finish_removals(survey, draft);
+    let retired = finish_retirements(survey, draft);
     remove_unwanted(survey, draft);
     if survey.project.is_ending {
         draft.plan.progress.is_busy |= !gone.is_empty();
@@ -63,13 +68,18 @@ fn plan_project<'a>(
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
         ServicePlanner::new(survey, (name, service), anchor, loads, draft).plan(&gone);
         let progress = &mut draft.plan.progress;
-        let mut leaving = survey.leaving.iter().filter(|it| it.standing == Standing::Up);
-        if progress.is_busy || leaving.any(|placed| placed.instance.service == *name) {
+        let leaving = survey.leaving.iter().filter(|it| it.instance.wanted != Wanted::Retire);
+        let mut leaving = leaving.filter(|it| it.standing == Standing::Up);
+        if progress.is_busy
+            || retired.contains(name.as_str())
+            || leaving.any(|placed| placed.instance.service == *name)
+        {
             progress.busy_services.insert(name.clone());
         }
         progress.is_busy |= was_busy;
     }
     claim_volumes(survey, &anchors, claims, draft);
+    complete(survey, draft);
     take_over(survey, draft);
     let mut placed = survey.staying.values().flatten();
     let is_working = placed.any(|it| it.standing == Standing::Up && !it.is_done());

@@ -3,7 +3,7 @@
 use super::draft::Plan;
 use super::planner::plan_all;
 use crate::api::{Action, Decision};
-use crate::records::{Health, Instance, Phase, Report, Status, Wanted};
+use crate::records::{Health, Instance, Phase, Report, Status, Verdict, Wanted};
 use crate::state::{Standing, State};
 
 /// Maximum number of steps. A project needs a few for each level of its dependencies.
@@ -18,8 +18,9 @@ pub(crate) fn rehearse(state: &mut State, project: &str, seed: u64) -> Vec<Decis
         let Some(plan) = plan_all(state, [project], seed.wrapping_add(step), true).pop() else {
             break;
         };
-        let is_last =
-            plan.assignments.is_empty() && state.progress.get(project) == Some(&plan.progress);
+        let is_last = plan.assignments.is_empty()
+            && plan.record.is_none()
+            && state.progress.get(project) == Some(&plan.progress);
         plan.apply_to(state);
         let has_carried_out = carry_out(state, &plan);
         let is_last = is_last && !has_carried_out;
@@ -54,7 +55,8 @@ pub(super) fn carry_out(state: &mut State, plan: &Plan) -> bool {
 }
 
 fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {
-    let done = Report { order: instance.order, ..Report::default() };
+    let verdict = instance.trial.map(|trial| (trial.id, Verdict::Passed));
+    let done = Report { order: instance.order, verdict, ..Report::default() };
     let created =
         Report { id: instance.incarnation.clone(), phase: Phase::Created, ..done.clone() };
     let started = Report { started_at: instance.order.to_string(), ..created.clone() };
@@ -66,6 +68,8 @@ fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {
         Wanted::Stop | Wanted::Keep if before.phase.is_alive() => {
             Report { order: instance.order, phase: Phase::Exited, ..before.clone() }
         }
-        Wanted::Stop | Wanted::Keep => Report { order: instance.order, ..before.clone() },
+        Wanted::Stop | Wanted::Keep | Wanted::Retire => {
+            Report { order: instance.order, ..before.clone() }
+        }
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::draft::Draft;
-use super::order::is_still_needed;
+use super::order::{Gate, gate, is_still_needed};
 use super::survey::{Placed, Survey};
 use crate::api::Action;
-use crate::records::{Instance, Wanted};
+use crate::records::{Goal, Instance, Wanted};
 use crate::state::Standing;
+use crate::summary::Trouble;
 
 /// Orders the removal of a container.
 pub(super) fn remove(survey: &Survey<'_>, placed: &Placed<'_>, why: &str, draft: &mut Draft<'_>) {
@@ -25,6 +26,9 @@ pub(super) fn finish_removals<'a>(
 ) -> BTreeMap<&'a str, Placed<'a>> {
     let mut gone = BTreeMap::new();
     for placed in &survey.leaving {
+        if placed.instance.wanted == Wanted::Retire {
+            continue;
+        }
         // A host removes by itself what it is not assigned, but it keeps the volumes then.
         let may_wait = placed.instance.wanted == Wanted::Purge && placed.standing == Standing::Lost;
         if placed.is_done() && placed.standing == Standing::Up
@@ -40,6 +44,59 @@ pub(super) fn finish_removals<'a>(
         }
     }
     gone
+}
+
+/// Removes the containers whose successors are ready. Returns their services.
+pub(super) fn finish_retirements<'a>(
+    survey: &Survey<'a>,
+    draft: &mut Draft<'_>,
+) -> BTreeSet<&'a str> {
+    let mut services = BTreeSet::new();
+    for placed in survey.leaving.iter().filter(|it| it.instance.wanted == Wanted::Retire) {
+        let name = placed.instance.service.as_str();
+        let service = survey.project.services.get(name).filter(|it| {
+            it.goal == Goal::Running
+                && !it.is_global
+                && survey.is_wanted(placed)
+                && !survey.project.is_ending
+        });
+        let serves = placed.standing == Standing::Up && placed.report.phase.is_alive();
+        let successor = survey.successor(placed);
+        let is_relieved = |service| {
+            successor.filter(|it| it.standing == Standing::Up).is_some_and(|next| {
+                match next.instance.wanted {
+                    // It may start only after this one has ended, and has its image by now.
+                    Wanted::Prepare => {
+                        let may_start = next.instance.has_run
+                            && survey.is_current(service, next.instance)
+                            || gate(survey, service) == Gate::Open;
+                        let waits =
+                            placed.instance.is_singleton || !survey.may_overlap(name, service);
+                        next.is_done() && may_start && waits
+                    }
+                    _ => next.is_ready(),
+                }
+            })
+        };
+        if !serves || service.is_none_or(is_relieved) {
+            let why = successor.map_or_else(
+                || "it leaves its host".to_owned(),
+                |it| format!("it moves to {}", it.host),
+            );
+            remove(survey, placed, &why, draft);
+            services.insert(name);
+        } else if let Some(why) = successor.and_then(why_not_ready) {
+            draft.plan.progress.stuck.insert(placed.name.to_owned(), why);
+            draft.plan.progress.held_back.insert(placed.name.to_owned());
+        }
+    }
+    services
+}
+
+fn why_not_ready(successor: &Placed<'_>) -> Option<String> {
+    let Placed { name, host, instance, report, .. } = *successor;
+    let error = || Trouble::of(instance, report).filter(|it| matches!(it, Trouble::Error(_)));
+    successor.failure().or_else(|| Some(format!("{name} on {host} {}", error()?)))
 }
 
 /// Removes the containers that the project no longer has.

@@ -7,13 +7,13 @@ use super::choose::Chooser;
 use super::draft::Draft;
 use super::fit::{Loads, Unfit, admits, has_room, suits};
 use super::order::{Gate, gate, is_still_needed};
+use super::pace::Pace;
 use super::removal::remove;
 use super::survey::{Placed, Survey};
 use super::update::{Rollout, keep_if_ended};
 use crate::api::Action;
 use crate::records::{Goal, Instance, Phase, Service, Wanted};
 use crate::state::Standing;
-use crate::summary::Trouble;
 
 /// A container that needs a host.
 struct Missing<'a> {
@@ -41,28 +41,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         loads: &'p mut Loads<'a>,
         draft: &'p mut Draft<'a>,
     ) -> Self {
-        let copies = survey.copies(name);
-        let is_in_flux = |placed: &Placed<'_>| {
-            let is_new = !survey.is_outdated(placed.instance) && placed.instance.wanted.is_active();
-            let has_failed =
-                !survey.is_outdated(placed.instance) && placed.instance.ended.is_some();
-            placed.standing == Standing::Up && (is_new || has_failed) && !placed.is_ready()
-        };
-        let is_leaving =
-            |it: &Placed<'_>| it.instance.service == name && it.standing == Standing::Up;
-        let failure = copies.iter().filter(|it| is_in_flux(it)).find_map(|placed| {
-            let trouble = Trouble::of(placed.instance, placed.report)?;
-            Some(format!("{} {trouble}, so the other copies stay as they are", placed.name))
-        });
         let rollout = Rollout {
             survey,
             name,
             service,
             gate: gate(survey, service),
             is_needed: service.goal == Goal::Stopped && is_still_needed(survey, name),
-            may_disturb: service.goal == Goal::Created
-                || !copies.iter().any(is_in_flux) && !survey.leaving.iter().any(is_leaving),
-            failure,
+            pace: Pace::of(survey, name, service),
             is_gated: false,
         };
         Self { rollout, anchor, loads, draft, vacancy: None }
@@ -158,9 +143,23 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.draft.forget(placed);
             return true;
         } else if placed.standing == Standing::Up && self.rollout.disturb(placed, self.draft) {
-            remove(survey, placed, &why, self.draft);
+            return self.send_away(placed, &why);
         }
         false
+    }
+
+    /// Takes a container from its host. Returns whether it runs on until its successor is ready.
+    fn send_away(&mut self, placed: &Placed<'a>, why: &str) -> bool {
+        let Rollout { survey, service, .. } = self.rollout;
+        let serves = placed.is_at_work() || placed.instance.relieves.is_some();
+        let retires = serves && self.anchor.is_none() && service.goal == Goal::Running;
+        if retires {
+            let instance = Instance { wanted: Wanted::Retire, ..placed.instance.clone() };
+            self.draft.order(placed.host, placed.name, instance);
+        } else {
+            remove(survey, placed, why, self.draft);
+        }
+        retires
     }
 
     /// Why a container should not stay on its host.
@@ -292,7 +291,18 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
-        let Rollout { survey, service, .. } = self.rollout;
+        let Rollout { survey, name, service, .. } = self.rollout;
+        let retiring = || {
+            survey
+                .leaving
+                .iter()
+                .find(|it| it.name == container.name && it.instance.wanted == Wanted::Retire)
+        };
+        let container = &Missing {
+            instead_of: container.instead_of.or_else(|| retiring().copied()),
+            name: container.name.clone(),
+            ..*container
+        };
         let before = container.instead_of.filter(|placed| placed.host != host);
         if let Some(before) = before {
             reason = format!("was on {}; {reason}", before.host);
@@ -304,10 +314,24 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 && survey.is_current(service, instance)
         });
         let is_free = self.anchor.is_none();
-        let wanted = if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
+        let mut wanted =
+            if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
+        let serving = container.instead_of.filter(|it| {
+            it.standing == Standing::Up
+                && matches!(it.instance.wanted, Wanted::Run | Wanted::Retire)
+        });
+        let other = serving.or_else(|| retiring().copied());
+        let waits =
+            other.is_some_and(|it| it.instance.is_singleton || !survey.may_overlap(name, service));
+        if wanted == Wanted::Run && waits {
+            wanted = Wanted::Prepare;
+        }
         self.draft.decide(Action::Create, &container.name, host, &reason);
         let fresh = self.rollout.fresh(container.number, reason, self.draft);
-        self.draft.order(host, &container.name, Instance { wanted, ..fresh });
+        let is_tried = serving.is_some() || service.is_changing();
+        let trial = self.rollout.trial(serving.as_ref(), self.draft).filter(|_| is_tried);
+        let has_run = goes_on && is_free;
+        self.draft.order(host, &container.name, Instance { wanted, has_run, trial, ..fresh });
     }
 
     /// A container of a global service never moves, and waits for its host.

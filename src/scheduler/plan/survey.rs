@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::limits::SINGLETON_DELAY;
-use crate::records::{Health, Instance, Phase, Project, Report, Service, Wanted};
+use crate::records::{
+    Condition, Health, Instance, Phase, Project, Report, Service, Verdict, Wanted,
+};
 use crate::state::{Standing, State};
 
 static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
@@ -35,10 +37,33 @@ impl Placed<'_> {
 
     /// Whether it does its work, or has done it.
     pub(super) fn is_ready(&self) -> bool {
-        let Report { phase, health, is_crashing, is_on_probation, .. } = *self.report;
+        if let Some(verdict) = self.verdict() {
+            return verdict.works();
+        }
+        let Report { phase, health, is_crashing, .. } = *self.report;
         let runs = self.instance.wanted == Wanted::Run && self.is_done() && phase == Phase::Running;
-        runs && health.map_or(!is_crashing && !is_on_probation, |health| health == Health::Healthy)
+        runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
             || self.exit_code() == Some(0)
+    }
+
+    /// Whether to stop it would take something from its users.
+    pub(super) fn is_at_work(&self) -> bool {
+        self.is_ready() && self.report.phase == Phase::Running
+    }
+
+    pub(super) fn verdict(&self) -> Option<&Verdict> {
+        self.instance.verdict(self.report)
+    }
+
+    /// Why it has failed its trial, as a sentence.
+    pub(super) fn failure(&self) -> Option<String> {
+        let Verdict::Failed(why) = self.verdict()? else { return None };
+        Some(format!("{} on {} {why}", self.name, self.host))
+    }
+
+    /// Whether it has failed in an update, so that only a command gives it another try.
+    pub(super) fn has_failed_update(&self) -> bool {
+        self.instance.trial.is_some_and(|trial| trial.is_update) && self.failure().is_some()
     }
 }
 
@@ -51,6 +76,13 @@ pub(super) struct Target {
     pub follows: u64,
     /// See [`Instance::attached_to`]. It is also 0 while one of those containers changes.
     pub attached_to: u64,
+}
+
+impl Target {
+    /// Whether an incarnation is of this version.
+    pub(super) fn has(&self, incarnation: &str) -> bool {
+        incarnation.split('.').next() == Some(&self.version)
+    }
 }
 
 /// One project with its containers.
@@ -112,17 +144,35 @@ impl<'a> Survey<'a> {
         self.project.services.get(service).is_some_and(|it| it.is_global || *number <= it.replicas)
     }
 
-    /// The names of all containers.
+    /// The names of all containers, but for those that wait for a successor.
     pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
-        self.staying.values().flatten().chain(&self.leaving).map(|placed| placed.name)
+        let all = self.staying.values().flatten().chain(&self.leaving);
+        all.filter(|placed| placed.instance.wanted != Wanted::Retire).map(|placed| placed.name)
+    }
+
+    /// The container that takes the place of one that leaves.
+    pub(super) fn successor(&self, leaving: &Placed<'_>) -> Option<&Placed<'a>> {
+        let copies = self.copies(&leaving.instance.service);
+        let at = copies.binary_search_by_key(&leaving.instance.number, |it| it.instance.number);
+        copies.get(at.ok()?)
+    }
+
+    /// Whether a copy may run beside its replacement on another host.
+    pub(super) fn may_overlap(&self, name: &str, service: &Service) -> bool {
+        let mut dependencies =
+            self.project.services.values().filter_map(|it| it.depends_on.get(name));
+        !service.policy().stops_first
+            && service.why_exclusive().is_none()
+            && !service.depends_on.values().any(|it| it.is_attached)
+            && !dependencies.any(|it| it.is_attached || it.condition == Condition::Completed)
     }
 
     /// Whether a container has to be replaced.
     pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
-        let version = instance.incarnation.split('.').next().unwrap_or_default();
         let target = self.target(&instance.service);
         let are_known = instance.attached_to != 0 && target.attached_to != 0;
-        version != target.version || are_known && instance.attached_to != target.attached_to
+        !target.has(&instance.incarnation)
+            || are_known && instance.attached_to != target.attached_to
     }
 
     /// Whether a container has to be restarted.

@@ -2,9 +2,10 @@
 
 use super::draft::Draft;
 use super::order::Gate;
+use super::pace::{Pace, breach};
 use super::survey::{Placed, Survey};
 use crate::api::Action;
-use crate::records::{Goal, Instance, Phase, Restart, Service, Wanted};
+use crate::records::{Goal, Instance, Phase, Restart, Service, Trial, Verdict, Wanted};
 use crate::state::Standing;
 
 /// One service in one plan.
@@ -15,10 +16,7 @@ pub(super) struct Rollout<'s, 'a> {
     pub gate: Gate,
     /// Whether a dependent has to stop before this service does.
     pub is_needed: bool,
-    /// Whether a container that works may be stopped now. One at a time may.
-    pub may_disturb: bool,
-    /// Why a copy that has the new version doesn't work. The others keep the old one then.
-    pub failure: Option<String>,
+    pub pace: Pace,
     /// Whether a container waits for the gate.
     pub is_gated: bool,
 }
@@ -47,6 +45,43 @@ impl Rollout<'_, '_> {
             follows: self.survey.target(self.name).follows,
             ..instance.clone()
         }
+    }
+
+    /// The trial of a container that takes the place of `before`. A job has none, because it is never
+    /// rolled back.
+    pub(super) fn trial(
+        &self,
+        before: Option<&Placed<'_>>,
+        draft: &mut Draft<'_>,
+    ) -> Option<Trial> {
+        let Self { survey, name, service, .. } = *self;
+        if service.goal != Goal::Running
+            || service.one_off_of.is_some()
+            || survey.project.is_job(name)
+        {
+            return None;
+        }
+        let has_listened = before.is_some_and(|Placed { instance, report, .. }| {
+            report.is_serving && report.health.is_none()
+                || instance.trial.is_some_and(|it| it.needs_port)
+        });
+        // A database may migrate its data for long before it listens, and no other copy waits for it.
+        let is_awaited = survey.copies(name).len() > 1 || service.why_exclusive().is_none();
+        let policy = service.policy();
+        Some(Trial {
+            id: draft.random(),
+            is_update: service.is_changing(),
+            needs_port: has_listened && is_awaited,
+            delay_ms: policy.delay_ms,
+            monitor_ms: policy.monitor_ms.filter(|_| service.is_changing()),
+        })
+    }
+
+    /// Whether a container that has moved still waits for the end of its predecessor.
+    fn is_preceded(&self, placed: &Placed<'_>) -> bool {
+        let mut others = self.survey.leaving.iter().filter(|it| it.name == placed.name);
+        others
+            .any(|it| it.instance.is_singleton || !self.survey.may_overlap(self.name, self.service))
     }
 
     /// Whether a container on this host may start. One that leaves the host may still have its volume or
@@ -79,12 +114,16 @@ impl Rollout<'_, '_> {
 
     /// Whether a container may be stopped for a change. If so, the next one has to wait.
     pub(super) fn disturb(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
-        let works = placed.is_ready() && placed.report.phase == Phase::Running;
-        let may = !works || draft.is_rehearsal || std::mem::take(&mut self.may_disturb);
-        match &self.failure {
+        if !placed.is_at_work() || draft.is_rehearsal {
+            return true;
+        }
+        let may = self.pace.room > 0;
+        self.pace.room = self.pace.room.saturating_sub(1);
+        match &self.pace.failure {
             _ if may => {}
             Some(why) => {
-                draft.plan.progress.blocked.insert(self.name.to_owned(), why.clone());
+                let why = format!("{why}, so the other copies stay as they are");
+                draft.plan.progress.blocked.insert(self.name.to_owned(), why);
             }
             None => draft.plan.progress.is_busy = true,
         }
@@ -104,7 +143,9 @@ impl Rollout<'_, '_> {
             if instance.wanted == Wanted::Prepare && placed.report.phase == Phase::Exited {
                 draft.note(placed.host, placed.name, kept(instance, placed.report.exit_code));
             }
-        } else if self.survey.is_outdated(instance) {
+        } else if self.survey.is_outdated(instance)
+            || placed.has_failed_update() && !self.survey.is_current(self.service, instance)
+        {
             self.replace(placed, draft);
         } else if self.service.goal == Goal::Created {
             if instance.wanted == Wanted::Pull && self.may_start(placed.host) {
@@ -118,9 +159,48 @@ impl Rollout<'_, '_> {
             && self.survey.is_current(self.service, instance)
         {
             keep_if_ended(placed, draft);
+            self.review_trial(placed, draft);
         } else {
             self.start(placed, draft);
         }
+    }
+
+    /// Ends a trial that is over, or holds the update up for it.
+    fn review_trial(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
+        let (instance, Some(verdict)) = (placed.instance, placed.verdict()) else { return };
+        let is_last = !self.pace.has_outdated;
+        if *verdict == Verdict::Passed && placed.is_done() {
+            draft.note(
+                placed.host,
+                placed.name,
+                Instance { trial: None, relieves: None, ..instance.clone() },
+            );
+        } else if !placed.has_failed_update() {
+            // A container that has only moved or restarted may recover.
+            draft.plan.progress.is_busy |= placed.failure().is_none();
+            let why = placed.failure().filter(|_| instance.relieves.is_some());
+            draft.plan.progress.blocked.extend(why.map(|why| (self.name.to_owned(), why)));
+            return;
+        } else if let Some(why) = breach(self.survey, self.name, self.service) {
+            let what = if self.service.is_restoring { "rollback" } else { "update" };
+            draft
+                .plan
+                .progress
+                .blocked
+                .insert(self.name.to_owned(), format!("{why}, so the {what} is paused"));
+            return;
+        } else if instance.relieves.is_some() || is_last {
+            // The failure is tolerated. It counts until the last copy has changed.
+            let trial = instance.trial.filter(|_| !is_last);
+            draft.order(
+                placed.host,
+                placed.name,
+                Instance { trial, relieves: None, ..instance.clone() },
+            );
+        } else {
+            return;
+        }
+        draft.plan.progress.is_busy = true;
     }
 
     fn stop(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
@@ -142,7 +222,10 @@ impl Rollout<'_, '_> {
 
     fn replace(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
         let instance = placed.instance;
-        let wanted = self.first_order(placed.host);
+        let wanted = match self.first_order(placed.host) {
+            Wanted::Run if self.is_preceded(placed) => Wanted::Prepare,
+            wanted => wanted,
+        };
         let is_untouched = matches!(instance.wanted, Wanted::Pull | Wanted::Prepare);
         let last = if self.service.goal == Goal::Running { Wanted::Run } else { Wanted::Prepare };
         if wanted != last && !is_untouched {
@@ -158,7 +241,11 @@ impl Rollout<'_, '_> {
         if !self.disturb(placed, draft) {
             return;
         }
-        let why = if self.service.recreated > instance.revision {
+        let why = if self.service.is_restoring {
+            "it goes back to an earlier version"
+        } else if !self.survey.is_outdated(instance) {
+            "it has failed, and a command tries again"
+        } else if self.service.recreated > instance.revision {
             "a command replaces it"
         } else if instance.template == self.service.template && name == placed.name {
             "it shares a namespace or mounts with a container that is replaced"
@@ -166,15 +253,31 @@ impl Rollout<'_, '_> {
             "its image, its settings or its files have changed"
         };
         draft.decide(Action::Replace, &name, placed.host, why);
-        let is_watched = self.service.is_global || self.service.replicas > 1;
         let is_renamed = name != placed.name;
         let former_name =
             is_renamed.then(|| placed.name.to_owned()).or_else(|| instance.former_name.clone());
         if is_renamed {
             draft.forget(placed);
         }
-        let fresh = self.fresh(instance.number, instance.reason.clone(), draft);
-        draft.order(placed.host, &name, Instance { wanted, former_name, is_watched, ..fresh });
+        let mut fresh = self.fresh(instance.number, instance.reason.clone(), draft);
+        let is_tried =
+            self.service.is_changing() || placed.is_at_work() || instance.relieves.is_some();
+        fresh.trial = self.trial(Some(placed), draft).filter(|_| is_tried);
+        let starts_first = wanted == Wanted::Run
+            && fresh.trial.is_some()
+            && !(is_renamed || instance.is_singleton || placed.report.keeps_data.is_some())
+            && self.service.placement.ports.is_empty()
+            && self.survey.may_overlap(self.name, self.service);
+        if starts_first {
+            // Until a replacement works, the container that it relieves is the one that serves.
+            let serving = instance.relieves.as_ref().filter(|_| !placed.is_ready());
+            let serving = serving.unwrap_or(&instance.incarnation);
+            if *serving != instance.incarnation && self.survey.target(self.name).has(serving) {
+                fresh.incarnation.clone_from(serving);
+            }
+            fresh.relieves = Some(serving.clone());
+        }
+        draft.order(placed.host, &name, Instance { wanted, former_name, ..fresh });
     }
 
     /// Starts or restarts a container, as far as the commands ask for that.
@@ -193,13 +296,27 @@ impl Rollout<'_, '_> {
             };
         }
         let is_new = matches!(instance.wanted, Wanted::Pull | Wanted::Prepare);
-        if !self.may_start(placed.host) || !is_new && !placed.is_done() {
-            draft.plan.progress.is_busy |= self.gate == Gate::Open;
+        // Conditions hold for `up`. A container that has only moved doesn't wait for them again.
+        let goes_on = is_new && instance.has_run && self.survey.is_current(self.service, instance);
+        let may_start = goes_on || self.may_start(placed.host);
+        if !may_start || self.is_preceded(placed) || !is_new && !placed.is_done() {
+            draft.plan.progress.is_busy |= goes_on || self.gate == Gate::Open;
             if is_new && !self.survey.is_current(self.service, instance) {
                 draft.order(placed.host, placed.name, self.current(instance));
             }
             return;
         }
+        let takes_turns = restarts && !is_new && self.survey.copies(self.name).len() > 1;
+        if takes_turns && !self.disturb(placed, draft) {
+            return;
+        }
+        let is_tried = takes_turns && placed.is_at_work();
+        let trial = match instance.trial {
+            _ if is_tried => self
+                .trial(Some(placed), draft)
+                .map(|it| Trial { is_update: it.is_update && instance.trial.is_some(), ..it }),
+            earlier => earlier.map(|it| Trial { id: draft.random(), ..it }),
+        };
         let is_stale = !report.started_at.is_empty() && (restarts || !report.phase.is_alive());
         let stale_start = (is_stale && placed.is_done()).then(|| report.started_at.clone());
         if stale_start.is_some() {
@@ -211,7 +328,7 @@ impl Rollout<'_, '_> {
                 };
             draft.decide(action, placed.name, placed.host, why);
         }
-        draft.order(placed.host, placed.name, Instance { stale_start, ..current });
+        draft.order(placed.host, placed.name, Instance { stale_start, trial, ..current });
     }
 }
 
@@ -219,7 +336,9 @@ impl Rollout<'_, '_> {
 /// whether it has.
 pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
     let instance = placed.instance;
-    let Some(code) = placed.exit_code().filter(|_| instance.wanted == Wanted::Run) else {
+    let Some(code) =
+        placed.exit_code().filter(|_| instance.wanted == Wanted::Run && instance.trial.is_none())
+    else {
         return false;
     };
     let is_final =

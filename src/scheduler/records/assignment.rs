@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::project::Restart;
+use super::update::{Trial, Verdict};
 
 /// The containers of one project on one host. Those that it doesn't list are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,10 +62,23 @@ pub struct Instance {
     pub follows: u64,
     /// A hash of the ids of the containers whose namespaces or mounts it uses; 0 if there are none.
     pub attached_to: u64,
-    /// Whether other copies wait for it to work before they are replaced.
-    pub is_watched: bool,
+    /// What it has to show, because it is new or was restarted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
+    /// The incarnation of the container on this host that runs on until this one works.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relieves: Option<String>,
     /// Why it is on this host.
     pub reason: String,
+}
+
+impl Instance {
+    /// How far its trial is; `None` if it has none, or is not meant to run.
+    pub fn verdict<'a>(&self, report: &'a Report) -> Option<&'a Verdict> {
+        let trial = self.trial.filter(|_| self.wanted == Wanted::Run)?;
+        let reported = report.verdict.as_ref().filter(|(id, _)| *id == trial.id);
+        Some(reported.map_or(&Verdict::Pending, |(_, verdict)| verdict))
+    }
 }
 
 /// What a host shall do with a container.
@@ -82,6 +96,8 @@ pub enum Wanted {
     Stop,
     /// Nothing: it has ended by itself.
     Keep,
+    /// Nothing: it runs on until its successor on another host is ready.
+    Retire,
     /// Stop and remove it.
     Remove,
     /// The same, with its anonymous volumes.
@@ -94,9 +110,9 @@ impl Wanted {
         matches!(self, Self::Pull | Self::Prepare | Self::Run)
     }
 
-    /// Whether the container is being removed.
+    /// Whether the container is being removed, or soon will be.
     pub fn is_leaving(self) -> bool {
-        matches!(self, Self::Remove | Self::Purge)
+        matches!(self, Self::Retire | Self::Remove | Self::Purge)
     }
 }
 
@@ -130,8 +146,9 @@ pub struct Report {
     pub started_at: String,
     /// Whether the Engine has restarted it, and it has not run for long since.
     pub is_crashing: bool,
-    /// Whether it is watched, has no health check, and has only just started.
-    pub is_on_probation: bool,
+    /// The id of its trial, and how far that is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<(u64, Verdict)>,
     /// Whether it runs and is ready for requests: it is healthy, or has no health check and listens on a
     /// port. If its service has an address, the store has it among the ready copies by now.
     pub is_serving: bool,

@@ -2,8 +2,8 @@
 //!
 //! | key below `sched/` | record | writer | readers besides the servers |
 //! |---|---|---|---|
-//! | `project/PROJECT` | [`Project`] | an administrator | |
-//! | `blob/PROJECT/ID` | a template, or credentials | an administrator | hosts that know the id |
+//! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates | |
+//! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |
 //! | `host/HOST` | [`Host`] | the host | the host |
 //! | `live/HOST` | nothing, under the host's lease | the host | the host |
@@ -20,8 +20,10 @@ mod host;
 pub(crate) mod keys;
 mod placement;
 mod project;
+mod update;
 
 pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
 pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use placement::{Attribute, Constraint, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
+pub use update::{OnFailure, Policy, Setback, Trial, Verdict, Version};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::Platform;
 use super::placement::Placement;
+use super::update::{Policy, Setback, Version};
 
 /// A Compose project. It has no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,10 @@ pub struct Project {
     pub purged: BTreeSet<String>,
     /// A random text that goes into the ids of templates, so that no host can guess one.
     pub salt: String,
+    /// The last versions, the oldest first.
+    pub history: Vec<Version>,
+    /// The blobs that those versions need, each with the number of the newest one that does.
+    pub kept_blobs: BTreeMap<String, u64>,
 }
 
 impl Project {
@@ -73,6 +78,12 @@ pub struct Service {
     pub stop_seconds: u32,
     /// For the container of `run`: the service that it was made from.
     pub one_off_of: Option<String>,
+    /// Why a copy must not run beside its replacement, in a few words for the user.
+    pub exclusive: Option<String>,
+    /// How its copies are replaced, moved and restarted.
+    pub update: Policy,
+    /// How they go back to an earlier version.
+    pub rollback: Policy,
 
     /// The id of the template. The server sets this field and all that follow.
     pub template: String,
@@ -88,12 +99,45 @@ pub struct Service {
     pub restarted: u64,
     /// The revision of the last command that replaces all containers, even unchanged ones.
     pub recreated: u64,
+    /// While an update is under way: the service as it has last worked.
+    pub previous: Option<Box<Service>>,
+    /// Whether its copies are going back to an earlier version.
+    pub is_restoring: bool,
+    /// Why the last update was rolled back.
+    pub setback: Option<Setback>,
 }
 
 impl Service {
     /// The name of the container with this number.
     pub fn container(&self, project: &str, service: &str, number: u32) -> String {
         self.container_name.clone().unwrap_or_else(|| format!("{project}-{service}-{number}"))
+    }
+
+    /// The ids of the blobs that it needs, also for a rollback.
+    pub fn blobs(&self) -> impl Iterator<Item = &str> {
+        let both = [self].into_iter().chain(self.previous.as_deref());
+        both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]).flatten()
+    }
+
+    /// Whether an update or a rollback is under way.
+    pub fn is_changing(&self) -> bool {
+        self.previous.is_some() || self.is_restoring
+    }
+
+    /// The rules for the copies that change now.
+    pub fn policy(&self) -> &Policy {
+        if self.is_restoring { &self.rollback } else { &self.update }
+    }
+
+    /// Why a copy must not run beside its replacement, even on another host.
+    pub fn why_exclusive(&self) -> Option<&str> {
+        let placement = &self.placement;
+        let own = [
+            (self.is_singleton, "it is a singleton"),
+            (self.container_name.is_some(), "it has a container_name"),
+            (!placement.volumes.is_empty() || placement.stays.is_some(), "it has storage"),
+        ];
+        own.into_iter().find_map(|(holds, why)| holds.then_some(why)).or(self.exclusive.as_deref())
     }
 }
 

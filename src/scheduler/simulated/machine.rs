@@ -83,8 +83,10 @@ impl Machine {
         for held in self.held.values_mut().filter(|_| has_news) {
             let until = held.ends.map_or(now, |(at, _)| at.min(now));
             if let Some((run, at)) = held.run.zip(held.recovers.take_if(|at| *at <= until)) {
-                held.container.report.health = Some(Health::Healthy);
-                self.runs[run].healthy = Some(at);
+                let (report, works) = (&mut held.container.report, !held.program.is_broken);
+                report.health = Some(if works { Health::Healthy } else { Health::Unhealthy });
+                report.is_serving = works;
+                self.runs[run].healthy = works.then_some(at);
             }
             if let Some(end) = held.ends.filter(|(at, _)| *at <= now) {
                 held.end(&mut self.runs, end);
@@ -230,6 +232,7 @@ impl Held {
         (report.phase, report.exit_code) = (Phase::Running, 0);
         report.started_at = format!("run {}", runs.len());
         report.health = program.healthy_after.map(|_| Health::Starting);
+        report.is_serving = report.health.is_none();
         self.recovers = program.healthy_after.map(|after| now + after);
         self.ends = program.exits_after.map(|after| (now + after, 0));
         self.run = Some(runs.len());
@@ -252,6 +255,7 @@ impl Held {
         (self.ends, self.recovers) = (None, None);
         let report = &mut self.container.report;
         (report.phase, report.exit_code) = (Phase::Exited, code);
+        report.is_serving = false;
         report.health = report.health.map(|_| Health::Unhealthy);
     }
 }

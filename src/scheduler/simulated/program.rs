@@ -20,6 +20,8 @@ pub struct Program {
     pub version: u32,
     /// When its health check passes after a start; `None` if it has none.
     pub healthy_after: Option<Duration>,
+    /// Whether its health check fails at that time instead.
+    pub is_broken: bool,
     /// When a job exits with 0 after a start; `None` if it never exits by itself.
     pub exits_after: Option<Duration>,
     /// How long it takes to stop.

@@ -20,9 +20,10 @@ impl Draft<'_> {
             // These are in `request` and `resources`.
             labels: _,
             resources: _,
-            // These are in `unsupported`.
+            // These are in `update`.
             update_config: _,
             rollback_config: _,
+            // This is in `unsupported`.
             endpoint_mode: _,
             // `extension` reads these.
             extensions: _,

@@ -23,6 +23,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 mod unsupported;
+mod update;
 
 pub use keys::KEYS;
 pub use project::{Context, TranslateError, Translated, translate};

@@ -81,6 +81,7 @@ impl Draft<'_> {
         self.add_secrets_and_configs()?;
         self.add_mounts()?;
         self.add_placement();
+        self.add_policies()?;
         self.template.request.insert("HostConfig".to_owned(), self.host.clone().into());
         self.find_placeholders();
         let size = serde_json::to_vec(&self.template).map_or(usize::MAX, |json| json.len());

@@ -5,7 +5,6 @@ use compose::{Deploy, RestartPolicy};
 use super::draft::{Draft, Result};
 
 const WINDOWS: &str = "exists only on Windows; remove it";
-const ONE_AT_A_TIME: &str = "copies are replaced one at a time, and the old one stops first";
 
 impl Draft<'_> {
     pub(super) fn check_support(&mut self) -> Result {
@@ -45,8 +44,6 @@ impl Draft<'_> {
         let pauses = "the Engine chooses the pauses between restarts";
         for (key, is_set, instead) in [
             ("develop", self.service.develop.is_some(), "no command watches files"),
-            ("deploy.update_config", deploy.update_config.is_some(), ONE_AT_A_TIME),
-            ("deploy.rollback_config", deploy.rollback_config.is_some(), "no update is undone"),
             (
                 "deploy.endpoint_mode",
                 !matches!(deploy.endpoint_mode.as_str(), "" | "dnsrr"),

@@ -5,3 +5,4 @@ mod fleet;
 mod images;
 mod one_host;
 mod shop;
+mod updates;

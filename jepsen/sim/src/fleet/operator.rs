@@ -7,6 +7,7 @@ use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use scheduler::api::{Change, HostChange, Manner};
+use scheduler::simulated::Program;
 use scheduler::{Admin, AdminError};
 use tokio::time::{Instant, sleep};
 
@@ -51,7 +52,7 @@ impl Operator {
 
     async fn give_command(&mut self) {
         let some: Vec<_> = SERVICES.into_iter().filter(|_| self.rng.random()).collect();
-        match self.rng.random_range(0..12) {
+        match self.rng.random_range(0..14) {
             0 => self.up(&[]).await,
             1..4 => self.up(&some).await,
             4..6 => {
@@ -66,6 +67,7 @@ impl Operator {
                 self.send(Change::Start(BTreeSet::new())).await;
             }
             8..11 => self.drain_or_activate().await,
+            11..13 => self.break_web().await,
             _ => {
                 let volumes = self.rng.random_ratio(1, 3);
                 self.send(Change::Down { volumes, only: None }).await;
@@ -85,6 +87,16 @@ impl Operator {
         }
         self.record.lock().releases.push(self.wanted.clone());
         self.send(Change::Up(Box::new(self.wanted.deployment()))).await;
+    }
+
+    /// Deploys a version that never gets healthy, and takes it back before, during or after the rollback.
+    async fn break_web(&mut self) {
+        let good = self.wanted.programs[WEB].clone();
+        self.wanted.programs.insert(WEB, Program { is_broken: true, ..good.clone() });
+        self.up(&[WEB]).await;
+        sleep(Duration::from_millis(self.rng.random_range(0..6_000))).await;
+        self.wanted.programs.insert(WEB, good);
+        self.up(&[]).await;
     }
 
     pub(super) async fn send(&self, change: Change) {

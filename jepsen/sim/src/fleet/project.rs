@@ -56,6 +56,7 @@ impl Release {
             let program = Program {
                 name: name.to_owned(),
                 version: 0,
+                is_broken: false,
                 healthy_after: [DATABASE, WEB].contains(&name).then(|| millis(1_500)),
                 exits_after: is_job.then(|| millis(2_000)),
                 stops_after: millis(if name == SINGLETON { 2_000 } else { 600 }),

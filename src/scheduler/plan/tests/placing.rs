@@ -1,173 +1,14 @@
-//! Scenarios of the planner, with hosts that do at once what they are asked. Each plan passes the checker.
+//! Order, placement, data and lost hosts.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::rehearse::carry_out;
-use super::{judge_hosts, plan, rehearse, vanished_together};
-use crate::admin::apply;
-use crate::api::{Action, Change, Definition, Deployment};
-use crate::records::{Health, Host, Phase, Progress, Project, Report, Resources, Service, Wanted};
-use crate::{State, Template, check};
-
-/// The project `p` on the hosts h1 to hN. h1 is its home.
-struct Fleet {
-    state: State,
-    seed: u64,
-    /// For each plan that changed orders: `WANTED NAME@HOST` of each.
-    steps: Vec<Vec<String>>,
-}
-
-impl Fleet {
-    fn new(count: usize) -> Self {
-        let mut state = State::default();
-        for name in (1..=count).map(|number| format!("h{number}")) {
-            let capacity = Resources { millicpus: 4000, memory: 8 << 30 };
-            state
-                .hosts
-                .insert(name.clone(), Host { id: name.clone(), capacity, ..Host::default() });
-            state.host_versions.insert(name.clone(), 1);
-            state.live.insert(name);
-        }
-        Self { state, seed: 0, steps: Vec::new() }
-    }
-
-    /// `services` has the records as JSON. `version` stands for all that is in a template.
-    fn deployment(services: &Value) -> Change {
-        let mut deployment = Deployment::default();
-        for (name, record) in services.as_object().unwrap() {
-            let mut service: Service = serde_json::from_value(record.clone()).unwrap();
-            service.replicas = service.replicas.max(1);
-            let mut template = Template::default();
-            template.image.id = record["version"].to_string();
-            deployment.volumes.extend(
-                service.placement.volumes.iter().map(|it| (it.clone(), crate::Volume::default())),
-            );
-            deployment
-                .services
-                .insert(name.clone(), Definition { service, template, credentials: None });
-        }
-        Change::Up(Box::new(deployment))
-    }
-
-    fn submit(&mut self, change: &Change) {
-        let first = Project { home: "h1".to_owned(), ..Project::default() };
-        let project = apply(&self.state, "p", change, first).unwrap().project;
-        self.state.projects.insert("p".to_owned(), project);
-        self.steps.clear();
-    }
-
-    fn change(&mut self, change: &Change) {
-        self.submit(change);
-        self.settle();
-    }
-
-    fn up(&mut self, services: &Value) {
-        self.change(&Self::deployment(services));
-    }
-
-    /// One plan. Returns whether anything has changed.
-    fn step(&mut self) -> bool {
-        self.seed += 1;
-        let Some(plan) = plan(&self.state, ["p"], self.seed).pop() else { return false };
-        assert_eq!(check(&self.state, &plan), []);
-        let mut orders = Vec::new();
-        for (host, assignment) in &plan.assignments {
-            let before = self.state.assignments.get("p").and_then(|all| all.get(host));
-            let order = |name| before.and_then(|it| it.instances.get(name)).map(|it| it.order);
-            let new =
-                assignment.instances.iter().filter(|(name, it)| order(*name) != Some(it.order));
-            orders.extend(new.map(|(name, it)| format!("{:?} {name}@{host}", it.wanted)));
-        }
-        self.steps.extend((!orders.is_empty()).then_some(orders));
-        let has_changed =
-            !plan.assignments.is_empty() || self.state.progress.get("p") != Some(&plan.progress);
-        plan.apply_to(&mut self.state);
-        for (name, volume) in &self.state.volumes {
-            if let Some(host) =
-                self.state.hosts.get_mut(&volume.host).filter(|it| it.id == volume.id)
-            {
-                host.volumes.insert(name.clone(), None);
-            }
-        }
-        carry_out(&mut self.state, &plan) || has_changed
-    }
-
-    fn settle(&mut self) {
-        assert!((0..200).any(|_| !self.step()), "the plans never end: {:?}", self.steps.last());
-    }
-
-    /// The hosts go down, and the leader looks so many seconds later.
-    fn cut(&mut self, hosts: &[&str], seconds: u64) {
-        for host in hosts {
-            self.state.live.remove(*host);
-            self.state.down_for.insert((*host).to_owned(), Duration::from_secs(seconds));
-        }
-        for (host, loss) in judge_hosts(&self.state) {
-            self.state.losses.extend(loss.map(|loss| (host, loss)));
-        }
-        self.steps.clear();
-        self.settle();
-    }
-
-    fn drain(&mut self, host: &str) {
-        self.state.settings.entry(host.to_owned()).or_default().is_drained = true;
-        self.cut(&[], 0);
-    }
-
-    fn label(&mut self, host: &str, zone: &str) {
-        self.state
-            .settings
-            .entry(host.to_owned())
-            .or_default()
-            .labels
-            .insert("zone".into(), zone.into());
-    }
-
-    /// The hosts of a service's containers, sorted.
-    fn hosts(&self, service: &str) -> String {
-        let all = self.state.assignments.get("p").into_iter().flatten();
-        let of = |(host, it): (&String, &crate::Assignment)| {
-            vec![host.clone(); it.instances.values().filter(|it| it.service == service).count()]
-        };
-        all.flat_map(of).collect::<Vec<_>>().join(" ")
-    }
-
-    /// For each step, the containers that got this order, without project and host.
-    fn ordered(&self, wanted: Wanted) -> Vec<String> {
-        let prefix = format!("{wanted:?} p-");
-        let names = |step: &Vec<String>| {
-            let names = step.iter().filter_map(|it| it.strip_prefix(&prefix)?.split('@').next());
-            let mut names: Vec<_> = names.collect();
-            names.sort_unstable();
-            names.join(" ")
-        };
-        self.steps.iter().map(names).filter(|names| !names.is_empty()).collect()
-    }
-
-    fn progress(&self) -> &Progress {
-        &self.state.progress["p"]
-    }
-
-    fn report(&mut self, name: &str) -> &mut Report {
-        let mut statuses = self.state.statuses.get_mut("p").unwrap().values_mut();
-        statuses.find_map(|status| status.reports.get_mut(name)).unwrap()
-    }
-}
-
-fn shop() -> Value {
-    json!({
-        "db": {"placement": {"volumes": ["data"]}},
-        "migrate": {"depends_on": {"db": {"condition": "healthy"}}},
-        "web": {"replicas": 3, "depends_on": {"migrate": {"condition": "completed"}}},
-    })
-}
-
-fn on(host: &str) -> Value {
-    json!([{"attribute": "hostname", "is_equal": true, "value": host}])
-}
+use super::fleet::{Fleet, on, shop};
+use crate::api::{Action, Change};
+use crate::check;
+use crate::plan::{plan, rehearse, vanished_together};
+use crate::records::{Health, Host, Phase, Wanted};
 
 #[test]
 fn services_start_after_their_dependencies_and_stop_before_them() {
@@ -209,23 +50,6 @@ fn a_failed_dependency_blocks_unless_it_is_optional() {
         BTreeMap::from([("strict".into(), "p-db-1 is unhealthy".into())])
     );
     assert!(!fleet.progress().is_busy);
-}
-
-#[test]
-fn an_update_replaces_one_copy_at_a_time_and_stops_at_one_that_fails() {
-    let mut fleet = Fleet::new(3);
-    let web = |version| json!({"web": {"replicas": 3, "version": version}});
-    fleet.up(&web(1));
-    fleet.up(&web(2));
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1", "web-2", "web-3"]);
-    fleet.submit(&Fleet::deployment(&web(3)));
-    fleet.step();
-    fleet.report("p-web-1").health = Some(Health::Unhealthy);
-    fleet.settle();
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
-    assert!(fleet.progress().blocked["web"].contains("p-web-1 is unhealthy"));
-    fleet.up(&web(2));
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
 }
 
 #[test]
@@ -379,22 +203,6 @@ fn a_container_that_somebody_has_started_again_can_be_stopped() {
     }
     fleet.change(&Change::Stop([].into()));
     assert_eq!(fleet.ordered(Wanted::Stop), ["web-1"]);
-}
-
-#[test]
-fn a_copy_without_a_health_check_has_to_last_before_the_next_is_replaced() {
-    let mut fleet = Fleet::new(1);
-    fleet.up(&json!({"web": {"replicas": 2}}));
-    fleet.submit(&Fleet::deployment(&json!({"web": {"replicas": 2, "version": 2}})));
-    fleet.step();
-    assert!(fleet.state.assignments["p"]["h1"].instances["p-web-1"].is_watched);
-    let report = fleet.report("p-web-1");
-    (report.health, report.is_on_probation) = (None, true);
-    fleet.settle();
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1"]);
-    fleet.report("p-web-1").is_on_probation = false;
-    fleet.settle();
-    assert_eq!(fleet.ordered(Wanted::Run), ["web-1", "web-2"]);
 }
 
 #[test]

@@ -1,0 +1,122 @@
+//! `compose history` and `compose rollback`. With `-p`, they need no file.
+
+use anyhow::Result;
+use chrono::{DateTime, SecondsFormat};
+use scheduler::Version;
+use scheduler::api::{Change, ProjectView};
+use serde_json::json;
+
+use super::deployment::shown;
+use super::fleet::not_deployed;
+use super::invocation::{Invocation, ProgressStyle};
+use super::progress::{Ending, Errand};
+use super::ps::Format;
+use crate::cli::columns::{row, table};
+use crate::cli::console::{Console, DONE};
+
+/// Lists the last ten versions of the project.
+#[derive(Debug, clap::Args)]
+pub(super) struct History {
+    /// With json, each line is an object.
+    #[arg(long, value_name = "format", default_value = "table")]
+    format: Format,
+}
+
+/// Brings an earlier version of the project back, as an update that follows `rollback_config`.
+///
+/// Volumes keep their data, and migrations don't run.
+#[derive(Debug, clap::Args)]
+pub(super) struct Rollback {
+    /// How long a container that is replaced may take to stop.
+    #[arg(short, long, value_name = "seconds")]
+    timeout: Option<u32>,
+    /// A number from "history"; by default the last version before the present one that has not failed.
+    #[arg(value_name = "version")]
+    version: Option<u64>,
+}
+
+impl History {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let view = invocation.fleet()?.deployed(&invocation.project_name()?).await?;
+        let mut rows = vec![row(["VERSION", "CREATED", "STATE", "CHANGES"])];
+        for version in &view.project.history {
+            let at = DateTime::from_timestamp(version.at.try_into().unwrap_or_default(), 0);
+            let created = at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
+            let state = state(&view, version);
+            if self.format == Format::Json {
+                console.print(json!({
+                    "Version": version.number,
+                    "CreatedAt": created,
+                    "State": state,
+                    "Changes": version.changes,
+                    "Restores": version.restores,
+                    "Failure": version.failure,
+                }))?;
+            }
+            rows.push(
+                [&version.number.to_string(), &created, state, &changes(version)]
+                    .map(shown)
+                    .to_vec(),
+            );
+        }
+        if self.format == Format::Table {
+            console.print(table(&rows))?;
+        }
+        Ok(DONE)
+    }
+}
+
+fn state(view: &ProjectView, version: &Version) -> &'static str {
+    let changing = || view.project.services.iter().filter(|(_, it)| it.is_changing());
+    if version.failure.is_some() {
+        "rolled back"
+    } else if view.project.history.last() != Some(version) {
+        "replaced"
+    } else if changing().any(|(name, _)| view.progress.blocked.contains_key(name)) {
+        "paused"
+    } else if changing().next().is_some() {
+        "under way"
+    } else {
+        "current"
+    }
+}
+
+fn changes(version: &Version) -> String {
+    let change = |(name, image): (&String, &Option<String>)| {
+        format!("{name} ({})", image.as_deref().unwrap_or("removed"))
+    };
+    let mut all: Vec<_> = version.changes.iter().map(change).collect();
+    let more = version.change_count.saturating_sub(all.len());
+    all.extend((more > 0).then(|| format!("{more} more")));
+    let restores = version.restores.map(|number| format!("back to {number}: ")).unwrap_or_default();
+    let failure = version.failure.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
+    format!("{restores}{}{failure}", all.join(", "))
+}
+
+impl Rollback {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let mut errand = Errand::new(invocation, &fleet, &name);
+        errand.grace = self.timeout;
+        let ending = errand.run(&Change::Rollback(self.version), console).await?;
+        let Ending { code, view } = ending.ok_or_else(|| not_deployed(&name))?;
+        let last = view.as_ref().and_then(|view| view.project.history.last());
+        if let Some(last) =
+            last.filter(|_| code == DONE && invocation.progress() != ProgressStyle::Quiet)
+        {
+            let number = last.restores.unwrap_or(last.number);
+            console.print_error(format_args!(
+                "{name} runs version {number}, until the next \"up\"."
+            ))?;
+        }
+        Ok(code)
+    }
+}

@@ -1,0 +1,179 @@
+//! The versions of a project, and the way back to one (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Raw, Record as _};
+use serde::{Deserialize, Serialize};
+
+use super::change::{AdminError, Given, blob_id, refuse};
+use crate::records::{Goal, Image, Project, Service, Version, Volume};
+
+/// Maximum number of versions of a project.
+const VERSIONS_MAX: usize = 10;
+/// Maximum number of changed services that a version names.
+const CHANGES_MAX: usize = 20;
+
+/// The blob of a [`Version`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Edition {
+    services: BTreeMap<String, Service>,
+    volumes: BTreeMap<String, Volume>,
+}
+
+/// A service without what commands have asked of it.
+fn defined(service: &Service) -> Service {
+    Service {
+        goal: Goal::Running,
+        skipped: BTreeSet::new(),
+        started: 0,
+        restarted: 0,
+        recreated: 0,
+        previous: None,
+        is_restoring: false,
+        setback: None,
+        ..service.clone()
+    }
+}
+
+/// Whether two services come from the same lines of a file, and have the same image.
+fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
+    let essence =
+        |it: &Service| Service { image: Image::default(), credentials: None, ..defined(it) };
+    one.map(essence) == other.map(essence)
+}
+
+impl Edition {
+    fn of(project: &Project) -> Self {
+        let lasting = project.services.iter().filter(|(_, it)| it.one_off_of.is_none());
+        let services = lasting.map(|(name, it)| (name.clone(), defined(it))).collect();
+        Self { services, volumes: project.volumes.clone() }
+    }
+
+    fn read(version: &Version, given: &Given<'_>) -> Option<Self> {
+        Self::decode(&(given.blob)(&version.blob)?.0).ok()
+    }
+
+    fn is_job(&self, name: &str) -> bool {
+        let mut dependencies = self.services.values().filter_map(|it| it.depends_on.get(name));
+        dependencies.any(|it| it.condition == crate::Condition::Completed)
+    }
+
+    /// The services that differ from those of another edition.
+    fn changes<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
+        let names = self.services.keys().chain(other.services.keys());
+        names.filter(|name| !is_same(self.services.get(*name), other.services.get(*name))).collect()
+    }
+}
+
+/// Adds the project as it is to its history, unless that has it already. Returns the new blob with its id.
+pub(super) fn record(
+    project: &mut Project,
+    restores: Option<u64>,
+    given: &Given<'_>,
+) -> Option<(String, Raw)> {
+    let (new, last) = (Edition::of(project), project.history.last_mut());
+    let old = last.as_deref().and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let (changed, number) = (new.changes(&old), last.as_deref().map_or(0, |it| it.number) + 1);
+    if changed.is_empty() {
+        // The same version gets another try.
+        let is_tried = project.services.values().all(|it| it.setback.is_none());
+        last?.failure.take_if(|_| is_tried);
+        return None;
+    }
+    let image =
+        |name: &&String| ((*name).clone(), new.services.get(*name).map(|it| it.image.name.clone()));
+    let raw = Raw::of(&new);
+    let blob = blob_id(&project.salt, &raw);
+    let needed = new.services.values().flat_map(Service::blobs).chain([blob.as_str()]);
+    project.kept_blobs.extend(needed.map(|id| (id.to_owned(), number)));
+    project.history.push(Version {
+        number,
+        at: given.now,
+        blob: blob.clone(),
+        changes: changed.iter().take(CHANGES_MAX).map(image).collect(),
+        change_count: changed.len(),
+        restores,
+        failure: None,
+    });
+    if project.history.len() > VERSIONS_MAX {
+        // Failed versions don't push out the last one that has worked.
+        let is_last_good = project.history[1..VERSIONS_MAX].iter().all(|it| it.failure.is_some());
+        project.history.remove(usize::from(is_last_good));
+    }
+    let oldest = project.history.first().map_or(0, |it| it.number);
+    project.kept_blobs.retain(|_, newest| *newest >= oldest);
+    Some((blob, raw))
+}
+
+/// Gives the project the services of an earlier version, and returns its number. Jobs stay as they are,
+/// because an old migration can't undo a new one.
+pub(super) fn restore(
+    project: &mut Project,
+    number: Option<u64>,
+    given: &Given<'_>,
+) -> Result<u64, AdminError> {
+    let present = Edition::of(project);
+    let (number, wanted) = choose(project, &present, number, given)?;
+    let is_job = |name: &str| present.is_job(name) || wanted.is_job(name);
+    for name in wanted.changes(&present).into_iter().filter(|name| !is_job(name)) {
+        let old = project.services.remove(name).unwrap_or_default();
+        let Some(service) = wanted.services.get(name) else { continue };
+        let restored = Service {
+            skipped: service.depends_on.keys().filter(|it| is_job(it)).cloned().collect(),
+            started: project.revision,
+            restarted: old.restarted,
+            recreated: old.recreated,
+            is_restoring: true,
+            ..service.clone()
+        };
+        project.purged.remove(name);
+        project.services.insert(name.clone(), restored);
+    }
+    for service in project.services.values_mut() {
+        service.setback = None;
+    }
+    // A volume that the project has given up since must not become its own again.
+    for (name, volume) in wanted.volumes {
+        project.volumes.entry(name).or_insert(volume);
+    }
+    Ok(number)
+}
+
+fn choose(
+    project: &Project,
+    present: &Edition,
+    number: Option<u64>,
+    given: &Given<'_>,
+) -> Result<(u64, Edition), AdminError> {
+    let read = |version: &Version| Some((version.number, Edition::read(version, given)?));
+    if let Some(number) = number {
+        let found = project.history.iter().find(|it| it.number == number).and_then(read);
+        return found.map_or_else(
+            || {
+                refuse(format!(
+                    "the project has no version {number}; \"compose history\" lists them"
+                ))
+            },
+            Ok,
+        );
+    }
+    // `scale` makes no version, and a migration stays as it is. So neither counts as a difference.
+    let differs = |(_, edition): &(u64, Edition)| {
+        edition
+            .changes(present)
+            .into_iter()
+            .filter(|it| !present.is_job(it) && !edition.is_job(it))
+            .any(|name| {
+                let (old, new) = (edition.services.get(name), present.services.get(name));
+                let scaled = old
+                    .zip(new)
+                    .map(|(old, new)| Service { replicas: new.replicas, ..old.clone() });
+                !is_same(scaled.as_ref().or(old), new)
+            })
+    };
+    let mut good = project.history.iter().rev().filter(|it| it.failure.is_none()).filter_map(read);
+    let found = good.next().filter(differs).or_else(|| good.next());
+    found
+        .map_or_else(|| refuse("the project has no earlier version that has worked".to_owned()), Ok)
+}

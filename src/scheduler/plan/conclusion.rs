@@ -1,0 +1,82 @@
+//! Ends an update: it is complete, or it is rolled back. Both change the project's record.
+
+use std::collections::BTreeSet;
+
+use super::draft::Draft;
+use super::pace::breach;
+use super::survey::{Placed, Survey};
+use crate::api::Action;
+use crate::records::{Goal, OnFailure, Service, Setback};
+use crate::state::Standing;
+
+/// Brings back the earlier version of each service whose update has failed. Returns whether there is one.
+pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
+    let (services, revision) = (&survey.project.services, survey.project.revision);
+    let may = |it: &Service| it.previous.is_some() && it.update.on_failure == OnFailure::Rollback;
+    let mut changing = services.iter().filter(|(_, service)| may(service));
+    let Some((failed, why)) =
+        changing.find_map(|(name, it)| Some((name, breach(survey, name, it)?)))
+    else {
+        return false;
+    };
+    let mut record = survey.project.clone();
+    for name in with_dependents(survey, failed) {
+        let (Some(service), is_job) = (services.get(name), survey.project.is_job(name)) else {
+            continue;
+        };
+        // A migration that has begun is never undone.
+        let has_begun = || survey.copies(name).iter().any(|it| !survey.is_outdated(it.instance));
+        let Some(previous) = service.previous.as_deref().filter(|_| !(is_job && has_begun()))
+        else {
+            continue;
+        };
+        let restored = Service {
+            goal: service.goal,
+            skipped: service.skipped.clone(),
+            started: if is_job { previous.started } else { service.started },
+            restarted: service.restarted,
+            rollback: service.rollback,
+            is_restoring: true,
+            setback: Some(Setback { revision, why: why.clone() }),
+            ..previous.clone()
+        };
+        record.services.insert(name.to_owned(), restored);
+        draft.decide(Action::RollBack, name, "", &why);
+    }
+    if let Some(version) = record.history.last_mut() {
+        version.failure = Some(why);
+    }
+    draft.plan.progress.is_busy = true;
+    draft.plan.progress.busy_services.extend(services.keys().cloned());
+    draft.plan.record = Some(record);
+    true
+}
+
+/// A service, and all that depend on it. Their new versions may need its new version.
+fn with_dependents<'a>(survey: &Survey<'a>, name: &'a str) -> BTreeSet<&'a str> {
+    let (mut all, mut next) = (BTreeSet::from([name]), vec![name]);
+    while let Some(needed) = next.pop() {
+        let direct =
+            survey.project.services.iter().filter(|(_, it)| it.depends_on.contains_key(needed));
+        next.extend(direct.map(|(it, _)| it.as_str()).filter(|it| all.insert(it)));
+    }
+    all
+}
+
+/// Forgets the earlier version of each service whose copies all have the new one, and have passed.
+pub(super) fn complete(survey: &Survey<'_>, draft: &mut Draft<'_>) {
+    let is_through =
+        |it: &Placed<'_>| !survey.is_outdated(it.instance) && it.instance.trial.is_none();
+    for (name, service) in survey.project.services.iter().filter(|(_, it)| it.is_changing()) {
+        let mut copies =
+            survey.copies(name).iter().filter(|it| it.standing == Standing::Up).peekable();
+        let has_proof = copies.peek().is_some() || service.replicas == 0 && !service.is_global;
+        if !has_proof || service.goal != Goal::Running || !copies.all(is_through) {
+            continue;
+        }
+        let record = draft.plan.record.get_or_insert_with(|| survey.project.clone());
+        if let Some(service) = record.services.get_mut(name) {
+            (service.previous, service.is_restoring) = (None, false);
+        }
+    }
+}

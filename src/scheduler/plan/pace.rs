@@ -1,0 +1,67 @@
+//! How many copies of a service may change now.
+
+use super::survey::{Placed, Survey};
+use crate::records::{Goal, OnFailure, Service, Verdict};
+use crate::state::Standing;
+use crate::summary::Trouble;
+
+/// The state of a service's change.
+pub(super) struct Pace {
+    /// How many more copies that work may be stopped or relieved.
+    pub room: usize,
+    /// Why a copy that has changed doesn't work. The others stay as they are then.
+    pub failure: Option<String>,
+    /// Whether a copy on a host that is up has an earlier version.
+    pub has_outdated: bool,
+}
+
+impl Pace {
+    pub(super) fn of(survey: &Survey<'_>, name: &str, service: &Service) -> Self {
+        let copies = || survey.copies(name).iter().filter(|it| it.standing == Standing::Up);
+        let (mut changing, mut failure) = (0, breach(survey, name, service));
+        let is_halted = failure.is_some();
+        for placed in copies().filter(|it| is_in_flux(survey, it)) {
+            changing += 1;
+            let trouble = || {
+                let trouble = Trouble::of(placed.instance, placed.report);
+                trouble
+                    .filter(|_| placed.verdict().is_none())
+                    .map(|it| format!("{} {it}", placed.name))
+            };
+            failure = failure.or_else(|| placed.failure()).or_else(trouble);
+        }
+        let leaving = survey.leaving.iter().filter(|it| it.instance.service == name);
+        let missed = |it: &&Placed<'_>| survey.is_wanted(it) && survey.successor(it).is_none();
+        changing += leaving.filter(|it| it.standing == Standing::Up).filter(missed).count();
+        // These change at once. A copy that works may be all that is left until they are back.
+        changing +=
+            copies().filter(|it| survey.is_outdated(it.instance) && !it.is_at_work()).count();
+        let room = match service.policy().parallelism as usize {
+            _ if service.goal == Goal::Created => usize::MAX,
+            _ if is_halted => 0,
+            0 => usize::MAX,
+            most => most.saturating_sub(changing),
+        };
+        Self { room, failure, has_outdated: copies().any(|it| survey.is_outdated(it.instance)) }
+    }
+}
+
+/// Whether a copy has changed, and the next one has to wait for it.
+fn is_in_flux(survey: &Survey<'_>, placed: &Placed<'_>) -> bool {
+    let instance = placed.instance;
+    !survey.is_outdated(instance)
+        && (instance.wanted.is_active() || instance.ended.is_some())
+        && (!placed.is_ready() || placed.verdict() == Some(&Verdict::Resting))
+        && !placed.has_failed_update()
+}
+
+/// If more copies have failed in an update than its policy allows: the first one, and why.
+pub(super) fn breach(survey: &Survey<'_>, name: &str, service: &Service) -> Option<String> {
+    let (copies, policy) = (survey.copies(name), service.policy());
+    let counts =
+        |it: &&Placed<'_>| it.has_failed_update() && survey.is_current(service, it.instance);
+    let mut failed = copies.iter().filter(counts);
+    let allowed = copies.len() * policy.failures_a_million as usize / 1_000_000;
+    let is_too_many = policy.on_failure != OnFailure::Continue && failed.clone().count() > allowed;
+    failed.next().filter(|_| is_too_many)?.failure()
+}

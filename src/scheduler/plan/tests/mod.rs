@@ -1,0 +1,5 @@
+//! Scenarios of the planner.
+
+mod fleet;
+mod placing;
+mod updates;

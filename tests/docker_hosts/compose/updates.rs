@@ -1,0 +1,143 @@
+//! Updates, rollbacks, `scale`, `restart` and a drain behind a real nginx, under a load that never repeats a
+//! request. With `PORTOLAN_UPDATE_ROUNDS`, so many more updates are timed under a light load.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use tokio::time::Instant;
+
+use super::fleet::{NO_RESOLVER, Project, SHARED, running, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+use crate::harness::{setting, skip};
+
+const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx*.tar";
+const PROXY: &str = "server { listen 80; access_log off; location / { proxy_pass http://web; } }";
+/// The server has no graceful stop, and listens only after a moment.
+const PROJECT: &str = "
+services:
+  proxy:
+    image: nginx:1.22
+    ports: ['8080:80']
+    volumes: ['./proxy.conf:/etc/nginx/conf.d/default.conf:ro']
+    depends_on: [web]
+  web:
+    image: ${IMAGE:-box:1}
+    command: sh -c 'echo version $$VERSION; sleep 0.2; [ -e /broken ] && exec sleep 999; exec httpd -f -h /etc'
+    environment: {VERSION: '${VERSION:-1}'}
+    init: true
+    healthcheck: {test: 'wget -qO /dev/null http://127.0.0.1/hostname', interval: 1s, retries: 3, disable: '${UNCHECKED:-false}'}
+    deploy: {replicas: '${COPIES:-10}'}
+";
+
+/// Clients on a host that send requests one after another, each over a new connection.
+struct Load<'a>(&'a Host);
+
+impl<'a> Load<'a> {
+    fn start(host: &'a Host, clients: u32, each_a_second: u32) -> Self {
+        let (address, file) = (host.address(), host.file("answers"));
+        host.run(&format!(
+            "true >{file}; for _ in $(seq {clients}); do
+                 setsid curl -s -m 5 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}\n' \
+                     'http://{address}:8080/hostname?[1-1000000]' </dev/null >/dev/null 2>>{file} &
+             done",
+            file = file.display()
+        ));
+        Self(host)
+    }
+
+    /// Asserts that no request has failed, and returns their number.
+    #[track_caller]
+    fn count(&self) -> usize {
+        let (answers, mut codes) =
+            (std::fs::read_to_string(self.0.file("answers")).unwrap(), BTreeMap::new());
+        for code in answers.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
+            *codes.entry(code).or_insert(0) += 1;
+        }
+        assert!(codes.keys().all(|code| *code == "200"), "requests have failed: {codes:?}");
+        codes.values().sum()
+    }
+
+    /// Runs a command, and asserts that requests were answered meanwhile, and none has failed.
+    #[track_caller]
+    fn during(&self, project: &Project<'_>, line: &str) {
+        let (before, began) = (self.count(), Instant::now());
+        project.shell(line);
+        let count = self.count() - before;
+        println!("{line}: {:.1?}, none of {count} requests has failed", began.elapsed());
+        assert!(count > 0);
+    }
+
+    fn stop(self) {
+        self.0.run("pkill -x curl");
+    }
+}
+
+/// The value of `VERSION` in each copy that runs, sorted.
+fn versions(hosts: &[Host]) -> String {
+    let line = "docker ps -q --filter label=com.docker.compose.service=web | xargs -r docker inspect | { grep -oP 'VERSION=\\K\\d+' || true; }";
+    let mut all: Vec<_> =
+        hosts.iter().flat_map(|host| host.run(line).stdout.into_bytes()).collect();
+    all.retain(u8::is_ascii_digit);
+    all.sort_unstable();
+    String::from_utf8(all).unwrap()
+}
+
+#[test]
+fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
+    if !Path::new(SHARED).join("peers/images").exists() {
+        return skip("updates behind nginx", "there is no image of nginx");
+    }
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
+        return;
+    };
+    let all @ [h1, _, h3] = hosts.all();
+    if !h1.try_run(&format!("docker load -qi {NGINX}")).succeeded() {
+        return skip("updates behind nginx", "run 'peers/images get'");
+    }
+    start_cluster(&all.each_ref(), 3);
+    let site = Project::new(h1, hosts.folder(), "site", PROJECT);
+    site.write("proxy.conf", PROXY);
+    site.shell("compose up -d --wait");
+    let (load, proxy) = (Load::start(h1, 4, 100), site.field("proxy", "StartedAt"));
+
+    load.during(&site, "VERSION=2 compose up -d");
+    assert_eq!(versions(all), "2".repeat(10));
+    let names: Vec<_> = (1..=10).map(|number| format!("site-web-{number}")).collect();
+    assert!(running(&all.each_ref(), "web").iter().all(|name| names.contains(name)));
+    fail_to_update(&site, all);
+    load.during(&site, "compose scale web=3");
+    load.during(&site, "compose restart web");
+    load.during(&site, "compose scale web=10; portolan node drain h3");
+    assert_eq!((running(&[h3], "web").len(), versions(all).len()), (0, 10));
+    load.during(
+        &site,
+        "portolan node activate h3; COPIES=2 VERSION=3 UNCHECKED=true compose up -d",
+    );
+    load.during(&site, "compose rollback 1");
+    assert_eq!(versions(all), "1".repeat(10));
+    let count = wait_until("enough requests", seconds(120), || load.count(), |it| *it >= 20_000);
+    println!("none of {count} requests has failed");
+    assert_eq!(site.field("proxy", "StartedAt"), proxy);
+    load.stop();
+
+    let rounds = setting("PORTOLAN_UPDATE_ROUNDS").map_or(0, |text| text.parse().unwrap());
+    for round in 0..rounds {
+        let load = Load::start(h1, 1, 50);
+        load.during(
+            &site,
+            &format!("VERSION={} compose up -d # 10 copies, 50 requests a second", 4 + round),
+        );
+        load.stop();
+    }
+}
+
+/// An image whose server never answers is rolled back, and no copy that works is touched.
+fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
+    site.shell("docker run --name bad box:1 touch /broken; docker commit bad bad:1; docker rm bad");
+    let before = site.field("web", "ID");
+    let texts =
+        ["site-web-1  | version 9", " is unhealthy", "so the update of web was rolled back"];
+    site.fails("IMAGE=bad:1 VERSION=9 compose up -d", &texts);
+    assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(10)));
+    site.shell("compose history | grep -E '^3 .* rolled back +web \\(bad:1\\)'");
+}
