@@ -104,53 +104,7 @@ impl Expectation {
             add(text, ERROR_PATIENCE);
         }
         let is_idle = !progress.is_busy || !view.project.is_ending && !self.is_busy(view);
-        for container in self.containers(view) {
-            let ContainerView { name, host, instance, report, .. } = container;
-            let is_new = is_idle || instance.revision >= self.revision;
-            let is_running = instance.wanted.is_active() || instance.wanted.is_leaving();
-            let is_global =
-                view.project.services.get(&instance.service).is_some_and(|it| it.is_global);
-            let is_halted = instance.wanted == Wanted::Stop || report.phase == Phase::Paused;
-            match Trouble::of(instance, report) {
-                _ if !container.is_host_up
-                    && (is_global && !instance.wanted.is_leaving() || !is_idle) =>
-                {
-                    false
-                }
-                _ if !container.is_host_up && (is_running || report.order != instance.order) => {
-                    let why = progress
-                        .stuck
-                        .get(name)
-                        .cloned()
-                        .unwrap_or_else(|| format!("{host} is down"));
-                    add(format!("{name}: {why}"), HOST_PATIENCE)
-                }
-                // The leader decides what follows from a trial.
-                _ if instance.verdict(report) == Some(&Verdict::Failing) => false,
-                Some(it) if instance.verdict(report).is_some_and(|it| *it != Verdict::Pending) => {
-                    let counts = self.needs_health || matches!(it, Trouble::Error(_));
-                    counts && add(format!("{name} on {host} {it}"), ERROR_PATIENCE)
-                }
-                Some(Trouble::Exited(_) | Trouble::Unhealthy | Trouble::Restarting)
-                    if instance.trial.is_some() =>
-                {
-                    false
-                }
-                Some(it @ Trouble::Error(_)) => {
-                    add(format!("{name} on {host} {it}"), ERROR_PATIENCE)
-                }
-                Some(it @ Trouble::Restarting) if is_new => {
-                    add(format!("{name} on {host} {it}"), RESTART_PATIENCE)
-                }
-                Some(it) if self.needs_health && is_new => {
-                    add(format!("{name} on {host} {it}"), Duration::ZERO)
-                }
-                None if self.needs_health && is_idle && is_halted => {
-                    add(format!("{name} on {host} is stopped or paused"), Duration::ZERO)
-                }
-                _ => false,
-            };
-        }
+        all.extend(self.containers(view).filter_map(|it| self.obstacle(view, it, is_idle)));
         if is_idle {
             all.extend(
                 self.verdicts(view)
@@ -163,6 +117,44 @@ impl Expectation {
             all.retain(|obstacle| obstacle.patience != RESTART_PATIENCE);
         }
         all
+    }
+
+    fn obstacle(
+        &self,
+        view: &ProjectView,
+        container: &ContainerView,
+        is_idle: bool,
+    ) -> Option<Obstacle> {
+        let ContainerView { name, host, instance, report, .. } = container;
+        if !container.is_host_up {
+            let is_running = instance.wanted.is_active() || instance.wanted.is_leaving();
+            let is_global =
+                view.project.services.get(&instance.service).is_some_and(|it| it.is_global);
+            let may_wait = is_global && !instance.wanted.is_leaving() || !is_idle;
+            let why =
+                view.progress.stuck.get(name).cloned().unwrap_or_else(|| format!("{host} is down"));
+            let counts = !may_wait && (is_running || report.order != instance.order);
+            return counts
+                .then(|| Obstacle { text: format!("{name}: {why}"), patience: HOST_PATIENCE });
+        }
+        let Some(trouble) = Trouble::of(instance, report) else {
+            let is_halted = instance.wanted == Wanted::Stop || report.phase == Phase::Paused;
+            let text = format!("{name} on {host} is stopped or paused");
+            return (self.needs_health && is_idle && is_halted)
+                .then_some(Obstacle { text, patience: Duration::ZERO });
+        };
+        let is_new = is_idle || instance.revision >= self.revision;
+        let patience = match (&trouble, instance.verdict(report)) {
+            // The leader decides what follows from a trial.
+            (_, Some(Verdict::Failing)) => return None,
+            (Trouble::Error(_), _) => ERROR_PATIENCE,
+            (_, Some(Verdict::Failed(_))) if self.needs_health => ERROR_PATIENCE,
+            (_, Some(_)) => return None,
+            (Trouble::Restarting, None) if is_new => RESTART_PATIENCE,
+            (_, None) if self.needs_health && is_new => Duration::ZERO,
+            (_, None) => return None,
+        };
+        Some(Obstacle { text: format!("{name} on {host} {trouble}"), patience })
     }
 
     /// What the leader could not do. This is final when it has nothing else to do.
