@@ -141,13 +141,14 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     let (began, writes) = (Instant::now(), traffic.writes());
     api.up(name, containers).await;
     let accepted = began.elapsed();
-    let are_placed = || async { (traffic.assigned(name) >= containers).then(|| began.elapsed()) };
-    let (placed, _) = until("all containers are placed", LIMIT, are_placed).await;
+    let are_told = || async { (traffic.assigned(name) >= containers).then(|| began.elapsed()) };
+    let (told, _) = until("all hosts have their orders", LIMIT, are_told).await;
+    let placed = traffic.stored_at(name) - began;
     let do_run = || async { (traffic.running(name) >= containers).then(|| began.elapsed()) };
     let (running, _) = until("all containers run", LIMIT, do_run).await;
     println!(
         "{name}, {containers} containers: accepted after {accepted:.2?}, placed after {placed:.2?}, \
-         running after {running:.2?}; {} writes of hosts",
+         known to the hosts after {told:.2?}, running after {running:.2?}; {} writes of hosts",
         traffic.writes() - writes
     );
     let is_done = || async { Some(api.project(name).await).filter(|it| !it.progress.is_busy) };

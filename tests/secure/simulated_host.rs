@@ -23,6 +23,7 @@ use scheduler::simulated::Engine;
 use server::replica::ServerClient;
 use tempfile::TempDir;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::fleet::{LIMIT, Member, gossip_key};
@@ -44,6 +45,8 @@ struct Counts {
     renewals: usize,
     assigned: Tally,
     running: Tally,
+    /// For each project: its newest assignment, and when the first host has read one of that index.
+    newest: BTreeMap<String, (Index, Instant)>,
 }
 
 impl Traffic {
@@ -58,6 +61,11 @@ impl Traffic {
     /// The containers whose orders have reached their hosts.
     pub(super) fn assigned(&self, project: &str) -> usize {
         self.0.lock().assigned.get(project).map_or(0, |all| all.values().sum())
+    }
+
+    /// A time at which the store had all assignments that hosts have read so far.
+    pub(super) fn stored_at(&self, project: &str) -> Instant {
+        self.0.lock().newest[project].1
     }
 
     /// The containers that run according to the reports that the store has acknowledged.
@@ -87,7 +95,12 @@ impl Traffic {
                 let Answer::KvChanges { written, .. } = &*read.answer else { return };
                 for entry in written {
                     let record = (&*entry.key, &*entry.value);
-                    tally(&mut self.0.lock().assigned, "assign/", record, r#""wanted":"#);
+                    let mut counts = self.0.lock();
+                    tally(&mut counts.assigned, "assign/", record, r#""wanted":"#);
+                    let project = entry.key.rsplit('/').next().unwrap().to_owned();
+                    let seen = (entry.modify, Instant::now());
+                    let newest = counts.newest.entry(project).or_insert(seen);
+                    *newest = if newest.0 < seen.0 { seen } else { *newest };
                 }
             }
             _ => {}

@@ -329,12 +329,15 @@ fn entries_below(tables: &Tables, prefix: &str) -> Evaluation {
 fn changes_below(tables: &Tables, prefix: &str, since: Index) -> Evaluation {
     let (index, last) = (tables.counters.index, &tables.counters.last);
     let is_known = since > Index(0) && (last.reaped.max(last.restored)..=index).contains(&since);
-    let mut checksum = 0_u64;
-    let all =
-        tables.kv.under(prefix).inspect(|entry| checksum = checksum.wrapping_add(entry.checksum()));
-    let written = all.filter(|entry| !is_known || entry.modify > since);
-    let written: Vec<_> = written.map(Arc::clone).collect();
-    let deleted = is_known.then(|| tables.kv.deleted_under(prefix, since));
+    let (written, deleted, checksum) = if is_known {
+        let super::tables::Changes { written, deleted, checksum } =
+            tables.kv.changes(prefix, since);
+        (written, Some(deleted), checksum)
+    } else {
+        let all = shared(tables.kv.under(prefix));
+        let checksum = all.iter().fold(0_u64, |sum, entry| sum.wrapping_add(entry.checksum()));
+        (all, None, checksum)
+    };
     let is_same = written.is_empty() && deleted.as_ref().is_some_and(Vec::is_empty);
     let changed = if is_same { since } else { index };
     Evaluation::new(Answer::KvChanges { written, deleted, checksum }, index).changed_at(changed)

@@ -11,6 +11,7 @@ use base::model::{ClusterTime, Index, KvEntry, RESERVED_PREFIX, SessionId};
 use serde::{Deserialize, Serialize};
 
 use super::entries::Entries;
+use super::families::Families;
 use super::removal::Removals;
 
 /// The record of a deleted key.
@@ -22,10 +23,20 @@ pub(crate) struct Tombstone {
     pub(crate) at: ClusterTime,
 }
 
+/// What has happened below a prefix since some index. Both lists are ordered by key.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Changes {
+    pub(crate) written: Vec<Arc<KvEntry>>,
+    pub(crate) deleted: Vec<Arc<str>>,
+    /// The sum of the checksums of all entries below the prefix.
+    pub(crate) checksum: u64,
+}
+
 /// The key-value store.
 #[derive(Debug, Default)]
 pub(crate) struct KvTable {
     pub(super) entries: Entries,
+    pub(super) families: Families,
     by_session: BTreeMap<SessionId, BTreeSet<Arc<str>>>,
     pub(super) tombstones: BTreeMap<Arc<str>, Tombstone>,
     pub(super) tombstones_by_age: BTreeSet<(Index, Arc<str>)>,
@@ -62,6 +73,9 @@ impl KvTable {
         for (entry, session) in entries.iter().filter_map(|it| Some((it, it.session?))) {
             self.by_session.entry(session).or_default().insert(Arc::clone(&entry.key));
         }
+        for entry in &entries {
+            self.families.add(entry);
+        }
         self.entries.fill(entries);
     }
 
@@ -72,7 +86,12 @@ impl KvTable {
             self.by_session.entry(session).or_default().insert(Arc::clone(&entry.key));
         }
         let session = entry.session;
-        let Some(old) = self.entries.insert(entry) else { return };
+        let old = self.entries.insert(Arc::clone(&entry));
+        if let Some(old) = &old {
+            self.families.remove(old);
+        }
+        self.families.add(&entry);
+        let Some(old) = old else { return };
         if let Some(holder) = old.session.filter(|holder| Some(*holder) != session) {
             self.forget_holder(&old.key, holder);
         }
@@ -86,6 +105,7 @@ impl KvTable {
 
     pub(super) fn take_entry(&mut self, key: &str) -> Option<Arc<KvEntry>> {
         let removed = self.entries.remove(key)?;
+        self.families.remove(&removed);
         if let Some(holder) = removed.session {
             self.forget_holder(key, holder);
         }
@@ -141,10 +161,28 @@ impl KvTable {
         self.deletions_under(prefix).map(|(_, index)| index).max().unwrap_or_default()
     }
 
-    /// The keys with this prefix that were deleted after `since`.
-    pub(crate) fn deleted_under(&self, prefix: &str, since: Index) -> Vec<Arc<str>> {
+    /// What has changed below a prefix after `since`. For a whole family, this reads only the changes.
+    pub(crate) fn changes(&self, prefix: &str, since: Index) -> Changes {
+        let Some(family) = self.families.get(prefix).filter(|_| self.removals.is_empty()) else {
+            return self.scan_changes(prefix, since);
+        };
+        let written = family.written_after(since).filter_map(|key| self.entries.get(key));
+        let mut written: Vec<_> = written.cloned().collect();
+        written.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let after = since.max(self.removals.reaped_to);
+        let recent = self.tombstones_by_age.iter().rev().take_while(|(index, _)| *index > after);
+        let recent = recent.map(|(_, key)| key).filter(|key| key.starts_with(prefix));
+        let mut deleted: Vec<_> = recent.cloned().collect();
+        deleted.sort_unstable();
+        Changes { written, deleted, checksum: family.checksum }
+    }
+
+    pub(super) fn scan_changes(&self, prefix: &str, since: Index) -> Changes {
+        let mut checksum = 0_u64;
+        let all = self.under(prefix).inspect(|it| checksum = checksum.wrapping_add(it.checksum()));
+        let written = all.filter(|entry| entry.modify > since).cloned().collect();
         let recent = self.deletions_under(prefix).filter(|(_, index)| *index > since);
-        recent.map(|(key, _)| Arc::clone(key)).collect()
+        Changes { written, deleted: recent.map(|(key, _)| Arc::clone(key)).collect(), checksum }
     }
 
     /// The deleted keys with this prefix, each with the index of its deletion.
