@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: compose-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: balance-speed compose-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -106,6 +106,9 @@ compose-speed: build ## `compose up` beside Docker Compose, and how soon the cop
 	.ci/peers
 	tests/hosts/compose target/release/portolan
 	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all the_copies_of_a_dead_host -- --nocapture
+
+balance-speed: setup ## the address of a service beside that of its copy, also among 1,000 services: ROUNDS
+	BALANCE_ROUNDS=$${ROUNDS:-200} $(CARGO) test --locked -p portolan-overlay --lib among_a_thousand -- --nocapture
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get

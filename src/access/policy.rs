@@ -66,11 +66,13 @@ enum Writers {
     NamedAfter(usize),
     /// The host whose name is the value.
     Owner,
+    /// No host.
+    Servers,
 }
 
 /// The reserved keys that hosts read, with their writers. The first prefix that matches counts.
 /// Source: `overlay::records`.
-const KINDS: [(&str, Writers); 11] = [
+const KINDS: [(&str, Writers); 13] = [
     ("networks", Writers::All),
     ("check", Writers::All),
     ("request/", Writers::All),
@@ -81,9 +83,13 @@ const KINDS: [(&str, Writers); 11] = [
     ("found/", Writers::NamedAfter(0)),
     ("name/silent/", Writers::NamedAfter(1)),
     ("name/address/", Writers::NamedAfter(2)),
+    ("name/service/", Writers::Servers),
+    ("name/port/", Writers::Servers),
     ("name/", Writers::NamedAfter(2)),
 ];
 const HOSTS: &str = "host/";
+/// What the owner of a block begins with if it is a service.
+const SERVICE: &str = "service/";
 
 type Decision = Result<(), Denied>;
 
@@ -242,6 +248,7 @@ impl Check<'_> {
         };
         match writers {
             Writers::All => Ok(()),
+            Writers::Servers => Err(Denied::OfServers),
             Writers::NamedAfter(parts) => {
                 self.is_host(name.split('/').nth(parts).unwrap_or_default())
             }
@@ -254,7 +261,7 @@ impl Check<'_> {
         scheduled::decide(self.name()?, key, wanted)
     }
 
-    /// A host may take a block that is free, or whose owner has no lease, and give up its own.
+    /// A host may take a block that is free, or whose owner is a host without a lease, and give up its own.
     fn block(&self, key: &str, value: &[u8], expected: Index) -> Decision {
         let own = self.name()?.as_bytes();
         // A higher index may be that of an entry which this server hasn't seen yet.
@@ -263,7 +270,9 @@ impl Check<'_> {
         let replaced = self.facts.entry(key).filter(|entry| entry.modify == expected);
         let is_taken = replaced.is_some_and(|entry| {
             let owner = String::from_utf8_lossy(&entry.value);
-            entry.value != own && self.facts.entry(&host_key(&owner)).is_some()
+            let is_there =
+                owner.starts_with(SERVICE) || self.facts.entry(&host_key(&owner)).is_some();
+            entry.value != own && is_there
         });
         allow(is_known && !is_taken && (value.is_empty() || value == own))
     }

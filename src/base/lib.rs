@@ -11,10 +11,12 @@ pub mod http_client;
 pub mod lifecycle;
 pub mod limits;
 pub mod model;
+pub mod netlink;
 pub mod netns;
 pub mod nftables;
 pub mod proxy;
 pub mod seal;
+pub mod sockets;
 pub mod telemetry;
 pub mod time;
 

@@ -79,6 +79,12 @@ impl Namespace {
         Ok(Self { file: Arc::new(File::open(path)?), visitor })
     }
 
+    /// Whether both values stand for the same namespace.
+    pub fn is(&self, other: &Self) -> bool {
+        let identity = |it: &Self| it.file.metadata().map(|found| found.ino()).ok();
+        identity(self) == identity(other)
+    }
+
     /// Runs `work` on a thread in this namespace. `work` must be short, because all containers
     /// share this thread.
     ///

@@ -11,6 +11,7 @@ use client::{Collection, Operation, Raw, StoreError, Stored};
 use futures::future::try_join_all;
 use ipnet::Ipv4Net;
 
+use super::balance::service_of_owner;
 use super::directory::{ATTEMPTS_MAX, Directory, Result};
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
@@ -44,7 +45,7 @@ impl Owners<'_> {
     /// The other hosts that own anything.
     pub(super) fn others(&self) -> BTreeSet<&str> {
         let owners = self.entries.keys().filter_map(|block| self.owner(*block));
-        owners.filter(|owner| *owner != self.host).collect()
+        owners.filter(|owner| *owner != self.host && service_of_owner(owner).is_none()).collect()
     }
 
     /// The change that makes this host the owner, if the block still has the same owner by then.
@@ -52,6 +53,32 @@ impl Owners<'_> {
         let owner = Raw(self.host.to_owned().into());
         // A deletion by this host that is still on its way must not find the old version.
         self.blocks.save(&block.to_string(), self.entries.get(&block), &owner).with_new_version()
+    }
+
+    /// The changes that give a free address to a service.
+    pub(super) fn assign(&self, address: Ipv4Addr, owner: &str, layout: &Layout) -> Vec<Operation> {
+        let (single, owner) = (Ipv4Net::from(address), Raw(owner.to_owned().into()));
+        let block = layout.block_of(address).filter(|_| !self.has_key(single));
+        let take = self.blocks.save(&single.to_string(), self.entries.get(&single), &owner);
+        block.map(|block| self.is_unchanged(block)).into_iter().chain([take]).collect()
+    }
+
+    /// The changes that free the address of a service. Its key stays only inside the block of a host.
+    pub(super) fn release(
+        &self,
+        address: Ipv4Addr,
+        owner: &str,
+        layout: &Layout,
+    ) -> Vec<Operation> {
+        let (single, block) = (Ipv4Net::from(address), layout.block_of(address));
+        let Some(own) = self.entries.get(&single).filter(|it| it.value.0 == owner) else {
+            return Vec::new();
+        };
+        if block.is_some_and(|block| self.has_key(block)) {
+            return vec![self.blocks.save(&single.to_string(), Some(own), &Raw::default())];
+        }
+        let remove = self.blocks.remove_unchanged(&single.to_string(), own);
+        block.map(|block| self.is_unchanged(block)).into_iter().chain([remove]).collect()
     }
 
     /// The condition that a block still has the same owner.

@@ -42,6 +42,7 @@ impl Overlay {
     pub fn start(&self, tasks: &Tasks) {
         self.forget_ended(); // before they are published again
         self.start_filter(tasks);
+        self.start_balancing(tasks);
         let shutdown = || tasks.shutdown();
         // Both may be dropped: the next start reads the store and the kernel anew.
         tasks.spawn_until_shutdown(self.clone().follow_hosts());

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
+use super::balance::Balancing;
 use super::cni;
 use super::directory::{Directory, DirectoryError};
 use super::engine::EngineState;
@@ -61,6 +62,7 @@ pub(super) struct Inner {
     /// Notified after each change of `state`.
     pub(super) changed: Notify,
     pub(super) names: Names,
+    pub(super) balancing: Balancing,
     /// The connections whose names are in the store, by id.
     pub(super) named: watch::Sender<BTreeSet<String>>,
 }
@@ -86,6 +88,7 @@ impl Overlay {
             has_read: AtomicBool::new(false),
             changed: Notify::new(),
             names: Names::default(),
+            balancing: Balancing::default(),
             named: watch::Sender::default(),
         };
         Ok(Self { inner: Arc::new(inner) })

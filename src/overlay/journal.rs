@@ -11,6 +11,7 @@ use base::model::SessionId;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use super::balance::LocalCopy;
 use super::ipv6;
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
@@ -48,6 +49,9 @@ pub(super) struct State {
     pub(super) unconfirmed: BTreeSet<(u32, Ipv4Addr)>,
     /// The connections of containers, by the id that the engine gave them.
     pub(super) endpoints: BTreeMap<String, LocalEndpoint>,
+    /// The containers that are copies of services, by their short ids.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) copies: BTreeMap<String, LocalCopy>,
     /// The session that is this host's lease.
     pub(super) lease: Option<SessionId>,
 }

@@ -22,6 +22,11 @@ const BLOCK_LENGTH_MAX: u8 = 28;
 const BLOCK_BITS: u8 = 10;
 /// A sixteenth of the subnet has no blocks.
 const UNDIVIDED_BITS: u8 = 4;
+/// The length of the smallest range in which services have addresses. A smaller one is all needed for
+/// containers.
+const SERVICES_LENGTH_MAX: u8 = 26;
+/// The length of the smallest subnet whose undivided part has room for services.
+const SPACIOUS_LENGTH_MAX: u8 = 20;
 
 /// The addresses of one network.
 #[derive(Debug)]
@@ -37,7 +42,7 @@ pub(super) fn is_single(block: Ipv4Net) -> bool {
     block.prefix_len() == block.max_prefix_len()
 }
 
-fn addresses(block: Ipv4Net) -> impl Iterator<Item = Ipv4Addr> + Clone {
+fn addresses(block: Ipv4Net) -> impl DoubleEndedIterator<Item = Ipv4Addr> + Clone {
     (block.network().to_bits()..=block.broadcast().to_bits()).map(Ipv4Addr::from_bits)
 }
 
@@ -84,6 +89,25 @@ impl Layout {
     /// All addresses for containers that choose none.
     pub(super) fn automatic(&self) -> impl Iterator<Item = Ipv4Addr> {
         addresses(self.range()).filter(|address| self.is_automatic(*address))
+    }
+
+    /// How many services may have an address: a quarter of the range.
+    pub(super) fn services_max(&self) -> usize {
+        let length = self.range().prefix_len();
+        if length > SERVICES_LENGTH_MAX { 0 } else { 1 << (30 - length) }
+    }
+
+    /// The addresses for services, the best first. People choose low and round numbers for `--ip`, so
+    /// these count down: from the end of the undivided part if that is large, and then from the range's end.
+    pub(super) fn for_services(&self) -> impl Iterator<Item = Ipv4Addr> + Send {
+        let (range, length) = (self.range(), self.range().prefix_len());
+        let is_spacious = self.range.is_none() && length <= SPACIOUS_LENGTH_MAX;
+        let halves = range.subnets(length + UNDIVIDED_BITS + 1).ok().filter(|_| is_spacious);
+        let parts = halves.and_then(|mut halves| halves.nth(1)).into_iter().chain([range]);
+        parts.flat_map(|part| addresses(part).rev()).filter(|address| {
+            let last = address.octets()[3];
+            last < 254 && last % 10 != 0 && self.is_automatic(*address)
+        })
     }
 
     /// The block that an address belongs to, if it belongs to one.
@@ -157,6 +181,22 @@ mod tests {
         assert_eq!(last, [1, 2, 4, 5]);
         let why = layout.check(Ipv4Addr::new(10, 1, 2, 3)).unwrap_err();
         assert_eq!(why, "10.1.2.3 is reserved with --aux-address in 10.1.2.0/29");
+    }
+
+    #[test]
+    fn services_get_addresses_that_people_rarely_choose() {
+        for (subnet, range, first, most) in [
+            ("10.128.0.0/16", None, "10.128.15.253", 16_384),
+            ("10.1.2.0/24", None, "10.1.2.253", 64),
+            ("10.1.0.0/16", Some("10.1.7.0/26"), "10.1.7.63", 16),
+            ("10.1.2.0/29", None, "10.1.2.6", 0),
+        ] {
+            let layout = layout(subnet, &json!({"range": range}));
+            assert_eq!(
+                (layout.for_services().next(), layout.services_max()),
+                (first.parse().ok(), most)
+            );
+        }
     }
 
     #[test]

@@ -70,7 +70,8 @@ impl Overlay {
         // network exists, so that the others know its address.
         loop {
             let changed = self.inner.changed.notified();
-            if self.state().all_networks().next().is_some() {
+            let state = self.state();
+            if state.all_networks().next().is_some() || !state.copies.is_empty() {
                 break;
             }
             changed.await;
@@ -106,6 +107,7 @@ impl Overlay {
             }
             let named = state.endpoints.iter().filter(|(_, it)| !it.names.is_empty());
             self.inner.named.send_replace(named.map(|(id, _)| id.clone()).collect());
+            self.inner.balancing.stored.send_replace(state.copies);
             tokio::select! {
                 () = changed => {}
                 _ = ticks.tick() => {
@@ -179,6 +181,7 @@ impl Overlay {
         };
         let mut records = Records::from([(format!("{HOSTS}{}", options.name), Raw::of(&host))]);
         records.extend(self.name_records(state));
+        records.extend(self.service_records(state));
         records
     }
 

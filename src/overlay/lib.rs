@@ -11,9 +11,10 @@
 //!
 //! `lease` publishes what this host has, and `follow` changes the kernel when other hosts have changed;
 //! `plan` decides for both. `leftovers` forgets what no container uses. `surroundings` finds clashes with what hosts have, and
-//! `check` tests whether all hosts reach each other. Start reading at `host`.
+//! `check` tests whether all hosts reach each other. `balance` gives services their addresses. Start reading at `host`.
 
 mod addresses;
+mod balance;
 mod blocks;
 mod check;
 mod cni;
@@ -38,6 +39,8 @@ mod singles;
 mod subnets;
 mod surroundings;
 
+pub use balance::{CopyState, LocalCopy, PortProblems, PortRecord};
+pub use balance::{WantedService, WantedServices, service_id, split_service_id};
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
 pub use directory::{Directory, DirectoryError, Members, NewNetwork};
 pub use host::{Options, Overlay};

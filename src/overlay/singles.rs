@@ -14,6 +14,7 @@ use futures::future::join_all;
 use ipnet::Ipv4Net;
 use tokio::time::{sleep, timeout};
 
+use super::balance::{service_of_owner, split_service_id};
 use super::blocks::Owners;
 use super::directory::{ATTEMPTS_MAX, Directory, Result, refused};
 use super::host::{Overlay, text};
@@ -76,6 +77,12 @@ impl Directory {
             let owners = self.owners_of(network.number, host, &concerned).await?;
             let claim = Claim { owners: &owners, layout: &layout, host };
             let block = claim.deciding(address);
+            if let Some(service) = claim.holder(address).and_then(service_of_owner) {
+                let (project, name) = split_service_id(service);
+                return Err(refused(format!(
+                    "service {name} of project {project} has this address"
+                )));
+            }
             if let Some(holder) = claim.holder(address)
                 && self.nodes().await?.contains(holder)
             {
@@ -123,7 +130,9 @@ impl Directory {
             let claim = Claim { owners: &owners, layout: &layout, host };
             let is_free = |address: &Ipv4Addr| {
                 !known.contains(&claim.deciding(*address))
-                    && claim.holder(*address).is_none_or(|holder| !members.contains(holder))
+                    && claim.holder(*address).is_none_or(|holder| {
+                        !members.contains(holder) && service_of_owner(holder).is_none()
+                    })
             };
             // An address that has a key may be one that a stopped container has chosen.
             let unused =

@@ -169,6 +169,10 @@ pub struct ProjectView {
     pub containers: Vec<ContainerView>,
     /// What hosts report that concerns no single container, by host.
     pub errors: BTreeMap<String, String>,
+    /// The address of the home host for each service whose published ports are open there.
+    pub entrances: BTreeMap<String, String>,
+    /// Why published ports are not open on hosts that should have them.
+    pub closed_ports: Vec<String>,
 }
 
 /// A container that has a host.

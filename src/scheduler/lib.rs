@@ -63,6 +63,7 @@ pub use records::{
     Project, Report, Resources, Restart, Service, Setback, Status, Trial, Verdict, Version, Volume,
     VolumeHost, Wanted,
 };
+pub use records::{Presence, Reach};
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
 pub use state::{ByProject, Standing, State};
 pub use summary::{Summary, Trouble};

@@ -105,6 +105,10 @@ impl Summary {
                     .take(PROBLEMS_MAX),
             );
         }
+        for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up)
+        {
+            summary.problems.extend(host.port_problems(name).map(|(_, problem)| problem));
+        }
         for project in state.assignments.keys() {
             summary.add_containers(state, project);
         }

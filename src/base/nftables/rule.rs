@@ -1,15 +1,19 @@
 //! Encodes the rules of nftables.
 //!
 //! A rule is a list of steps for a packet. A step that compares ends the rule if the packet doesn't
-//! match. There is one register, which holds the value that was loaded last.
+//! match. There is one register, which holds the value that was loaded last. The key of a map can have
+//! several parts, which follow each other in the register.
 
 use std::ffi::CStr;
+use std::net::Ipv4Addr;
 
 use netlink_bindings::nftables::{
     CmpOps, FibFlags, LookupFlags, MetaKeys, PayloadBase, PushExprListAttrs, Registers, VerdictCode,
 };
 use netlink_bindings::traits::Pusher;
 use netlink_bindings::utils::push_header;
+
+use crate::netlink::{nest, put};
 
 const REGISTER: u32 = Registers::Reg1 as u32;
 
@@ -24,6 +28,10 @@ const ROUTE_INTERFACE: u32 = 1;
 const ROUTE_TYPE: u32 = 3;
 /// `RTN_LOCAL` of `linux/rtnetlink.h`.
 const TYPE_LOCAL: u32 = 2;
+/// `NFT_REG32_00`: the first four bytes of the register.
+const FIRST_WORD: u32 = 8;
+const CONNECTION_MARK: u32 = 3;
+const RANDOM: u32 = 1;
 
 /// One step of a rule.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +62,37 @@ pub enum Step<'a> {
     Drop,
     /// Goes on in another chain, and does not return.
     Goto(&'a CStr),
+    /// Loads a part of a key, behind so many words of four bytes.
+    LoadPart(u32, Part),
+    /// Loads an address.
+    Address(Ipv4Addr),
+    /// Ends the rule unless the register has a port from the first to the second.
+    IsBetween(u16, u16),
+    /// Ends the rule unless the packet's destination is an address of this host.
+    IsForHost,
+    /// Replaces the register by its value in this map, or ends the rule if it has none.
+    Map(&'a CStr),
+    /// Goes on in the chain that this map has for the register, or ends the rule if it has none.
+    Dispatch(&'a CStr),
+    /// Gives one side of the connection the address in the register, and accepts the packet.
+    Translate(Side, Family),
+    /// Gives the connection this host's address as its source, and accepts the packet.
+    Masquerade,
+    /// Sets these bits in the mark of the connection.
+    Mark(u32),
+    /// Ends the rule unless the mark of the connection has one of these bits.
+    HasMark(u32),
+}
+
+/// A part of a key.
+#[derive(Clone, Copy, Debug)]
+pub enum Part {
+    /// A field of the packet.
+    Field(Field),
+    /// A random number below this one.
+    Random(u32),
+    /// The destination that the connection had before it was translated.
+    FirstDestination(Family),
 }
 
 /// A field in the headers of a packet.
@@ -103,6 +142,11 @@ pub const IPV4: Family = Family { number: 2, source: 12, length: 4, checksum: So
 pub const IPV6: Family = Family { number: 10, source: 8, length: 16, checksum: None };
 
 impl Family {
+    /// The length of an address, in words of four bytes.
+    pub fn words(self) -> u32 {
+        self.length / 4
+    }
+
     /// The address of one side.
     pub fn address(self, side: Side) -> Field {
         Field {
@@ -167,9 +211,80 @@ pub fn encode<P: Pusher>(
             Step::Accept => decide(rule, VerdictCode::Accept, None),
             Step::Drop => decide(rule, VerdictCode::Drop, None),
             Step::Goto(chain) => decide(rule, VerdictCode::Goto, Some(chain)),
+            other => {
+                encode_for_nat(rule.as_vec_mut(), other);
+                rule
+            }
         };
     }
     rule
+}
+
+/// Appends the steps that the library can't encode. The numbers are those of the attributes.
+fn encode_for_nat(rule: &mut Vec<u8>, step: Step<'_>) {
+    let mut add = |name: &CStr, numbers: &[(u16, u32)], more: &dyn Fn(&mut Vec<u8>)| {
+        nest(rule, 1, |expression| {
+            put(expression, 1, name.to_bytes_with_nul());
+            nest(expression, 2, |to| {
+                for (kind, number) in numbers {
+                    put(to, *kind, &number.to_be_bytes());
+                }
+                more(to);
+            });
+        });
+    };
+    let value = |to: &mut Vec<u8>, kind, bytes: &[u8]| nest(to, kind, |data| put(data, 1, bytes));
+    match step {
+        Step::LoadPart(at, Part::Field(Field { base, offset, length, .. })) => {
+            let numbers = [(1, FIRST_WORD + at), (2, base as u32), (3, offset), (4, length)];
+            add(c"payload", &numbers, &|_| {});
+        }
+        Step::LoadPart(at, Part::Random(limit)) => {
+            add(c"numgen", &[(1, FIRST_WORD + at), (2, limit), (3, RANDOM)], &|_| {});
+        }
+        Step::LoadPart(at, Part::FirstDestination(family)) => {
+            let key = if family.words() == 1 { 20 } else { 22 };
+            add(c"ct", &[(1, FIRST_WORD + at), (2, key)], &|to| put(to, 3, &[0]));
+        }
+        Step::Address(it) => add(c"immediate", &[(1, REGISTER)], &|to| value(to, 2, &it.octets())),
+        Step::IsBetween(first, last) => {
+            for (how, port) in [(CmpOps::Gte as u32, first), (CmpOps::Lte as u32, last)] {
+                add(c"cmp", &[(1, REGISTER), (2, how)], &|to| value(to, 3, &port.to_be_bytes()));
+            }
+        }
+        Step::IsForHost => {
+            add(c"fib", &[(1, REGISTER), (2, ROUTE_TYPE), (3, FibFlags::Daddr as u32)], &|_| {});
+            let is_equal = [(1, REGISTER), (2, CmpOps::Eq as u32)];
+            add(c"cmp", &is_equal, &|to| value(to, 3, &TYPE_LOCAL.to_ne_bytes()));
+        }
+        Step::Map(map) | Step::Dispatch(map) => {
+            let is_value = matches!(step, Step::Map(_));
+            let result = if is_value { REGISTER } else { Registers::RegVerdict as u32 };
+            add(c"lookup", &[(2, REGISTER), (3, result)], &|to| {
+                put(to, 1, map.to_bytes_with_nul());
+            });
+        }
+        Step::Translate(side, family) => {
+            let kind = u32::from(side == Side::Destination);
+            add(c"nat", &[(1, kind), (2, family.number.into()), (3, REGISTER)], &|_| {});
+        }
+        Step::Masquerade => add(c"masq", &[], &|_| {}),
+        Step::Mark(bits) | Step::HasMark(bits) => {
+            let sets = matches!(step, Step::Mark(_));
+            let (kept, flipped) = if sets { (!bits, bits) } else { (bits, 0) };
+            add(c"ct", &[(1, REGISTER), (2, CONNECTION_MARK)], &|_| {});
+            add(c"bitwise", &[(1, REGISTER), (2, REGISTER), (3, 4)], &|to| {
+                value(to, 4, &kept.to_ne_bytes());
+                value(to, 5, &flipped.to_ne_bytes());
+            });
+            if sets {
+                add(c"ct", &[(4, REGISTER), (2, CONNECTION_MARK)], &|_| {});
+            } else {
+                add(c"cmp", &[(1, REGISTER), (2, CmpOps::Neq as u32)], &|to| value(to, 3, &[0; 4]));
+            }
+        }
+        _ => {}
+    }
 }
 
 fn compare<P: Pusher>(

@@ -8,10 +8,14 @@ use netlink_bindings::nftables::{Chained, Request};
 use netlink_socket2::NetlinkSocket;
 
 use super::rule::{Field, Step, encode};
-use super::transaction::{commit, header, read_error};
+use super::transaction::{commit, commit_large, header, read_error};
+use crate::netlink::{Connection, Subsystem};
 
 /// The priority `raw`: after fragments are joined, and before connections are tracked and translated.
 const PRIORITY: i32 = -300;
+/// The priorities for translations, each a little before that of Docker's rules.
+const DESTINATION_PRIORITY: i32 = -110;
+const SOURCE_PRIORITY: i32 = 90;
 /// How many elements one request adds. Its list can have 64 KiB, and an element takes 16 bytes.
 const ELEMENTS_MAX: usize = 2000;
 
@@ -65,12 +69,33 @@ pub enum Hook {
     Prerouting = 0,
     /// All packets that the host itself sends.
     Output = 3,
+    /// The first packet of each connection that arrives. Rules may translate its destination.
+    NewArriving,
+    /// The same for the connections of the host itself.
+    NewOutput,
+    /// The first packet of each connection that leaves. Rules may translate its source.
+    NewLeaving,
+}
+
+impl Hook {
+    /// The type of the chain, the number of the hook, and the priority.
+    pub(super) fn describe(self) -> (&'static CStr, u32, i32) {
+        match self {
+            Self::Prerouting => (c"filter", 0, PRIORITY),
+            Self::Output => (c"filter", 3, PRIORITY),
+            Self::NewArriving => (c"nat", 0, DESTINATION_PRIORITY),
+            Self::NewOutput => (c"nat", 3, DESTINATION_PRIORITY),
+            Self::NewLeaving => (c"nat", 4, SOURCE_PRIORITY),
+        }
+    }
 }
 
 /// Writes one table, and notices when another program has changed it.
 #[derive(Default)]
 pub struct TableWriter {
     socket: NetlinkSocket,
+    /// For the transactions, which may be too large for `socket`.
+    kernel: Option<Connection>,
     written: Option<Written>,
 }
 
@@ -126,7 +151,9 @@ impl TableWriter {
             }
             was_changed = true;
         }
-        commit(&mut self.socket, |batch| table.replace(batch))?;
+        let kernel =
+            self.kernel.take().map_or_else(|| Connection::open(Subsystem::Netfilter), Ok)?;
+        commit_large(self.kernel.insert(kernel), |batch| table.replace(batch))?;
         let description = self.describe(table)?;
         self.written = Some(Written { requests, description, generation: None });
         Ok(was_changed)
@@ -168,17 +195,21 @@ impl TableWriter {
     }
 }
 
+/// Whether the network namespace of this thread has a table. A kernel without nftables has none.
+pub fn has_table(name: &CStr) -> bool {
+    let mut socket = NetlinkSocket::new();
+    let mut request = Request::new().op_gettable_do(&header());
+    request.encode().push_name(name);
+    socket.request(&request).is_ok_and(|mut answers| answers.recv_one().is_ok())
+}
+
 /// Removes a table from the network namespace of this thread, if it exists.
 ///
 /// # Errors
 ///
 /// That of the kernel.
 pub fn remove_table(name: &CStr) -> io::Result<()> {
-    let mut socket = NetlinkSocket::new();
-    let mut request = Request::new().op_gettable_do(&header());
-    request.encode().push_name(name);
-    // This fails too if the kernel has no nftables.
-    if !socket.request(&request).is_ok_and(|mut answers| answers.recv_one().is_ok()) {
+    if !has_table(name) {
         return Ok(());
     }
     commit(&mut NetlinkSocket::new(), |batch| {
@@ -199,9 +230,9 @@ impl Table {
         for chain in &self.chains {
             let mut request = batch.request().set_create().op_newchain_do(&header());
             let new = request.encode().push_table(self.name).push_name(chain.name);
-            if let Some(hook) = chain.hook {
-                let new = new.push_type(c"filter").nested_hook();
-                new.push_num(hook as u32).push_priority(PRIORITY).end_nested();
+            if let Some((kind, number, priority)) = chain.hook.map(Hook::describe) {
+                let new = new.push_type(kind).nested_hook();
+                new.push_num(number).push_priority(priority).end_nested();
             }
         }
         for chain in &self.chains {

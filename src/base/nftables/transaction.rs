@@ -7,6 +7,8 @@ use netlink_bindings::traits::NetlinkChained as _;
 use netlink_socket2::{NetlinkSocket, ReplyError};
 use socket2::{Socket, Type};
 
+use crate::netlink::Connection;
+
 // Numbers of the kernel: `linux/netfilter.h` and `linux/netfilter/nfnetlink.h`.
 const FAMILY_INET: u8 = 1;
 /// The family and the protocol of a socket: `linux/socket.h` and `linux/netlink.h`.
@@ -60,6 +62,14 @@ pub fn commit_on_new_socket(fill: impl FnOnce(&mut Chained<'static>)) -> io::Res
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Like [`commit`], for any number of requests.
+pub(super) fn commit_large(
+    kernel: &mut Connection,
+    fill: impl FnOnce(&mut Chained<'static>),
+) -> io::Result<()> {
+    kernel.exchange(transaction(1, fill).payload(), |_| {})
 }
 
 fn transaction(sequence: u32, fill: impl FnOnce(&mut Chained<'static>)) -> ChainedFinal<'static> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use overlay::kernel::HostPort;
 use scheduler::api::{ContainerView, ProjectView};
 use scheduler::{Phase, Trouble, Wanted};
 use serde_json::{Value, json};
@@ -122,9 +123,17 @@ impl Ps {
             for it in containers {
                 let (service, why) = (service_of(&view, it), reason(&view, it));
                 rows.push(
-                    [&it.name, image(&view, it), service, &it.host, &state(it), &ports(it), &why]
-                        .map(shown)
-                        .to_vec(),
+                    [
+                        &it.name,
+                        image(&view, it),
+                        service,
+                        &it.host,
+                        &state(it),
+                        &ports(&view, it),
+                        &why,
+                    ]
+                    .map(shown)
+                    .to_vec(),
                 );
             }
             rows.extend(
@@ -196,16 +205,26 @@ fn reason(view: &ProjectView, container: &ContainerView) -> String {
     why.or_else(waiting).unwrap_or_else(|| instance.reason.clone())
 }
 
-/// The published ports, with the host's address in place of "all addresses".
-pub(super) fn ports(container: &ContainerView) -> String {
+/// The published ports, with a host's address in place of "all addresses": that of the home host for the
+/// ports that stay there, and else that of the container's host.
+pub(super) fn ports(view: &ProjectView, container: &ContainerView) -> String {
+    let service = &container.instance.service;
+    let stays = |rest: &str| {
+        let (number, inside) = rest.strip_prefix(':')?.split_once("->")?;
+        let port = HostPort::of_binding("", number, inside.split_once('/')?.1)?;
+        let is_forwarded = view.project.services.get(service)?.reach.ports.contains(&port);
+        view.entrances.get(service).filter(|_| is_forwarded)
+    };
     let ports = container
         .report
         .ports
         .iter()
         .filter(|port| !port.starts_with("[::]") && !port.starts_with(":::"));
     let at_host = |port: &String| {
-        port.strip_prefix("0.0.0.0")
-            .map_or_else(|| port.clone(), |rest| format!("{}{rest}", container.address))
+        port.strip_prefix("0.0.0.0").map_or_else(
+            || port.clone(),
+            |rest| format!("{}{rest}", stays(rest).unwrap_or(&container.address)),
+        )
     };
     ports.map(at_host).collect::<Vec<_>>().join(", ")
 }
@@ -232,7 +251,7 @@ fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
         "Status": state(container),
         "Health": report.health.map_or_else(|| json!(""), |health| json!(health)),
         "ExitCode": container.instance.ended.unwrap_or(report.exit_code),
-        "Ports": ports(container),
+        "Ports": ports(view, container),
         "Publishers": report.ports.iter().filter_map(publisher).collect::<Vec<_>>(),
         "StartedAt": report.started_at,
         "Host": container.host,

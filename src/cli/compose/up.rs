@@ -299,8 +299,12 @@ fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<
     let own =
         view.containers.iter().filter(|it| project.services.contains_key(&it.instance.service));
     for container in own.filter(|it| it.is_host_up && !it.report.ports.is_empty()).take(LINES_MAX) {
-        let (name, host, ports) = (&container.name, &container.host, super::ps::ports(container));
+        let (name, host, ports) =
+            (&container.name, &container.host, super::ps::ports(view, container));
         console.print_error(shown(&format!("{name} on {host} is at {ports}")))?;
+    }
+    for problem in view.closed_ports.iter().take(LINES_MAX) {
+        console.print_error(shown(problem))?;
     }
     Ok(())
 }

@@ -274,9 +274,11 @@ fn replace<K: Clone + Ord, V: Clone + PartialEq>(
 
 /// Where a route leads to, if it is one of this program.
 pub(super) fn own_destination(message: &RouteMessage) -> Option<IpNet> {
-    if message.header.protocol != PROTOCOL {
-        return None;
-    }
+    destination(message).filter(|_| message.header.protocol == PROTOCOL)
+}
+
+/// Where a route leads to.
+pub(super) fn destination(message: &RouteMessage) -> Option<IpNet> {
     let found = message.attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::Destination(found) => ip(found),
         _ => None,

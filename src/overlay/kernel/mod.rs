@@ -22,9 +22,16 @@
 //! The namespaces and everything in them outlive this program, so a restart interrupts no
 //! connection. Nothing else is stored: [`Kernel::reconcile`] compares the kernel with what is wanted
 //! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
-//! other hosts. `filter` keeps the packets of strangers out of the tunnel.
+//! other hosts. `filter` keeps the packets of strangers out of the tunnel. `balancer` leads the addresses of
+//! services to their copies, and `ports` leads ports of this host to other hosts.
 
 mod attach;
+mod balancer;
+#[cfg(test)]
+mod balancer_speed;
+mod balancer_table;
+#[cfg(test)]
+mod balancer_tests;
 mod container_end;
 mod entries;
 mod filter;
@@ -33,6 +40,9 @@ mod namespaces;
 mod netlink;
 mod networks;
 mod placeholders;
+mod ports;
+#[cfg(test)]
+mod ports_tests;
 mod remove;
 mod repair;
 mod settings;
@@ -41,8 +51,12 @@ mod tests;
 mod wanted;
 
 pub use attach::{AttachError, Attachment, Uplink, attach, filters_bridges};
+pub(super) use balancer::Balancer;
+pub(super) use balancer_table::{Copies, Services};
 pub(super) use filter::CHECK_NUMBER;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
+pub(super) use ports::{Forwarder, Forwards};
+pub use ports::{HostPort, Transport};
 pub use remove::remove_networks;
 pub(super) use wanted::HostChange;
 pub use wanted::{Endpoint, Host, Network};

@@ -12,9 +12,11 @@ use super::links::{self, Link, TUNNEL};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
 use super::placeholders::hold_places;
+use super::ports::remove_forwards;
 
 /// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
-/// stay, and the filter of their tunnels with them. No agent may run meanwhile.
+/// stay, and the filter of their tunnels with them. Forwarded ports are closed in any case. No agent
+/// may run meanwhile.
 ///
 /// # Errors
 ///
@@ -24,6 +26,7 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
     let host = Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?;
     let namespaces = Namespaces::new(folder, host.clone(), visitor)?;
     hold_places(&host, &BTreeSet::new()).await?;
+    host.run(remove_forwards).await?;
     for number in namespaces.list()? {
         if let Some(namespace) = namespaces.open(number)? {
             let mut netlink = Netlink::open(&namespace).await?;

@@ -21,6 +21,24 @@ const WITHOUT_IPV6: &[(&str, &str)] = &[("ipv6/conf/all/disable_ipv6", "1")];
 const WITH_IPV6: &[(&str, &str)] =
     &[("ipv6/conf/all/disable_ipv6", "0"), ("ipv6/conf/all/forwarding", "1")];
 
+/// For a network with services, whose connections the kernel tracks.
+const WITH_SERVICES: &[(&str, &str)] = &[
+    // The longest time that every kernel can count: 23 days.
+    ("netfilter/nf_conntrack_tcp_timeout_established", "2000000"),
+    // A client may close its direction and then wait long for the answer.
+    ("netfilter/nf_conntrack_tcp_timeout_fin_wait", "3600"),
+    ("netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"),
+    // With the default of two minutes, 2,200 connections a second would fill the table.
+    ("netfilter/nf_conntrack_tcp_timeout_time_wait", "2"),
+    ("netfilter/nf_conntrack_tcp_timeout_close", "2"),
+    // A late packet would not be translated, and its receiver would reset the connection.
+    ("netfilter/nf_conntrack_tcp_be_liberal", "1"),
+    // The ends of a connection check their packets themselves.
+    ("netfilter/nf_conntrack_checksum", "0"),
+    // With local routes, each packet would cost a second lookup otherwise.
+    ("ipv4/conf/all/accept_local", "1"),
+];
+
 /// The settings that a network and its interfaces should have.
 pub(super) struct Settings(Vec<(PathBuf, &'static str)>);
 
@@ -31,6 +49,13 @@ impl Settings {
             .iter()
             .chain(ipv6)
             .map(|(file, value)| (Path::new(FOLDER).join(file), *value));
+        Self(files.collect())
+    }
+
+    /// The kernel may have these only once the namespace has rules that track connections.
+    pub(super) fn for_services() -> Self {
+        let files =
+            WITH_SERVICES.iter().map(|(file, value)| (Path::new(FOLDER).join(file), *value));
         Self(files.collect())
     }
 

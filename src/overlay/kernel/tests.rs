@@ -18,14 +18,14 @@ use tempfile::TempDir;
 use super::namespaces::OWN_NAMESPACE;
 use super::{Changes, Endpoint, Host, Kernel, Network};
 
-const NUMBER: u32 = 77;
+pub(super) const NUMBER: u32 = 77;
 const MTU: u32 = 1450;
 /// How long a packet may take, and how many are sent.
 const PACKET_LIMIT: Duration = Duration::from_millis(100);
 const ATTEMPTS: u32 = 50;
 
 /// A new network namespace, which exists as long as the value.
-async fn new_namespace(visitor: &Visitor) -> io::Result<Namespace> {
+pub(super) async fn new_namespace(visitor: &Visitor) -> io::Result<Namespace> {
     let (home, visitor) =
         (Namespace::open(Path::new(OWN_NAMESPACE), visitor.clone())?, visitor.clone());
     let create = move || {
@@ -36,7 +36,7 @@ async fn new_namespace(visitor: &Visitor) -> io::Result<Namespace> {
 }
 
 /// Runs one command in a namespace, such as `ip link`.
-async fn run(namespace: &Namespace, command: &str) {
+pub(super) async fn run(namespace: &Namespace, command: &str) {
     let owned = command.to_owned();
     let output = move || {
         let mut words = owned.split_ascii_whitespace();
@@ -46,16 +46,16 @@ async fn run(namespace: &Namespace, command: &str) {
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-fn path(namespace: &Namespace) -> String {
+pub(super) fn path(namespace: &Namespace) -> String {
     format!("/proc/{}/fd/{}", std::process::id(), namespace.as_fd().as_raw_fd())
 }
 
 /// A host with the address 192.0.2.`number` and containers in 10.0.`number`.0/24.
-struct TestHost {
-    namespace: Namespace,
-    visitor: Visitor,
+pub(super) struct TestHost {
+    pub(super) namespace: Namespace,
+    pub(super) visitor: Visitor,
     folder: TempDir,
-    kernel: Kernel,
+    pub(super) kernel: Kernel,
 }
 
 impl TestHost {
@@ -78,13 +78,17 @@ impl TestHost {
     }
 
     /// Runs a command in the namespace of the network.
-    async fn run_in_network(&self, command: &str) {
+    pub(super) async fn run_in_network(&self, command: &str) {
         let namespace = Namespace::open(&self.file(), self.visitor.clone()).expect("a namespace");
         run(&namespace, command).await;
     }
 
     /// Does what a container engine does after [`Kernel::connect`].
-    async fn start_container(&self, network: &Network, endpoint: &Endpoint) -> Namespace {
+    pub(super) async fn start_container(
+        &self,
+        network: &Network,
+        endpoint: &Endpoint,
+    ) -> Namespace {
         let container = new_namespace(&self.visitor).await.expect("a namespace");
         let name = self.kernel.connect(network, endpoint).await.expect("a connection");
         run(&self.namespace, &format!("ip link set {name} netns {}", path(&container))).await;
@@ -114,12 +118,12 @@ async fn start(host: &Namespace, address: Ipv4Addr, folder: &Path, visitor: &Vis
     host.run(move || Kernel::new(address, folder, visitor)).await.expect("a kernel")
 }
 
-fn address(host: u8) -> Ipv4Addr {
+pub(super) fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, host)
 }
 
 /// Two hosts with a cable between them. `None` if this process may not create namespaces.
-async fn two_hosts() -> Option<[TestHost; 2]> {
+pub(super) async fn two_hosts() -> Option<[TestHost; 2]> {
     let visitor = Visitor::start().expect("a thread");
     let first = match new_namespace(&visitor).await {
         Ok(namespace) => namespace,
@@ -134,7 +138,7 @@ async fn two_hosts() -> Option<[TestHost; 2]> {
     Some([TestHost::new(1, first, &visitor).await, TestHost::new(2, second, &visitor).await])
 }
 
-fn endpoint(host: u8, number: u8) -> Endpoint {
+pub(super) fn endpoint(host: u8, number: u8) -> Endpoint {
     Endpoint {
         // Both begin alike.
         id: format!("{}{host}{number}", "0".repeat(62)),
@@ -154,7 +158,7 @@ fn endpoint(host: u8, number: u8) -> Endpoint {
 }
 
 /// The network as host `own` should have it, with containers 1 to `containers`.
-fn network(own: u8, containers: u8) -> Network {
+pub(super) fn network(own: u8, containers: u8) -> Network {
     let other = 3 - own;
     let block = format!("10.0.{other}.0/24").parse().expect("a block");
     Network {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use base::time;
 use client::Record as _;
@@ -10,15 +11,23 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::answer::{Holder, Rank, answer, balanced};
 use super::containers::Descriptions;
 use super::order::{Step, steps};
 use super::reader::{ANSWER_MAX, Limit, OUTAGE_WAIT_MAX, Reader};
-use super::records::{AddressRecord, address_prefix, host_in, is_reachable};
+use super::records::{AddressRecord, address_prefix, host_in, is_reachable, service_in};
 use super::silence::Silence;
+use crate::balance::split_service_id;
 use crate::check::TEST_NAME;
 use crate::host::Overlay;
-use crate::journal::LocalEndpoint;
+use crate::journal::{LocalEndpoint, State};
 use crate::records::name_prefix;
+
+/// What stands before the name of a service to ask for its copies, as in Docker Swarm.
+const TASKS: &str = "tasks.";
+/// How long the store may take to say whether other containers share the name of a service. So the loss
+/// of the leader hardly delays a client that resolves the name for each request.
+const SHARED_NAME_MAX: Duration = Duration::from_millis(100);
 
 /// What this host keeps in memory about names.
 pub(crate) struct Names {
@@ -53,46 +62,72 @@ impl Overlay {
         }
         let shared = self.shared_networks(sandbox);
         let connections = self.connections(&shared).await;
-        let until = time::now() + ANSWER_MAX;
+        for network in shared.values() {
+            self.services_in(network.number).await;
+        }
+        let (until, mut unserved) = (time::now() + ANSWER_MAX, None);
         for Step { connection, name } in steps(&connections, name) {
             if let Some(network) = shared.get(&connection.endpoint) {
-                let found = self.addresses_in(network.number, &name, until).await;
-                if !found.is_empty() {
-                    return Some(found);
+                match self.addresses_in(network.number, &name, &connection.endpoint, until).await {
+                    Some((Rank::Unserved, found)) => drop(unserved.get_or_insert(found)),
+                    Some((_, found)) => return Some(found),
+                    None => {}
                 }
             } else if self.inner.names.descriptions.lock().has_name(&connection.network, &name) {
                 return None;
             }
         }
-        None
+        unserved
     }
 
-    async fn addresses_in(&self, network: u32, name: &str, until: Instant) -> Vec<IpAddr> {
-        let mut found = self.own_addresses(network, name);
-        let mut of_silent_hosts = BTreeSet::new();
+    /// `asker` is the connection of the asking container to this network.
+    async fn addresses_in(
+        &self,
+        network: u32,
+        name: &str,
+        asker: &str,
+        until: Instant,
+    ) -> Option<(Rank, Vec<IpAddr>)> {
+        let view = self.services_in(network).await;
+        let is_service = |name: &&str| view.services.values().any(|it| it.names.contains(*name));
+        let copies_of = name.strip_prefix(TASKS).filter(is_service);
+        let services = balanced(&view, name);
+        let limit = match services.first() {
+            Some(_) => Limit { until: until.min(time::now() + SHARED_NAME_MAX), has_answer: true },
+            None => Limit { until, has_answer: false },
+        };
+        let holders = self.holders(network, copies_of.unwrap_or(name), limit).await;
+        let state = self.inner.state.lock();
+        let asker = state.endpoints.get(asker).map(|endpoint| holder(&state, asker, endpoint));
+        answer(&view, &services, &asker.unwrap_or_default(), &holders)
+    }
+
+    /// The containers of all hosts that have a name.
+    async fn holders(&self, network: u32, name: &str, mut limit: Limit) -> Vec<Holder> {
+        let mut found = self.own_holders(network, name);
         if self.may_be_published(name).await {
             let (prefix, names) = (name_prefix(network, name), &self.inner.names);
-            let limit = Limit { until, has_answer: !found.is_empty() };
-            for (name, stored) in names.reader.read(self.directory(), &prefix, limit).await {
-                let host = host_in(&name);
-                let addresses = Vec::<IpAddr>::decode(&stored.value.0).unwrap_or_default();
-                if names.silence.lock().is_silent(host, time::now()) {
-                    of_silent_hosts.extend(addresses);
-                } else if host != self.host() {
-                    found.extend(addresses);
-                }
-            }
+            limit.has_answer |= !found.is_empty();
+            let published = names.reader.read(self.directory(), &prefix, limit).await;
+            let others = published.iter().filter(|(name, _)| host_in(name) != self.host());
+            found.extend(others.map(|(name, stored)| Holder {
+                addresses: Vec::<IpAddr>::decode(&stored.value.0).unwrap_or_default(),
+                service: service_in(name).map(str::to_owned),
+                is_silent: names.silence.lock().is_silent(host_in(name), time::now()),
+            }));
         }
-        // A silent host may only be cut off from its observers, so it is better than none.
-        if found.is_empty() { of_silent_hosts } else { found }.into_iter().collect()
+        found
     }
 
     /// This host knows its own containers sooner than the store, and also without it.
-    fn own_addresses(&self, network: u32, name: &str) -> BTreeSet<IpAddr> {
+    fn own_holders(&self, network: u32, name: &str) -> Vec<Holder> {
         let state = self.inner.state.lock();
-        let there = state.endpoints.values().filter(|it| it.network == network);
-        let named = there.filter(|it| it.names.iter().any(|it| it.eq_ignore_ascii_case(name)));
-        named.filter(|it| is_reachable(&state, it)).flat_map(LocalEndpoint::addresses).collect()
+        let named = state.endpoints.iter().filter(|(_, it)| {
+            it.network == network
+                && it.names.iter().any(|it| it.eq_ignore_ascii_case(name))
+                && is_reachable(&state, it)
+        });
+        named.map(|(id, endpoint)| holder(&state, id, endpoint)).collect()
     }
 
     /// Whether the store is worth asking. It is not asked for names of the internet.
@@ -118,6 +153,11 @@ impl Overlay {
             IpAddr::V4(address) => it.subnet.contains(&address),
             IpAddr::V6(address) => it.ipv6.is_some_and(|prefix| prefix.contains(&address)),
         })?;
+        let view = self.services_in(network.number).await;
+        if let Some((id, _)) = view.services.iter().find(|(_, it)| it.addresses.contains(&address))
+        {
+            return Some(format!("{}.{}", split_service_id(id).1, network.name));
+        }
         let name = match self.own_endpoint(network.number, address) {
             // Docker's resolver knows a container that is not described yet.
             Some((id, names)) => self.inner.names.descriptions.lock().main_name(&id, &names)?,
@@ -144,4 +184,9 @@ impl Overlay {
         let (_, newest) = others.max_by_key(|(_, stored)| stored.version())?;
         AddressRecord::decode(&newest.value.0).ok().map(|record| record.name)
     }
+}
+
+fn holder(state: &State, id: &str, endpoint: &LocalEndpoint) -> Holder {
+    let service = state.copy_with(id, endpoint).map(|copy| copy.service.clone());
+    Holder { addresses: endpoint.addresses(), service, is_silent: false }
 }

@@ -6,9 +6,11 @@
 //! would look, and `lookup` looks there: at this host's own containers, and at those of other hosts in
 //! the store (`reader`). If the first place with the name is a network of this host only, or if there is
 //! none, the question goes on to Docker. `silence` finds hosts without power before their leases end.
+//! `answer` puts the address of a service in the place of those of its copies.
 //!
 //! Start reading at `lookup`.
 
+mod answer;
 mod containers;
 mod lookup;
 mod order;
@@ -18,4 +20,5 @@ mod silence;
 
 pub use containers::Connection;
 pub(super) use lookup::Names;
-pub(super) use records::is_short_id;
+pub(super) use reader::{ANSWER_MAX, OUTAGE_WAIT_MAX};
+pub(super) use records::{host_in, is_reachable, is_short_id};

@@ -12,11 +12,11 @@ use crate::directory::Directory;
 
 /// How long the store may take to answer a question for a name. The last known answer then reaches the
 /// client before it asks again.
-pub(super) const ANSWER_MAX: Duration = Duration::from_millis(800);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_millis(800);
 /// For how long after the beginning of an outage a question without a known answer waits for the store.
 /// This covers the start of this agent, the restart of a server and an election. Clients with glibc give
 /// up after five seconds.
-pub(super) const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(4);
+pub(crate) const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of answers that are kept.
 const ANSWERS_MAX: usize = 10_000;

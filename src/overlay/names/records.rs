@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `NETWORK/NAME/HOST/ENDPOINT` | the addresses of a container with this name |
+//! | `NETWORK/NAME/HOST/ENDPOINT=SERVICE` | the same for a copy of a service |
 //! | `address/NETWORK/ADDRESS/HOST` | the name of the container with this address |
 //! | `silent/HOST/OBSERVER` | nothing; the observer gets no answer from the host |
 //!
@@ -32,12 +33,17 @@ pub(super) fn silent_prefix() -> String {
 }
 
 /// The host in a name of the form `HOST/REST`.
-pub(super) fn host_in(name: &str) -> &str {
+pub(crate) fn host_in(name: &str) -> &str {
     name.rsplit_once('/').map_or(name, |(host, _)| host)
 }
 
+/// The service in a name of the form `HOST/ENDPOINT=SERVICE`.
+pub(super) fn service_in(name: &str) -> Option<&str> {
+    Some(name.rsplit('/').next()?.split_once('=')?.1)
+}
+
 /// Whether others may find this connection by name.
-pub(super) fn is_reachable(state: &State, endpoint: &LocalEndpoint) -> bool {
+pub(crate) fn is_reachable(state: &State, endpoint: &LocalEndpoint) -> bool {
     let mut blocks = state.blocks.get(&endpoint.network).into_iter().flatten();
     // An address that this host has lost leads to a container of another host.
     endpoint.sandbox.is_some() && blocks.any(|block| block.contains(&endpoint.address))
@@ -54,9 +60,11 @@ impl Overlay {
         let (host, mut records) = (self.host(), Vec::new());
         for (id, endpoint) in state.endpoints.iter().filter(|(_, it)| is_reachable(state, it)) {
             let (network, addresses) = (endpoint.network, endpoint.addresses());
+            let service = state.copy_with(id, endpoint).map(|copy| format!("={}", copy.service));
+            let service = service.unwrap_or_default();
             // Slashes separate the parts of a key.
             for name in endpoint.names.iter().filter(|name| !name.contains('/')) {
-                let key = format!("{}{host}/{id}", name_prefix(network, name));
+                let key = format!("{}{host}/{id}{service}", name_prefix(network, name));
                 records.push((key, Raw::of(&addresses)));
             }
             let name = self.inner.names.descriptions.lock().main_name(id, &endpoint.names);

@@ -1,10 +1,12 @@
-//! Notices within three seconds that a host has lost its power. Its lease takes ten.
+//! Notices within two seconds that a host has lost its power. Its lease takes ten.
 //!
 //! The hosts form a ring, and each one observes the next few that have containers: twice a second it
 //! opens a TCP connection to their gossip port, and closes it again. The kernel answers, so a host whose
 //! agent restarts or is busy is not silent, and a host of any version can be observed. An observer that
 //! gets no answer reports this in the store, where all hosts follow the reports. So each host sends the
 //! same few packets in a cluster of any size, and the store is written only when something changes.
+//! In a small cluster, a host also observes all hosts to which it balances connections. So it needs no
+//! report, which would be late if the silent host was the leader.
 //!
 //! Gossip itself would be too slow: it probes members in random order, and suspects one after two
 //! seconds at best.
@@ -29,7 +31,7 @@ use crate::records::HostRecord;
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// After so many probes in a row without an answer, a host is silent. Probes are counted and not
 /// seconds, so that an observer that has stood still reports nobody.
-const MISSES_MIN: u32 = 4;
+const MISSES_MIN: u32 = 3;
 /// After so many, the report is withdrawn. The host's lease would have ended by now, so it is only cut
 /// off from this observer.
 const MISSES_MAX: u32 = 30;
@@ -38,6 +40,8 @@ const REPORTS_AGE_MAX: Duration = Duration::from_secs(15);
 /// How many hosts that answer each host observes. Silent ones come on top, up to the second number.
 const OBSERVED_MIN: usize = 3;
 const OBSERVED_MAX: usize = 16;
+/// The largest cluster in which a host also observes the hosts to which it balances connections.
+const SMALL_CLUSTER_MAX: usize = 32;
 
 /// Which hosts are silent.
 #[derive(Debug, Default)]
@@ -56,6 +60,11 @@ impl Silence {
         }
         let reported = self.reported.as_ref().filter(|(_, read)| now < *read + REPORTS_AGE_MAX);
         reported.is_some_and(|(hosts, _)| hosts.contains(host))
+    }
+
+    fn all_silent(&self, now: Instant) -> BTreeSet<String> {
+        let known = self.misses.keys().chain(self.reported.iter().flat_map(|(hosts, _)| hosts));
+        known.filter(|host| self.is_silent(host, now)).cloned().collect()
     }
 
     /// The hosts that this one reports as silent.
@@ -128,16 +137,27 @@ impl Overlay {
             let hosts = hosts.filter(|host| *host != self.host()).map(str::to_owned);
             self.inner.names.silence.lock().reported = Some((hosts.collect(), time::now()));
             self.inner.names.reader.store_answers();
+            self.pass_on_silence(&self.inner.names.silence.lock());
+        }
+    }
+
+    fn pass_on_silence(&self, silence: &Silence) {
+        let (silent, known) = (silence.all_silent(time::now()), &self.inner.balancing.silent);
+        if *known.borrow() != silent {
+            known.send_replace(silent);
         }
     }
 
     async fn probe(&self, gossip_at: &impl Fn(&str) -> Option<SocketAddr>) {
         let silence = &self.inner.names.silence;
-        let observed: Vec<String> = {
+        let mut targets = self.inner.balancing.hosts();
+        let observed: BTreeSet<String> = {
             let hosts = self.inner.hosts.borrow();
             let observed =
                 hosts.iter().flat_map(|hosts| silence.lock().observed(self.host(), hosts));
-            observed.map(str::to_owned).collect()
+            let is_small = hosts.as_ref().is_some_and(|hosts| hosts.len() <= SMALL_CLUSTER_MAX);
+            targets.retain(|host| is_small && host != self.host());
+            observed.map(str::to_owned).chain(targets).collect()
         };
         let probes = observed.into_iter().filter_map(|host| {
             let at = gossip_at(&host)?;
@@ -147,6 +167,7 @@ impl Overlay {
         let mut silence = silence.lock();
         let before = silence.to_report();
         silence.count(results);
+        self.pass_on_silence(&silence);
         let silent = silence.to_report();
         if silent != before {
             for host in silent.iter().filter(|host| !before.contains(host)) {
@@ -212,12 +233,12 @@ mod tests {
     }
 
     #[test]
-    fn a_report_begins_after_four_misses_and_does_not_last() {
+    fn a_report_begins_after_three_misses_and_does_not_last() {
         let (mut silence, now) = (Silence::default(), time::now());
         for misses in 1..40 {
             silence.count(vec![("h2".to_owned(), false)]);
-            assert_eq!(silence.is_silent("h2", now), misses >= 4);
-            assert_eq!(silence.to_report().len(), usize::from((4..30).contains(&misses)));
+            assert_eq!(silence.is_silent("h2", now), misses >= 3);
+            assert_eq!(silence.to_report().len(), usize::from((3..30).contains(&misses)));
         }
         silence.count(vec![("h2".to_owned(), true)]);
         silence.reported = Some((["h2".to_owned(), "h3".to_owned()].into(), now));

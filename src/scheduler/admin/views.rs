@@ -14,6 +14,7 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
         ..ProjectView::default()
     };
     view.project.salt.clear();
+    add_ports(state, &mut view);
     view.project.kept_blobs.clear();
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
@@ -36,6 +37,20 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
         (&one.service, one.number).cmp(&(&other.service, other.number))
     });
     Some(view)
+}
+
+fn add_ports(state: &State, view: &mut ProjectView) {
+    for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up) {
+        let problems = host.port_problems(name).filter(|(project, _)| *project == view.name);
+        view.closed_ports.extend(problems.map(|(_, problem)| problem));
+        if *name == view.project.home {
+            let is_closed =
+                |it| host.closed_ports.contains_key(&overlay::service_id(&view.name, it));
+            let services = view.project.services.iter();
+            let open = services.filter(|(name, it)| !it.reach.ports.is_empty() && !is_closed(name));
+            view.entrances = open.map(|(name, _)| (name.clone(), host.address.clone())).collect();
+        }
+    }
 }
 
 pub(super) fn fleet(state: &State, server: &str) -> FleetView {

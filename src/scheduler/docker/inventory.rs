@@ -28,6 +28,9 @@ impl Docker {
         };
         let mut cache = self.cache.lock();
         inventory.used = cache.usage.of(inventory.capacity);
+        let overlay = self.options.overlay.as_ref();
+        inventory.closed_ports = overlay.map(overlay::Overlay::port_problems).unwrap_or_default();
+        cache.closed_ports.clone_from(&inventory.closed_ports);
         cache.inventory = Some((inventory.clone(), changes));
         Ok(inventory)
     }

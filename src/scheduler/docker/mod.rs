@@ -4,6 +4,7 @@
 //! call can be repeated after a crash. `watch` keeps a cache of the containers, which `observe` reads
 //! from the Engine's descriptions, and `inventory` and `usage` describe the host. `request` completes
 //! a template for one container, `create` sends it, and `files` writes what travels with it.
+//! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -13,9 +14,11 @@ mod engine;
 mod files;
 mod hooks;
 mod inventory;
+mod leave;
 mod observe;
 mod request;
 mod runtime;
+mod serving;
 mod take_over;
 mod usage;
 mod watch;

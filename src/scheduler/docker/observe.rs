@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
 use serde::{Deserialize, Serialize};
 
+use super::serving::Wiring;
 use crate::labels;
 use crate::records::{Health, Phase, Report};
 use crate::runtime::Container;
@@ -44,8 +45,9 @@ pub(super) struct WritableFile {
 pub(super) struct Observed {
     pub(super) container: Container,
     pub(super) notes: MountNotes,
+    pub(super) wiring: Wiring,
     /// When it was last started and when it last ended, in seconds since 1970.
-    started: u64,
+    pub(super) started: u64,
     finished: u64,
     was_out_of_memory: bool,
     /// Whether the Engine has failed to start it.
@@ -122,6 +124,7 @@ impl Observed {
         Self {
             container,
             notes,
+            wiring: Wiring::of(found),
             started: started.unwrap_or(0),
             finished: state.finished_at.as_deref().and_then(seconds).unwrap_or(0),
             was_out_of_memory: state.oom_killed == Some(true),

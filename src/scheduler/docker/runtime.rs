@@ -152,13 +152,14 @@ impl Docker {
         container: &ContainerInspectResponse,
         timeout: Option<u32>,
     ) -> Result {
-        let observed = Observed::new(container, time::wall_seconds()).container;
-        let id = &observed.report.id;
+        let whole = Observed::new(container, time::wall_seconds());
+        let (observed, id) = (&whole.container, &whole.container.report.id);
         let grace =
             timeout.map(i64::from).or(container.config.as_ref().and_then(|it| it.stop_timeout));
         let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
+        let _absence = Box::pin(self.leave(&whole, grace)).await;
         if observed.report.phase == crate::records::Phase::Running
-            && let Ok(stored) = tokio::fs::read(self.folders(&observed).hooks()).await
+            && let Ok(stored) = tokio::fs::read(self.folders(observed).hooks()).await
         {
             let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
             // A hook must not keep a container alive that has to stop.

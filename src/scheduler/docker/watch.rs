@@ -12,13 +12,16 @@ use std::time::Duration;
 use base::time;
 use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptions;
+use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use overlay::{CopyState, Overlay, PortProblems};
 use tokio::time::{Instant, sleep_until};
 
 use super::engine::{Engine, Result, ask, found};
 use super::files::Changes;
 use super::observe::{self, Observed, Outage};
 use super::runtime::Docker;
+use super::serving::Serving;
 use super::usage::Usage;
 use crate::labels;
 use crate::records::Phase;
@@ -51,6 +54,11 @@ pub(super) struct Cache {
     connection: Option<Connection>,
     /// The scheduler's containers, by id.
     pub(super) containers: BTreeMap<String, Observed>,
+    /// Whether all containers have been inspected once.
+    pub(super) is_complete: bool,
+    pub(super) serving: Serving,
+    /// The problems of published ports that were last reported.
+    pub(super) closed_ports: PortProblems,
     /// The containers to inspect, each with the number of its last mark.
     outdated: BTreeMap<String, u64>,
     marks: u64,
@@ -74,6 +82,9 @@ impl Cache {
         Self {
             connection: None,
             containers: BTreeMap::new(),
+            is_complete: false,
+            serving: Serving::default(),
+            closed_ports: PortProblems::new(),
             outdated: BTreeMap::new(),
             marks: 0,
             inventory: None,
@@ -217,6 +228,11 @@ impl Docker {
             outdated.into_iter().map(|(id, mark)| self.update(&engine, id, mark, outage));
         let inspections: Vec<_> = inspections.collect();
         stream::iter(inspections).buffer_unordered(INSPECTIONS_MAX).try_collect::<()>().await?;
+        {
+            let cache = &mut *self.cache.lock();
+            cache.serving.follow(&cache.containers);
+        }
+        self.look_for_listeners().await;
         let mut cache = self.cache.lock();
         let connection = cache.connection.as_mut().filter(|it| Arc::ptr_eq(&it.engine, &engine));
         let connection = connection.ok_or_else(lost)?;
@@ -224,7 +240,53 @@ impl Docker {
             (connection.listed, connection.outage) = (Some(time::now()), None);
         }
         cache.check_files();
-        Ok(cache.containers.values().map(|observed| cache.report(observed)).collect())
+        cache.is_complete = true;
+        self.announce(&cache);
+        Ok(self.reports(&mut cache))
+    }
+
+    fn reports(&self, cache: &mut Cache) -> Vec<Container> {
+        let (overlay, mut unstored) = (self.options.overlay.as_ref(), Vec::new());
+        let reports = cache.containers.iter().map(|(id, observed)| {
+            let mut container = cache.report(observed);
+            if cache.serving.state(observed) == Some(CopyState::Ready) {
+                container.report.is_serving = overlay.is_none_or(|it| it.is_copy_stored(id));
+                unstored.extend((!container.report.is_serving).then(|| id.clone()));
+            }
+            container
+        });
+        let reports = reports.collect();
+        cache.serving.unstored = unstored;
+        reports
+    }
+
+    /// Returns when a container has begun to serve, or the ports have other problems. Cancel safe.
+    async fn serving_changed(&self) {
+        let (unstored, closed_ports) = {
+            let cache = self.cache.lock();
+            (cache.serving.unstored.clone(), cache.closed_ports.clone())
+        };
+        let overlay = self.options.overlay.as_ref();
+        let listens = async {
+            loop {
+                let next = self.cache.lock().serving.next_look();
+                let Some(next) = next else { return std::future::pending().await };
+                sleep_until(next).await;
+                if self.look_for_listeners().await {
+                    return;
+                }
+            }
+        };
+        let ports = overlay.map(|overlay| overlay.port_problems_changed(&closed_ports));
+        tokio::select! {
+            () = listens => {}
+            Some(()) = OptionFuture::from(overlay.map(|it| it.copy_stored(&unstored))) => {
+                self.cache.lock().serving.unstored.clear();
+            }
+            Some(()) = OptionFuture::from(ports) => {
+                self.cache.lock().closed_ports = overlay.map(Overlay::port_problems).unwrap_or_default();
+            }
+        }
     }
 
     async fn update(
@@ -270,6 +332,7 @@ impl Docker {
             tokio::select! {
                 () = event => {}
                 () = self.wake.notified() => {}
+                () = self.serving_changed() => return,
                 () = sleep_until(next_tick) => self.cache.lock().tick(),
             }
         }

@@ -5,6 +5,7 @@
 //! stood still can do no harm. It plans again only when its copy has its own last write. What takes
 //! longer, such as copying an image, runs beside this (`chores`). Start reading at `run`.
 
+mod addresses;
 mod chores;
 mod commit;
 mod mirror;

@@ -13,6 +13,7 @@ use client::{Collection, Leadership, Lease, LeaseError, Outcome, Raw};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
@@ -110,6 +111,7 @@ struct Term<'a> {
     all: Collection<Raw>,
     mirror: Mirror,
     chores: Chores,
+    addresses: Addresses,
     /// The projects to plan again at the next tick.
     timed: BTreeSet<String>,
     /// Whether the summary has all changes.
@@ -124,6 +126,7 @@ impl<'a> Term<'a> {
             all: keys::records(&leader.admin.client, ""),
             mirror: Mirror::new(&leader.admin.client),
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
+            addresses: Addresses::new(leader.admin.networks.clone()),
             timed: BTreeSet::new(),
             is_counted: false,
         }
@@ -161,6 +164,7 @@ impl<'a> Term<'a> {
 
     /// Plans what has changed, and writes it. Returns whether there was something to write.
     async fn round(&mut self) -> Result<bool, End> {
+        self.addresses.keep(&self.mirror, &self.leadership.guard()).await?;
         let began = time::now();
         let servers = (self.leader.admin.servers)();
         if servers != self.mirror.state.servers {

@@ -28,6 +28,8 @@ pub struct Host {
     pub foreign_ports: BTreeMap<String, Vec<Port>>,
     /// The projects that Docker Compose runs here, each with the services of its containers by name.
     pub foreign_projects: BTreeMap<String, BTreeMap<String, String>>,
+    /// Why it doesn't forward the published ports of services, by `PROJECT:SERVICE`.
+    pub closed_ports: overlay::PortProblems,
     /// Why it can't run containers, such as an Engine that doesn't answer.
     pub problem: Option<String>,
     /// Whether its agent was stopped while the containers went on, as for an upgrade.
@@ -89,5 +91,17 @@ pub struct Platform {
 impl std::fmt::Display for Platform {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.os, self.architecture)
+    }
+}
+
+impl Host {
+    /// Says why ports are not open on this host, whose name is `name`. Each sentence comes with its project.
+    pub(crate) fn port_problems(&self, name: &str) -> impl Iterator<Item = (&str, String)> {
+        self.closed_ports.iter().flat_map(move |(id, all)| {
+            let (project, service) = overlay::split_service_id(id);
+            let say =
+                move |why| format!("{service} of {project} is not published on {name}: {why}");
+            all.iter().map(move |why| (project, say(why)))
+        })
     }
 }

@@ -20,10 +20,12 @@ mod host;
 pub(crate) mod keys;
 mod placement;
 mod project;
+mod reach;
 mod update;
 
 pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
 pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use placement::{Attribute, Constraint, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
+pub use reach::{Presence, Reach};
 pub use update::{OnFailure, Policy, Setback, Trial, Verdict, Version};

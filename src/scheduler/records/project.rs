@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::Platform;
 use super::placement::Placement;
+use super::reach::Reach;
 use super::update::{Policy, Setback, Version};
 
 /// A Compose project. It has no secrets.
@@ -68,6 +69,8 @@ pub struct Service {
     pub image: Image,
     /// Where the copies may run.
     pub placement: Placement,
+    /// How clients reach it.
+    pub reach: Reach,
     /// The services that start first.
     pub depends_on: BTreeMap<String, Dependency>,
     /// What happens when a container exits.

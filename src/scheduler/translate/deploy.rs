@@ -17,6 +17,7 @@ impl Draft<'_> {
             replicas,
             restart_policy,
             placement,
+            endpoint_mode,
             // These are in `request` and `resources`.
             labels: _,
             resources: _,
@@ -24,7 +25,6 @@ impl Draft<'_> {
             update_config: _,
             rollback_config: _,
             // This is in `unsupported`.
-            endpoint_mode: _,
             // `extension` reads these.
             extensions: _,
         } = self.service.deploy.clone().unwrap_or_default();
@@ -33,6 +33,7 @@ impl Draft<'_> {
             return Err(self.refuse("deploy.mode", &why));
         }
         self.add_extensions()?;
+        self.add_reach(&endpoint_mode)?;
         self.add_copies(self.service.scale.or(replicas).unwrap_or(1))?;
         self.add_restart(restart_policy.as_ref(), mode.ends_with("-job"))?;
         self.add_constraints(&placement)
@@ -46,15 +47,19 @@ impl Draft<'_> {
         own.or_else(|| under_deploy.map(|value| (format!("deploy.{name}"), text(value))))
     }
 
-    fn add_extensions(&mut self) -> Result {
-        let choose = |name: &str, no: &str, yes: &str| match self.extension(name) {
+    /// Whether an extension with two values has the second one.
+    pub(super) fn choose(&self, name: &str, no: &str, yes: &str) -> Result<bool> {
+        match self.extension(name) {
             Some((key, value)) if value != no && value != yes => {
                 Err(self.refuse(&key, &format!("{name} must be {yes} or {no}, not {value:?}")))
             }
             found => Ok(found.is_some_and(|(_, value)| value == yes)),
-        };
-        let is_singleton = choose("x-singleton", "false", "true")?;
-        let packs = choose("x-placement", "spread", "pack")?;
+        }
+    }
+
+    fn add_extensions(&mut self) -> Result {
+        let is_singleton = self.choose("x-singleton", "false", "true")?;
+        let packs = self.choose("x-placement", "spread", "pack")?;
         self.record.is_singleton = is_singleton && !self.is_one_off();
         self.record.placement.packs = packs;
         Ok(())

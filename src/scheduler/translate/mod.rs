@@ -17,6 +17,7 @@ mod networks;
 mod pack;
 mod placement;
 mod project;
+mod reach;
 mod request;
 mod resources;
 mod secrets;

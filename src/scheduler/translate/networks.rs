@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::draft::{Draft, Result, is_global, object};
 use crate::labels;
-use crate::records::Network;
+use crate::records::{Network, Presence};
 use crate::template::Endpoint;
 
 /// The networks that every Engine has. Containers have no names in them.
@@ -91,6 +91,11 @@ impl Draft<'_> {
         for (key, settings) in &joined {
             let (network, is_external) = self.add_network(key)?;
             if !BUILT_IN.contains(&network.as_str()) {
+                let names =
+                    settings.aliases.iter().cloned().chain([self.name.to_owned()]).collect();
+                let fixed = [&settings.ipv4_address, &settings.ipv6_address];
+                let fixed = fixed.iter().filter_map(|address| address.parse().ok()).collect();
+                self.record.reach.networks.insert(network.clone(), Presence { names, fixed });
                 let settings = self.endpoint(key, settings)?;
                 self.template.endpoints.push(Endpoint { network, is_external, settings });
             } else if joined.len() == 1 {

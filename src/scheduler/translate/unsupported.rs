@@ -44,11 +44,6 @@ impl Draft<'_> {
         let pauses = "the Engine chooses the pauses between restarts";
         for (key, is_set, instead) in [
             ("develop", self.service.develop.is_some(), "no command watches files"),
-            (
-                "deploy.endpoint_mode",
-                !matches!(deploy.endpoint_mode.as_str(), "" | "dnsrr"),
-                "the service's name resolves to the addresses of its copies, as with dnsrr",
-            ),
             ("deploy.restart_policy.delay", delay.is_some(), pauses),
             ("deploy.restart_policy.window", window.is_some(), pauses),
         ] {

@@ -33,7 +33,7 @@ fn others<'a>(hosts: &'a [Host], victim: &Host) -> Vec<&'a Host> {
 }
 
 /// The host that leads the scheduler. With `leads_raft`, it gets that leadership too.
-fn leader(hosts: &[Host], leads_raft: bool) -> &Host {
+pub(super) fn leader(hosts: &[Host], leads_raft: bool) -> &Host {
     let leads = |host: &&Host| {
         let line = "curl -s 127.0.0.1:8500/metrics | grep '^portolan_containers_running [0-9]'";
         host.try_run(line).succeeded()

@@ -1,5 +1,6 @@
 //! Compose projects on several hosts. Each file is one story, because a cluster takes a while to boot.
 
+mod addresses;
 mod failover;
 mod fleet;
 mod images;

@@ -1,0 +1,171 @@
+//! The copies of services on this host: what the scheduler says of them, and what it waits for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use base::netns::Found;
+use client::Raw;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::choose::View;
+use super::forward::PortView;
+use super::records::{COPIES, CopyRecord, CopyState, OFFERS, OfferRecord};
+use crate::host::Overlay;
+use crate::journal::{LocalEndpoint, State};
+use crate::kernel::HostPort;
+use crate::names::is_reachable;
+
+/// The length of the id under which other containers find a container.
+const SHORT_ID_BYTES: usize = 12;
+
+/// A container of this host that is a copy of a service. The field names are part of the journal's format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LocalCopy {
+    /// The [`service_id`](crate::service_id).
+    pub service: String,
+    /// `None` if it doesn't run.
+    pub state: Option<CopyState>,
+    /// The connections that it has in this state. A restart gives it others.
+    pub endpoints: BTreeSet<String>,
+    /// Its network namespace, while it runs.
+    pub sandbox: Option<PathBuf>,
+    /// The ports that it publishes when it runs.
+    pub ports: BTreeSet<HostPort>,
+}
+
+/// The copies of this host, by the short ids of their containers.
+pub(crate) type LocalCopies = BTreeMap<String, LocalCopy>;
+
+/// What this host keeps in memory about services.
+#[derive(Default)]
+pub(crate) struct Balancing {
+    /// Whether the scheduler has listed the copies since the start.
+    pub(super) is_listed: watch::Sender<bool>,
+    /// The copies as the store has them.
+    pub(crate) stored: watch::Sender<LocalCopies>,
+    /// The hosts that get no connections.
+    pub(crate) silent: watch::Sender<BTreeSet<String>>,
+    /// The services of each network with containers here, once the kernel has them.
+    pub(super) views: watch::Sender<BTreeMap<u32, Arc<View>>>,
+    /// Since when each of these networks is followed.
+    pub(super) followed: Mutex<BTreeMap<u32, Instant>>,
+    pub(super) ports: watch::Sender<PortView>,
+}
+
+impl Balancing {
+    /// The hosts to which this one may send connections.
+    pub(crate) fn hosts(&self) -> BTreeSet<String> {
+        let mut hosts = self.ports.borrow().hosts.clone();
+        hosts.extend(self.views.borrow().values().flat_map(|view| &view.hosts).cloned());
+        hosts
+    }
+}
+
+fn short(id: &str) -> &str {
+    id.get(..SHORT_ID_BYTES).unwrap_or(id)
+}
+
+impl State {
+    /// The copy that has a connection. Its name tells that already when the container has only just
+    /// started, so that no name of a service ever leads to the address of this container.
+    pub(crate) fn copy_with(&self, id: &str, endpoint: &LocalEndpoint) -> Option<&LocalCopy> {
+        if endpoint.names.is_empty() {
+            return self.copies.values().find(|copy| copy.endpoints.contains(id));
+        }
+        endpoint.names.iter().find_map(|name| self.copies.get(name))
+    }
+
+    /// The connections of copies, each with its id and its network.
+    pub(super) fn copy_records(&self) -> impl Iterator<Item = (&str, u32, CopyRecord)> {
+        let reachable = self.endpoints.iter().filter(|(_, it)| is_reachable(self, it));
+        reachable.filter_map(|(id, endpoint)| {
+            let copy = self.copy_with(id, endpoint)?;
+            let state = copy.state.filter(|_| copy.endpoints.contains(id));
+            let record = CopyRecord {
+                service: copy.service.clone(),
+                addresses: endpoint.addresses(),
+                state: state.unwrap_or(CopyState::Running),
+            };
+            Some((id.as_str(), endpoint.network, record))
+        })
+    }
+}
+
+impl LocalCopy {
+    /// Its state, unless it has ended without the scheduler's knowledge, as with its Engine.
+    pub(super) fn present_state(&self) -> Option<CopyState> {
+        let exists = |path: &PathBuf| matches!(Found::at(path), Ok(Found::Container));
+        self.state.filter(|_| self.sandbox.as_ref().is_some_and(exists))
+    }
+}
+
+impl Overlay {
+    /// Sets all copies of this host, by the ids of their containers. Those that don't run count too.
+    pub fn set_copies<'a>(&self, copies: impl Iterator<Item = (&'a str, LocalCopy)>) {
+        let copies: LocalCopies = copies.map(|(id, copy)| (short(id).to_owned(), copy)).collect();
+        if self.inner.state.lock().copies != copies {
+            self.note(|state| state.copies = copies);
+        }
+        self.inner.balancing.is_listed.send_if_modified(|it| !std::mem::replace(it, true));
+    }
+
+    /// Whether the store has this copy as it was last set.
+    pub fn is_copy_stored(&self, container: &str) -> bool {
+        let own = self.inner.state.lock().copies.get(short(container)).cloned();
+        self.inner.balancing.stored.borrow().get(short(container)) == own.as_ref()
+    }
+
+    /// Returns when that holds for one of these copies.
+    pub async fn copy_stored(&self, containers: &[String]) {
+        let mut stored = self.inner.balancing.stored.subscribe();
+        while !containers.iter().any(|id| self.is_copy_stored(id)) {
+            drop(stored.changed().await); // this value has the sender
+        }
+    }
+
+    /// Returns when no other copy could take the connections of this one.
+    pub async fn irreplaceable(&self, container: &str) {
+        let Some(copy) = self.inner.state.lock().copies.get(short(container)).cloned() else {
+            return;
+        };
+        let balancing = &self.inner.balancing;
+        let (mut views, mut ports) = (balancing.views.subscribe(), balancing.ports.subscribe());
+        let has_other = |view: &Arc<View>| {
+            view.services
+                .get(&copy.service)
+                .is_some_and(|it| !it.staying.is_subset(&copy.endpoints))
+        };
+        loop {
+            let is_in_network = views.borrow_and_update().values().any(has_other);
+            let is_on_host = ports.borrow_and_update().staying.contains(&copy.service);
+            if !is_in_network && !is_on_host {
+                return;
+            }
+            tokio::select! {
+                _ = views.changed() => {}
+                _ = ports.changed() => {}
+            }
+        }
+    }
+
+    /// The keys that this host publishes about its copies, with their values.
+    pub(crate) fn service_records(&self, state: &State) -> BTreeMap<String, Raw> {
+        let (host, address) = (self.host(), self.inner.options.address);
+        let copies = state.copy_records();
+        let copies = copies.map(|(id, at, it)| (format!("{COPIES}{at}/{host}/{id}"), Raw::of(&it)));
+        let offers = state.copies.values().filter(|it| !it.ports.is_empty()).filter_map(|copy| {
+            let offer =
+                OfferRecord { address, ports: copy.ports.clone(), state: copy.present_state()? };
+            Some((format!("{OFFERS}{}/{host}", copy.service), offer))
+        });
+        // An old copy and a new one with other ports may run together, and the better one comes last.
+        let mut offers: Vec<_> = offers.collect();
+        offers.sort_by_key(|(_, offer)| std::cmp::Reverse(offer.state));
+        copies.chain(offers.into_iter().map(|(key, offer)| (key, Raw::of(&offer)))).collect()
+    }
+}

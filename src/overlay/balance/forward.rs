@@ -1,0 +1,311 @@
+//! Keeps the published ports of a service open on a host that has no ready copy of it.
+//!
+//! Copies publish their ports through Docker. While another host has a better copy than this one, the
+//! kernel forwards the port there. A port that something else uses on this host is never forwarded.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::sockets::{tcp_listeners, udp_listeners};
+use base::telemetry::LastProblem;
+use base::time;
+use client::Watcher;
+use futures::future::OptionFuture;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until};
+
+use super::choose::best;
+use super::copies::LocalCopy;
+use super::records::{CopyState, OFFERS, OfferRecord, PORTS, PortRecord, split_service_id};
+use crate::host::Overlay;
+use crate::kernel::{Forwarder, Forwards, HostPort, Transport};
+
+/// How often this host looks whether another program has opened a port that it forwards.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it looks whether the reload of a firewall has removed its rules.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
+/// Docker opens the port of a copy before it reports the start. So a port that was free counts as the
+/// copy's own for this long.
+const START_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of problems that are reported for a service.
+const PROBLEMS_MAX: usize = 3;
+
+/// Why ports are not open on this host, by [`service_id`](crate::service_id).
+pub type PortProblems = BTreeMap<String, BTreeSet<String>>;
+
+/// What others need to know of the published ports.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct PortView {
+    /// The hosts to which ports of this one may lead.
+    pub(super) hosts: BTreeSet<String>,
+    /// The services that have a copy on another host which could take over.
+    pub(super) staying: BTreeSet<String>,
+    problems: PortProblems,
+}
+
+/// All that decides where the ports of this host lead.
+#[derive(Default)]
+struct Facts<'a> {
+    /// The ports that this host shall have. Of two services with the same port, the first gets it.
+    wanted: Vec<(&'a str, &'a PortRecord)>,
+    /// The copies on other hosts by service, each with whether its host is silent.
+    offers: BTreeMap<&'a str, Vec<(&'a OfferRecord, bool)>>,
+    /// The copies of this host that have ports.
+    own: &'a [LocalCopy],
+    /// The ports on which a program of this host listens.
+    used: BTreeSet<HostPort>,
+}
+
+/// When each port was last seen to be free, or to belong to its service.
+type LastFree = BTreeMap<HostPort, Instant>;
+
+impl Facts<'_> {
+    fn plan(&self, last_free: &mut LastFree, now: Instant) -> (Forwards, PortProblems) {
+        let (mut forwards, mut problems) = (Forwards::new(), PortProblems::new());
+        let mut owners = BTreeMap::new();
+        for copy in self.own.iter().filter(|copy| copy.state.is_some()) {
+            owners.extend(copy.ports.iter().map(|port| (*port, copy.service.as_str())));
+        }
+        let all = self.wanted.iter().flat_map(|(id, it)| it.ports.iter().map(|port| (*id, *port)));
+        for (service, port) in all {
+            let own =
+                self.own.iter().filter(|it| it.service == service && it.ports.contains(&port));
+            let state = own.clone().filter_map(|copy| copy.state).min();
+            let owner = *owners.entry(port).or_insert(service);
+            if owner == service && (state.is_some() || !self.used.contains(&port)) {
+                last_free.insert(port, now);
+            }
+            let patience = if own.count() > 0 { START_MAX } else { Duration::ZERO };
+            let why = if owner != service {
+                let (project, name) = split_service_id(owner);
+                format!("port {port} belongs to {name} of project {project}")
+            } else if last_free.get(&port).is_none_or(|at| now > *at + patience) {
+                format!("port {port} is in use by another program")
+            } else {
+                forwards.insert(port, self.targets(service, port, state));
+                continue;
+            };
+            let of_service = problems.entry(service.to_owned()).or_default();
+            of_service.extend((of_service.len() < PROBLEMS_MAX).then_some(why));
+        }
+        last_free.retain(|port, _| forwards.contains_key(port));
+        (forwards, problems)
+    }
+
+    /// The hosts with the best copies, unless the `own` copy is as good.
+    fn targets(&self, service: &str, port: HostPort, own: Option<CopyState>) -> BTreeSet<Ipv4Addr> {
+        let offers = self.offers.get(service).into_iter().flatten();
+        let offers = offers.filter(|(offer, _)| offer.ports.contains(&port));
+        let ranked: Vec<_> =
+            offers.map(|(it, is_silent)| ((*is_silent, it.state), it.address)).collect();
+        let better =
+            best(&ranked, |it| it.0).filter(|it| own.is_none_or(|own| it.0 < (false, own)));
+        better.map(|(_, address)| *address).collect()
+    }
+}
+
+/// The work on the ports of this host.
+struct Ports {
+    overlay: Overlay,
+    wanted: Watcher<PortRecord>,
+    /// Only hosts with published ports follow these.
+    offers: Option<Watcher<OfferRecord>>,
+    last_free: LastFree,
+    forwarder: Arc<Mutex<Forwarder>>,
+    compare_at: Instant,
+    last_problem: LastProblem,
+}
+
+impl Overlay {
+    /// Why ports are not open on this host.
+    pub fn port_problems(&self) -> PortProblems {
+        self.inner.balancing.ports.borrow().problems.clone()
+    }
+
+    /// Returns when the problems differ from these.
+    pub async fn port_problems_changed(&self, known: &PortProblems) {
+        drop(self.inner.balancing.ports.subscribe().wait_for(|it| it.problems != *known).await);
+    }
+
+    pub(super) async fn forward_ports(self) {
+        // Until then, the rules of the last process are better than any that this one could write.
+        drop(self.inner.balancing.is_listed.subscribe().wait_for(|it| *it).await);
+        let mut ports = Ports {
+            wanted: self.directory().collection(PORTS).watch(),
+            overlay: self.clone(),
+            offers: None,
+            last_free: LastFree::new(),
+            forwarder: Arc::default(),
+            compare_at: time::now(),
+            last_problem: LastProblem::default(),
+        };
+        let mut silent = self.inner.balancing.silent.subscribe();
+        ports.wanted.next().await;
+        loop {
+            let own = self.copies_with_ports();
+            let look_at = ports.round(&own).await;
+            let others = async {
+                tokio::select! {
+                    _ = ports.wanted.next() => {}
+                    Some(_) = OptionFuture::from(ports.offers.as_mut().map(Watcher::next)) => {}
+                    Ok(()) = silent.changed() => {}
+                    Some(()) = OptionFuture::from(look_at.map(sleep_until)) => {}
+                }
+            };
+            tokio::select! {
+                () = others => {}
+                () = self.own_ports_changed(&own) => {}
+            }
+        }
+    }
+
+    fn copies_with_ports(&self) -> Vec<LocalCopy> {
+        let state = self.inner.state.lock();
+        let copies = state.copies.values().filter(|copy| !copy.ports.is_empty());
+        copies.map(|copy| LocalCopy { state: copy.present_state(), ..copy.clone() }).collect()
+    }
+
+    async fn own_ports_changed(&self, known: &[LocalCopy]) {
+        loop {
+            let changed = self.inner.changed.notified();
+            if self.copies_with_ports() != known {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Ports {
+    /// Returns when the next round is due if nothing changes.
+    async fn round(&mut self, own: &[LocalCopy]) -> Option<Instant> {
+        let (host, balancing) = (self.overlay.host(), &self.overlay.inner.balancing);
+        let mut wanted: Vec<_> = self.wanted.records().iter().collect();
+        wanted.retain(|(_, it)| it.value.host.as_ref().is_none_or(|chosen| chosen == host));
+        wanted.sort_by_key(|(_, stored)| stored.version());
+        if wanted.is_empty() && own.is_empty() {
+            self.offers = None;
+        } else if self.offers.is_none() {
+            self.offers.insert(self.overlay.directory().collection(OFFERS).watch()).next().await;
+        }
+        let wanted = wanted.into_iter().map(|(id, stored)| (id.as_str(), &stored.value)).collect();
+        let (mut facts, mut view) =
+            (Facts { wanted, own, ..Facts::default() }, PortView::default());
+        let silent = balancing.silent.borrow().clone();
+        for (name, stored) in self.offers.iter().flat_map(Watcher::records) {
+            let Some((service, at)) = name.split_once('/').filter(|it| it.1 != host) else {
+                continue;
+            };
+            facts.offers.entry(service).or_default().push((&stored.value, silent.contains(at)));
+            if facts.wanted.iter().any(|(id, _)| *id == service) {
+                view.hosts.insert(at.to_owned());
+            }
+            if stored.value.state != CopyState::Leaving && !silent.contains(at) {
+                view.staying.insert(service.to_owned());
+            }
+        }
+        let is_held = |port| own.iter().any(|it| it.state.is_some() && it.ports.contains(port));
+        let must_look = !facts.wanted.iter().flat_map(|(_, it)| &it.ports).all(is_held);
+        if must_look {
+            facts.used = spawn_blocking(used_ports).await.unwrap_or_default();
+        }
+        let forwards;
+        (forwards, view.problems) = facts.plan(&mut self.last_free, time::now());
+        let is_thorough = time::now() >= self.compare_at;
+        if is_thorough {
+            self.compare_at = time::now() + COMPARE_INTERVAL;
+        }
+        let forwarder = Arc::clone(&self.forwarder);
+        let kept = spawn_blocking(move || forwarder.lock().keep(&forwards, is_thorough)).await;
+        let error = kept.unwrap_or_else(|error| Err(error.into())).err();
+        if let Some(why) = error.as_ref().map(|it| format!("ports can't be forwarded: {it}")) {
+            if self.last_problem.is_new(&why) {
+                tracing::warn!(why, "published ports are open only where their copies run");
+            }
+            for (service, _) in &facts.wanted {
+                view.problems.entry((*service).to_owned()).or_default().insert(why.clone());
+            }
+        }
+        if *balancing.ports.borrow() != view {
+            balancing.ports.send_replace(view);
+        }
+        let soon = (must_look || error.is_some()).then(|| time::now() + LOOK_INTERVAL);
+        soon.or((!facts.wanted.is_empty()).then_some(self.compare_at))
+    }
+}
+
+fn used_ports() -> BTreeSet<HostPort> {
+    let folder = Path::new("/proc/thread-self/net");
+    let tcp = tcp_listeners(folder).into_iter().map(|port| HostPort(Transport::Tcp, port));
+    tcp.chain(udp_listeners(folder).into_iter().map(|port| HostPort(Transport::Udp, port)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CopyState::{Leaving, Ready, Running};
+    use super::*;
+
+    const PORT: HostPort = HostPort(Transport::Tcp, 80);
+
+    fn copy(service: &str, state: Option<CopyState>) -> LocalCopy {
+        LocalCopy {
+            service: service.to_owned(),
+            state,
+            ports: [PORT].into(),
+            ..LocalCopy::default()
+        }
+    }
+
+    /// Plans for a service with a ready copy on another host. Returns the number of targets, or the problem.
+    fn outcome(own: &[LocalCopy], is_used: bool, last_free: &mut LastFree, now: Instant) -> String {
+        let wanted = PortRecord { ports: [PORT].into(), host: None };
+        let offer =
+            OfferRecord { address: [10, 0, 0, 2].into(), ports: [PORT].into(), state: Ready };
+        let facts = Facts {
+            wanted: vec![("shop:web", &wanted)],
+            offers: [("shop:web", vec![(&offer, false)])].into(),
+            own,
+            used: is_used.then_some(PORT).into_iter().collect(),
+        };
+        let (forwards, problems) = facts.plan(last_free, now);
+        let targets = forwards.values().map(|hosts| hosts.len().to_string());
+        targets.chain(problems.into_values().flatten()).collect()
+    }
+
+    #[test]
+    fn a_port_is_forwarded_unless_a_copy_here_is_ready_or_something_else_has_it() {
+        let taken = "port 80/tcp is in use by another program";
+        for (own, is_used, expected) in [
+            (vec![], false, "1"),
+            (vec![copy("shop:web", Some(Ready))], true, "0"),
+            (vec![copy("shop:web", Some(Running))], true, "1"),
+            (vec![copy("shop:web", Some(Leaving)), copy("shop:web", None)], true, "1"),
+            (vec![], true, taken),
+            (vec![copy("shop:web", None)], true, taken),
+            (
+                vec![copy("blog:www", Some(Ready))],
+                false,
+                "port 80/tcp belongs to www of project blog",
+            ),
+        ] {
+            assert_eq!(
+                outcome(&own, is_used, &mut LastFree::new(), time::now()),
+                expected,
+                "{own:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_port_stays_forwarded_while_the_own_copy_starts() {
+        let (own, mut last_free, now) = ([copy("shop:web", None)], LastFree::new(), time::now());
+        assert_eq!(outcome(&own, false, &mut last_free, now), "1");
+        assert_eq!(outcome(&own, true, &mut last_free, now + LOOK_INTERVAL), "1");
+        assert!(outcome(&own, true, &mut last_free, now + START_MAX * 2).contains("in use"));
+    }
+}

@@ -1,0 +1,90 @@
+//! What the store keeps about services. The keys are below the prefix of names:
+//!
+//! | key | value | writer |
+//! |---|---|---|
+//! | `service/NETWORK/SERVICE` | [`ServiceRecord`] | the scheduler's leader |
+//! | `port/SERVICE` | [`PortRecord`] | the scheduler's leader |
+//! | `copy/NETWORK/HOST/ENDPOINT` | [`CopyRecord`] | the host, under its lease |
+//! | `offer/SERVICE/HOST` | [`OfferRecord`] | the host, under its lease |
+//!
+//! The address of a service is also a single address among the blocks, whose owner is `service/SERVICE`.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::kernel::HostPort;
+
+pub(super) const SERVICES: &str = "name/service/";
+pub(super) const PORTS: &str = "name/port/";
+pub(super) const COPIES: &str = "name/copy/";
+pub(super) const OFFERS: &str = "name/offer/";
+/// What the owner of a service's address begins with.
+pub(super) const OWNER: &str = "service/";
+
+/// The text that stands for a service in all records.
+pub fn service_id(project: &str, service: &str) -> String {
+    format!("{project}:{service}")
+}
+
+/// The project and the name of a service.
+pub fn split_service_id(id: &str) -> (&str, &str) {
+    id.split_once(':').unwrap_or(("", id))
+}
+
+/// The service, if the owner of an address is one and no host.
+pub(crate) fn service_of_owner(owner: &str) -> Option<&str> {
+    owner.strip_prefix(OWNER)
+}
+
+/// A service in one network.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ServiceRecord {
+    /// Its IPv6 address ends with this one. Without an address, its names lead to its copies.
+    pub(super) address: Option<Ipv4Addr>,
+    /// Its name and its aliases, in lower case.
+    pub(super) names: BTreeSet<String>,
+    /// Whether it has only one copy, except during an update.
+    pub(super) is_single: bool,
+}
+
+/// The ports of a service that are open also where no copy runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortRecord {
+    /// The ports.
+    pub ports: BTreeSet<HostPort>,
+    /// The host that has them; `None` for every host.
+    pub host: Option<String>,
+}
+
+/// How much a copy that runs wants new connections. The best state comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyState {
+    /// It is healthy, or listens.
+    Ready,
+    /// It is not known to be ready.
+    Running,
+    /// It is about to be stopped.
+    Leaving,
+}
+
+/// A copy in one network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CopyRecord {
+    pub(super) service: String,
+    pub(super) addresses: Vec<IpAddr>,
+    pub(super) state: CopyState,
+}
+
+/// A copy that publishes ports on its host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OfferRecord {
+    /// The address of the host.
+    pub(super) address: Ipv4Addr,
+    pub(super) ports: BTreeSet<HostPort>,
+    pub(super) state: CopyState,
+}

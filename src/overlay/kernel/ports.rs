@@ -1,0 +1,207 @@
+//! Forwards ports of this host to the same ports of other hosts.
+//!
+//! A table in the host's namespace translates before Docker's rules do, and gives the connections this
+//! host's address, so that the answers return. It has only plain rules, because administrators save their
+//! firewalls with `nft list ruleset`.
+//!
+//! Docker makes iptables drop what the host forwards, and no other table can overrule that. So the
+//! connections get a mark, and a rule at the end of the chain `FORWARD` accepts it. The administrator's
+//! rules in `DOCKER-USER` come first, as for Docker's own ports. This rule is the only thing for which a
+//! program is run: the one that Docker itself needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::CStr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::process::{Command, Stdio};
+use std::{fs, io};
+
+use base::netlink::{Connection, Subsystem};
+use base::nftables::Step::{
+    Address, Differs, Equals, Goto, HasMark, IsBetween, IsForHost, Load, LoadPart, Mark,
+    Masquerade, Meta, Translate,
+};
+use base::nftables::{
+    Chain, Field, Flow, Hook, IPV4, Part, Side, Step, Table, TableWriter, forget_flows, has_table,
+    remove_table,
+};
+use netlink_bindings::nftables::{MetaKeys, PayloadBase};
+use serde::{Deserialize, Serialize};
+
+const TABLE: &CStr = c"portolan-ports";
+const PORTS: &CStr = c"ports";
+/// The bit that marks a forwarded connection.
+const FORWARDED: u32 = 0x2000;
+const ACCEPTANCE: &str =
+    "FORWARD -m connmark --mark 0x2000/0x2000 -m comment --comment portolan-ports -j ACCEPT";
+const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
+/// The first byte of the destination, which is 127 on loopback.
+const DESTINATION_NETWORK: Field = Field::new(PayloadBase::NetworkHeader, 16, 1);
+
+/// A protocol whose ports can be forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Transport {
+    /// TCP.
+    Tcp,
+    /// UDP.
+    Udp,
+}
+
+impl Transport {
+    fn number(self) -> &'static [u8] {
+        match self {
+            Self::Tcp => &[6],
+            Self::Udp => &[17],
+        }
+    }
+}
+
+/// A port on all IPv4 addresses of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HostPort(pub Transport, pub u16);
+
+impl HostPort {
+    /// The port that a binding of Docker opens, if that is one port on all IPv4 addresses.
+    pub fn of_binding(address: &str, number: &str, protocol: &str) -> Option<Self> {
+        let transport = match protocol {
+            "tcp" => Transport::Tcp,
+            "udp" => Transport::Udp,
+            _ => return None,
+        };
+        let number = number.parse().ok().filter(|number| *number != 0)?;
+        matches!(address, "" | "0.0.0.0").then_some(Self(transport, number))
+    }
+}
+
+impl std::fmt::Display for HostPort {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.1, if self.0 == Transport::Tcp { "tcp" } else { "udp" })
+    }
+}
+
+/// The hosts to which each port leads. A port without any is left to Docker.
+pub(crate) type Forwards = BTreeMap<HostPort, BTreeSet<Ipv4Addr>>;
+
+/// The forwarded ports in the kernel. They stay there when this value is dropped. All methods block, and
+/// concern the network namespace of their thread.
+#[derive(Default)]
+pub(crate) struct Forwarder {
+    writer: TableWriter,
+    /// `None` until the first call.
+    present: Option<Forwards>,
+}
+
+impl Forwarder {
+    /// Makes the kernel forward these ports. `is_thorough` also looks for what other programs have changed.
+    pub(crate) fn keep(&mut self, wanted: &Forwards, is_thorough: bool) -> io::Result<()> {
+        if self.present.as_ref() == Some(wanted) && (!is_thorough || wanted.is_empty()) {
+            return Ok(());
+        }
+        let present = self.present.take().unwrap_or_default();
+        if wanted.is_empty() {
+            self.writer = TableWriter::default();
+            remove_forwards()?;
+        } else {
+            self.writer.keep(&table(wanted))?;
+            if is_thorough || present.is_empty() {
+                accept_forwarded()?;
+            }
+        }
+        release_flows(&present, wanted)?;
+        self.present = Some(wanted.clone());
+        Ok(())
+    }
+}
+
+/// Removes all that forwards ports.
+pub(super) fn remove_forwards() -> io::Result<()> {
+    if !has_table(TABLE) {
+        return Ok(());
+    }
+    for program in programs() {
+        drop(iptables(program, "-D")); // it fails if there is no such rule
+    }
+    remove_table(TABLE)
+}
+
+fn accept_forwarded() -> io::Result<()> {
+    programs().try_for_each(|program| {
+        match iptables(program, "-C").or_else(|_| iptables(program, "-A")) {
+            // Without the program, Docker has no rules in iptables either.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    })
+}
+
+/// The older kind of iptables counts if the host uses it, whichever kind `iptables` is.
+fn programs() -> impl Iterator<Item = &'static str> {
+    let tables = fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
+    let legacy = tables.lines().any(|table| table == "filter").then_some("iptables-legacy");
+    ["iptables"].into_iter().chain(legacy)
+}
+
+fn iptables(program: &str, verb: &str) -> io::Result<()> {
+    let mut command = Command::new(program);
+    command.args(["--wait", "2", verb]).args(ACCEPTANCE.split(' ')).stdin(Stdio::null());
+    let output = command.output()?;
+    let why = || format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    if output.status.success() { Ok(()) } else { Err(io::Error::other(why())) }
+}
+
+/// Lets the datagrams of a client choose anew if their port leads elsewhere now.
+fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
+    let ports = before.keys().chain(now.keys());
+    let changed = ports.filter(|it| it.0 == Transport::Udp && before.get(it) != now.get(it));
+    let changed: BTreeSet<_> = changed.collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let own = nix::ifaddrs::getifaddrs()?.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
+    let own: BTreeSet<_> = own.filter(|it| !it.is_loopback()).map(IpAddr::V4).collect();
+    let is_stale = |flow: &Flow| {
+        let port = HostPort(Transport::Udp, flow.port);
+        let is_right = match now.get(&port).filter(|hosts| !hosts.is_empty()) {
+            Some(hosts) => hosts.iter().any(|host| flow.receiver == *host),
+            None => flow.mark & FORWARDED == 0,
+        };
+        let is_to_port = [flow.protocol] == Transport::Udp.number() && changed.contains(&port);
+        is_to_port && own.contains(&flow.destination) && !is_right
+    };
+    forget_flows(&mut Connection::open(Subsystem::Netfilter)?, is_stale)
+}
+
+fn table(forwards: &Forwards) -> Table {
+    let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(&[IPV4.number])];
+    // The kernel sends no packet from a loopback address to another host.
+    let entrance = [Load(DESTINATION_NETWORK), Differs(&[127]), IsForHost, Goto(PORTS)];
+    let entrance = vec![[&is_ipv4[..], &entrance].concat()];
+    let all: Vec<_> = forwards.iter().collect();
+    let ranges = all.chunk_by(|(one, its), (next, hosts)| {
+        (one.0, one.1.checked_add(1), its) == (next.0, Some(next.1), hosts)
+    });
+    let mut rules = Vec::<Vec<Step<'static>>>::new();
+    for range in ranges {
+        let ((HostPort(transport, first), hosts), last) = (range[0], range[range.len() - 1].0.1);
+        let is_to_port = [
+            Meta(MetaKeys::L4Proto),
+            Equals(transport.number()),
+            Load(DESTINATION_PORT),
+            IsBetween(*first, last),
+        ];
+        // Of n hosts, the first gets one in n connections, and the second one in n - 1 of the rest.
+        for (share, host) in (1..).zip(hosts).collect::<Vec<_>>().into_iter().rev() {
+            let is_chosen = [LoadPart(0, Part::Random(share)), Equals(&[0; 4])];
+            let forward = [Mark(FORWARDED), Address(*host), Translate(Side::Destination, IPV4)];
+            rules.push([&is_to_port[..], &is_chosen, &forward].concat());
+        }
+    }
+    let leaving = vec![[&is_ipv4[..], &[HasMark(FORWARDED), Masquerade]].concat()];
+    let chains = vec![
+        Chain { name: c"arriving", hook: Some(Hook::NewArriving), rules: entrance.clone() },
+        Chain { name: c"programs", hook: Some(Hook::NewOutput), rules: entrance },
+        Chain { name: PORTS, hook: None, rules },
+        Chain { name: c"leaving", hook: Some(Hook::NewLeaving), rules: leaving },
+    ];
+    Table { name: TABLE, sets: Vec::new(), chains }
+}

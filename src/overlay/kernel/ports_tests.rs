@@ -1,0 +1,69 @@
+//! A port that one host forwards to another, behind the firewall that Docker sets up.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::process::Command;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::balancer_tests::{LIMIT, PORT, connect};
+use super::tests::{address, new_namespace, path, run, two_hosts};
+use super::{Forwarder, Forwards, HostPort, Transport};
+
+/// The address of the first host for the client.
+const ENTRANCE: [u8; 4] = [198, 51, 100, 1];
+
+#[tokio::test]
+async fn a_port_leads_to_another_host_and_back() {
+    for program in ["iptables", "iptables-legacy"] {
+        if Command::new(program).arg("--version").output().is_err() {
+            println!("skipped: there is no {program}");
+            continue;
+        }
+        forward_behind(program).await;
+    }
+}
+
+async fn forward_behind(iptables: &str) {
+    let Some([home, other]) = two_hosts().await else { return };
+    let (client, host) = (new_namespace(&home.visitor).await.unwrap(), &home.namespace);
+    run(host, &format!("ip link add out type veth peer name eth0 netns {}", path(&client))).await;
+    for (namespace, name, last) in [(host, "out", 1), (&client, "eth0", 2)] {
+        run(namespace, &format!("ip address add 198.51.100.{last}/24 dev {name}")).await;
+        run(namespace, &format!("ip link set {name} up")).await;
+    }
+    host.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).await.unwrap();
+    run(host, &format!("{iptables} -P FORWARD DROP")).await;
+    let open_udp = || UdpSocket::bind(("0.0.0.0", PORT));
+    let _listener = other.namespace.run(|| TcpListener::bind(("0.0.0.0", PORT))).await.unwrap();
+    let (far, near) =
+        (other.namespace.run(open_udp).await.unwrap(), host.run(open_udp).await.unwrap());
+    let sender = client.run(open_udp).await.unwrap();
+    let (forwarder, entrance) =
+        (Arc::new(Mutex::new(Forwarder::default())), IpAddr::from(ENTRANCE));
+    for is_forwarded in [false, true, false] {
+        let hosts: BTreeSet<_> = is_forwarded.then(|| address(2)).into_iter().collect();
+        let ports = [Transport::Tcp, Transport::Udp].map(|it| (HostPort(it, PORT), hosts.clone()));
+        let forwarder = Arc::clone(&forwarder);
+        host.run(move || forwarder.lock().keep(&ports.into(), false)).await.unwrap();
+        for from in [&client, host] {
+            let outcome = connect(from, entrance).await.map(drop).map_err(|error| error.kind());
+            assert_eq!(
+                outcome,
+                if is_forwarded { Ok(()) } else { Err(ErrorKind::ConnectionRefused) }
+            );
+        }
+        // The same flow of datagrams moves each time.
+        let receiver = if is_forwarded { &far } else { &near };
+        [receiver, &sender].iter().try_for_each(|it| it.set_read_timeout(Some(LIMIT))).unwrap();
+        sender.send_to(b"?", (entrance, PORT)).unwrap();
+        receiver.send_to(b"!", receiver.recv_from(&mut [0]).unwrap().1).unwrap();
+        assert_eq!(sender.recv_from(&mut [0]).unwrap().1.ip(), entrance);
+    }
+    host.run(move || forwarder.lock().keep(&Forwards::new(), false)).await.unwrap();
+    let program = iptables.to_owned();
+    let rules = host.run(move || Command::new(program).args(["-S", "FORWARD"]).output()).await;
+    assert_eq!(String::from_utf8_lossy(&rules.unwrap().stdout), "-P FORWARD DROP\n");
+}

@@ -1,0 +1,190 @@
+//! The addresses and the published ports of services, while copies, agents and hosts come and go.
+
+use std::collections::BTreeSet;
+
+use super::failover::leader;
+use super::fleet::{NO_RESOLVER, Project, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+
+const SHOP: &str = r#"
+x-server: &server
+  image: box:1
+  init: true
+  command:
+    - sh
+    - -c
+    - |
+      mkdir -p /www/cgi-bin; cd /www
+      printf '%s\n' '#!/bin/sh' 'sleep $${QUERY_STRING:-0}; echo; echo $$(hostname) $$REMOTE_ADDR' >cgi-bin/who
+      chmod +x cgi-bin/who; sleep $${DELAY:-0}; exec httpd -f -p 0.0.0.0:80
+services:
+  web:
+    <<: *server
+    environment: {DELAY: 1}
+    networks: {default: {aliases: [www]}}
+    deploy: {replicas: 3}
+  front:
+    <<: *server
+    ports: ['8080:80', '8081:80']
+    x-publish: all
+    deploy: {replicas: 2, placement: {constraints: [node.hostname != h3]}}
+  admin:
+    <<: *server
+    ports: ['8082:80', {target: 80, published: 8083, mode: host}]
+    deploy: {placement: {constraints: [node.hostname == h3]}}
+  client: {image: 'box:1', command: sleep 1000, init: true, deploy: {mode: global, endpoint_mode: dnsrr}}
+"#;
+/// Sends requests one after another until the file `/stop` exists, and prints when each began and how it ended.
+const LOAD: &str = "rm -f /stop; until [ -e /stop ]; do read now _ </proc/uptime; \
+    { timeout 2 wget -qO /dev/null http://web/cgi-bin/who 2>/dev/null && echo $now ok || echo $now failed; } & \
+    usleep 40000; done >/load; wait; touch /done";
+
+/// Runs a line in the container of a service on this host.
+fn inside(host: &Host, service: &str, line: &str) -> String {
+    let id =
+        format!("$(docker ps -q --filter label=com.docker.compose.service={service} | head -1)");
+    host.run(&format!("docker exec {id} sh -c '{line}'")).stdout
+}
+
+fn resolve(host: &Host, service: &str, name: &str) -> BTreeSet<String> {
+    let answer = inside(host, service, &format!("nslookup -type=a {name}. || true"));
+    let addresses = answer.lines().filter_map(|line| line.strip_prefix("Address: "));
+    addresses.map(str::to_owned).collect()
+}
+
+/// Runs `change` under load. Returns when each failed request began, in seconds since the boot.
+fn failures_during(host: &Host, change: impl FnOnce()) -> Vec<f64> {
+    inside(host, "client", &format!("rm -f /done /load; ({LOAD}) >/dev/null 2>&1 &"));
+    inside(host, "client", "until grep -qs ok /load; do usleep 20000; done");
+    change();
+    let lines =
+        inside(host, "client", "touch /stop; until [ -e /done ]; do usleep 20000; done; cat /load");
+    lines.lines().filter_map(|line| line.strip_suffix(" failed")?.parse().ok()).collect()
+}
+
+#[test]
+fn a_service_keeps_its_address_and_its_ports() {
+    let engines = [Engine::V28, Engine::V28, Engine::V26];
+    let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
+    let all = hosts.all();
+    start_cluster(&all.each_ref(), 3);
+    let shop = Project::new(&all[0], hosts.folder(), "shop", SHOP);
+    all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
+    let up = shop.shell("compose up -d --wait");
+    assert!(up.contains(&format!("{}:8082->80", all[0].address())), "{up:?}");
+    let address = names_lead_to_one_address(all);
+    ports_stay_open(&shop, all);
+
+    // Open requests finish, and new copies get none before they listen.
+    let failed = failures_during(&all[0], || {
+        let slow =
+            "for n in $(seq 12); do wget -qO- http://web/cgi-bin/who?3 || echo failed & done; wait";
+        std::thread::scope(|scope| {
+            let answers = scope.spawn(|| inside(&all[1], "client", slow));
+            all[2].wait_for_success("pgrep -xf 'sleep 3'", seconds(30));
+            shop.shell("compose scale web=1; compose scale web=3");
+            assert!(!answers.join().unwrap().contains("failed"));
+        });
+        wait_for_copies(&all[0], 3);
+    });
+    assert_eq!(failed, [0.0; 0]);
+
+    all[0].stop_agent();
+    inside(&all[0], "client", &format!("wget -qO- http://{address}/cgi-bin/who"));
+    all[1].run(&format!("curl -fsm5 {}:8082/cgi-bin/who", all[0].address()));
+    all[0].restart_agent();
+    wait_for_copies(&all[0], 3);
+    assert_eq!(resolve(&all[0], "client", "web"), [address].into());
+
+    shop.shell(
+        "sed -i '/ports:/d; /x-publish/d' compose.yaml; compose up -d --no-deps -t 0 front admin",
+    );
+    for host in all {
+        host.wait_for_success("! iptables -S FORWARD | grep portolan", seconds(10));
+    }
+    lose_the_leader(all);
+}
+
+fn wait_for_copies(host: &Host, count: usize) {
+    let line = "for n in $(seq 30); do wget -qO- http://web/cgi-bin/who; done 2>&1 | sort -u";
+    let answers = || inside(host, "client", line);
+    let are_all = |it: &String| it.lines().count() == count && !it.contains("wget");
+    wait_until("all copies answer", seconds(30), answers, are_all);
+}
+
+/// Returns the address of `web`.
+fn names_lead_to_one_address(all: &[Host; 3]) -> String {
+    let (address, copies) =
+        (resolve(&all[0], "client", "web"), resolve(&all[0], "client", "tasks.web"));
+    assert!(
+        address.len() == 1 && copies.len() == 3 && copies.is_disjoint(&address),
+        "{address:?} {copies:?}"
+    );
+    assert_eq!(resolve(&all[2], "client", "www"), address);
+    assert_eq!(resolve(&all[1], "web", "web"), address);
+    assert_eq!(resolve(&all[1], "web", "client").len(), 3, "it has dnsrr");
+    let own = resolve(&all[0], "client", "tasks.admin");
+    assert_eq!(resolve(&all[2], "admin", "admin"), own);
+    assert_ne!(resolve(&all[2], "client", "admin"), own);
+    wait_for_copies(&all[2], 3);
+    let seen =
+        inside(&all[2], "client", "ping -c1 web >/dev/null && wget -qO- http://web/cgi-bin/who");
+    let seen = seen.split(' ').nth(1).unwrap();
+    assert!(resolve(&all[0], "client", "client").contains(seen), "{seen}");
+    inside(&all[1], "web", "for n in $(seq 20); do wget -qO- http://web/cgi-bin/who || exit; done");
+    let address = address.into_iter().next().unwrap();
+    let taken =
+        all[1].try_run(&format!("docker run --network shop_default --ip {address} box:1 true"));
+    assert!(taken.contains("service web of project shop has this address"), "{taken:?}");
+    address
+}
+
+fn ports_stay_open(shop: &Project<'_>, all: &[Host; 3]) {
+    let ask = |host: &Host, port: u16| format!("curl -fsm5 {}:{port}/cgi-bin/who", host.address());
+    for (from, to, port) in [(1, 0, 8082), (0, 0, 8082), (1, 2, 8080), (2, 2, 8080)] {
+        all[from].wait_for_success(&ask(&all[to], port), seconds(10));
+    }
+    let seen = all[1].run(&ask(&all[0], 8080)).stdout;
+    assert!(
+        seen.ends_with(&format!(" {}", all[1].address())),
+        "a local copy sees the client: {seen}"
+    );
+    for (to, port) in [(1, 8082), (0, 8083), (2, 8081)] {
+        assert!(!all[1].try_run(&ask(&all[to], port)).succeeded(), "{port}");
+    }
+    let problem =
+        "front of shop is not published on h3: port 8081/tcp is in use by another program";
+    all[0].wait_for_text("portolan status", problem, seconds(10));
+
+    // The home host's own copy has to stop before its replacement starts.
+    let load = format!(
+        "compose up -d --no-deps --force-recreate front & up=$!
+         while kill -0 $up 2>/dev/null; do {} >/dev/null; sleep 0.02; done; wait $up",
+        ask(&all[0], 8080)
+    );
+    shop.shell(&load);
+}
+
+fn lose_the_leader(all: &[Host; 3]) {
+    let victim = leader(all, true);
+    let rest: Vec<_> = all.iter().filter(|host| !std::ptr::eq(*host, victim)).collect();
+    let uptime = || -> f64 {
+        let text = std::fs::read_to_string("/proc/uptime").unwrap();
+        text.split(' ').next().unwrap().parse().unwrap()
+    };
+    wait_for_copies(rest[0], 3);
+    let mut cut = 0.0;
+    let failed = failures_during(rest[0], || {
+        // A power cut takes a while here, so the time is that at which the link goes down.
+        let now = victim.run("ip link set eth0 down; cut -d' ' -f1 /proc/uptime").stdout;
+        cut = now.parse().unwrap();
+        victim.power_off();
+        wait_until("five seconds pass", seconds(10), uptime, |now| *now > cut + 5.0);
+    });
+    let last = failed.iter().copied().fold(f64::NAN, f64::max) - cut;
+    println!(
+        "power cut of the leader: the last of {} failed requests began after {last:.1} s",
+        failed.len()
+    );
+    assert!(failed.is_empty() || last <= 2.5, "{failed:?} after {cut}");
+}
