@@ -118,7 +118,7 @@ async fn finish(sandbox: &Path, sockets: &Path) -> io::Result<()> {
 fn is_busy(first: &TcpConnection, now: &TcpConnection) -> bool {
     // A connection that goes on with further requests would never be free.
     let has_moved_on = now.sent > first.sent && now.received > first.received;
-    let waits = now.since_received < now.since_sent || now.sent == 0;
+    let waits = now.received > 0 && (now.since_received < now.since_sent || now.sent == 0);
     let is_answering = now.unsent > 0 || now.since_sent < QUIET;
     !has_moved_on && (is_answering || waits && now.since_received < FINISH_MAX)
 }
@@ -141,6 +141,7 @@ mod tests {
             ("an upload", (9000, 500, 1, 4000), true),
             ("a download", (100, 9000, 900, 1), true),
             ("kept alive after its answer", (100, 900, 900, 400), false),
+            ("opened in advance", (0, 0, 900, 900), false),
             ("further requests", (200, 900, 1, 5), false),
             ("a client that never expects an answer", (100, 500, 60_000, 90_000), false),
         ] {
