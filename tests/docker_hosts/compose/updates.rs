@@ -37,7 +37,7 @@ impl<'a> Load<'a> {
         let (address, file) = (host.address(), host.file("answers"));
         host.run(&format!(
             "true >{file}; for _ in $(seq {clients}); do
-                 setsid curl -s -m 5 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}\n' \
+                 setsid stdbuf -eL curl -s -m 5 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}\n' \
                      'http://{address}:8080/hostname?[1-1000000]' </dev/null >/dev/null 2>>{file} &
              done",
             file = file.display()
