@@ -24,8 +24,8 @@ pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
     let (kind, name) = rest.split_once('/').unwrap_or_default();
     let is_own = match (kind, wanted) {
         ("blob", Use::Read) => true,
-        ("host" | "live", Use::Read | Use::Write) => name == host,
-        ("status", _) | ("assign" | "call", Use::Read | Use::List) => {
+        ("host" | "live" | "served", Use::Read | Use::Write) => name == host,
+        ("status", _) | ("assign" | "call" | "entry", Use::Read | Use::List) => {
             name.split_once('/').is_some_and(|(owner, rest)| owner == host && !rest.contains('/'))
         }
         _ => return Err(Denied::OfServers),
@@ -34,13 +34,15 @@ pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
 }
 
 /// The operations that take a host out of the scheduler. A later host with its name gets neither its
-/// labels nor its reports.
-pub fn leave_scheduler(name: &str) -> [KvOp; 3] {
+/// labels, its reports, nor the keys of its certificates.
+pub fn leave_scheduler(name: &str) -> [KvOp; 5] {
     let operation = |key: String, verb| KvOp { key: format!("{SCHEDULER_PREFIX}{key}"), verb };
     [
         operation(format!("host/{name}"), KvVerb::Delete),
         operation(format!("settings/{name}"), KvVerb::Delete),
         operation(format!("status/{name}/"), KvVerb::DeleteTree),
+        operation(format!("entry/{name}/"), KvVerb::DeleteTree),
+        operation(format!("served/{name}"), KvVerb::Delete),
     ]
 }
 
@@ -58,6 +60,14 @@ mod tests {
             ("host/h1", "read write"),
             ("live/h1", "read write"),
             ("blob/shop/0123", "read"),
+            ("entry/h1/", "read list"),
+            ("entry/h1/key:shop.example.com", "read list"),
+            ("served/h1", "read write"),
+            ("entry/h2/key:shop.example.com", ""),
+            ("entry/", ""),
+            ("served/h2", ""),
+            ("ingress/account", ""),
+            ("ingress/name/shop.example.com", ""),
             ("assign/h1", ""),
             ("assign/h10/", ""),
             ("status/h1/h2/shop", ""),

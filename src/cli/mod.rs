@@ -24,6 +24,7 @@ mod flags;
 mod hints;
 mod hosts;
 mod info;
+mod ingress;
 mod input;
 mod key_lock;
 mod keyring;

@@ -14,8 +14,9 @@ use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
     agent, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts, info,
-    keyring, kv, lock, maint, members, membership, monitor, network, operator, remote, rtt,
-    services, session, snapshot, status, unknown_command, unsupported, validate, version, watch,
+    ingress, keyring, kv, lock, maint, members, membership, monitor, network, operator, remote,
+    rtt, services, session, snapshot, status, unknown_command, unsupported, validate, version,
+    watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -69,6 +70,11 @@ enum Command {
     Exec(Box<exec::Exec>),
     ForceLeave(membership::ForceLeave),
     Info(info::Info),
+    /// Shows the host names that the cluster serves, and sets how it gets certificates.
+    ///
+    /// These commands need the admin socket of a server: run them there with sudo, or with a context.
+    #[command(subcommand)]
+    Ingress(ingress::Ingress),
     Join(membership::Join),
     Keygen(validate::Keygen),
     Keyring(keyring::Keyring),
@@ -244,6 +250,7 @@ impl Command {
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
+            Self::Ingress(ingress) => plainly(ingress.run(console).await, console),
             Self::Network(network) => plainly(network.run(console).await, console),
             Self::Node(node) => plainly(node.run(console).await, console),
             Self::Secure(secure) => plainly(secure.run(console).await, console),

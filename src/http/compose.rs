@@ -52,6 +52,18 @@ pub(super) async fn change_host(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change_host(call.required("Missing node name")?, &change).await?))
 }
 
+/// `GET /v1/internal/compose/ingress`.
+pub(super) async fn ingress(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.ingress().await?))
+}
+
+/// `PUT /v1/internal/compose/ingress`.
+pub(super) async fn change_ingress(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_ingress(&change).await?))
+}
+
 fn admin(call: &Call) -> Result<&Admin, Failure> {
     call.check_datacenter()?;
     let guards = &call.common.guards;

@@ -97,6 +97,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "sets the labels and the capacity of a host, or drains it",
     ),
     fleet(
+        GET,
+        "/v1/internal/compose/ingress",
+        Async(|call| Box::pin(compose::ingress(call))),
+        "the routes, certificates and settings of the ingress",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/ingress",
+        Async(|call| Box::pin(compose::change_ingress(call))),
+        "changes those settings, or renews a certificate",
+    ),
+    fleet(
         POST,
         "/v1/internal/compose/engines",
         Immediate(engines::connect),

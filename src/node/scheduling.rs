@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use access::Identity;
+use scheduler::ingress::EntryHost;
 use scheduler::{Admin, Docker, DockerOptions, HostAgent, Leader, Summary};
 use tokio::sync::watch;
 
@@ -58,9 +59,17 @@ pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),
         node_name: name.clone(),
-        overlay,
+        overlay: overlay.clone(),
         engine_runs: Some(crate::docker::engine_runs),
     });
+    let entry = EntryHost {
+        client: core.client.clone(),
+        name: name.clone(),
+        folder: data_dir.join("ingress"),
+        overlay,
+        engine_runs: crate::docker::engine_runs,
+    };
+    spawn_with_identity(local, tasks, |shutdown| entry.run(shutdown));
     let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };
     spawn_with_identity(local, tasks, |shutdown| host.run(docker, shutdown));
 }

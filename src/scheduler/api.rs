@@ -8,6 +8,8 @@
 //! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::Summary) |
 //! | `GET /v1/internal/compose/hosts` | | [`FleetView`] |
 //! | `PUT /v1/internal/compose/host/NAME` | [`HostChange`] | [`HostView`] |
+//! | `GET /v1/internal/compose/ingress` | | [`IngressView`](crate::ingress::IngressView) |
+//! | `PUT /v1/internal/compose/ingress` | [`IngressChange`](crate::ingress::IngressChange) | the same |
 //!
 //! With `?index=N`, the read of a project waits until its [`ProjectView::index`] is above `N`, but at
 //! most for a few seconds.
@@ -75,6 +77,8 @@ pub struct Deployment {
     pub networks: BTreeMap<String, Network>,
     /// Their named volumes, by their full names.
     pub volumes: BTreeMap<String, Volume>,
+    /// The own certificates of their routes, by the ids that the routes have.
+    pub certificates: BTreeMap<String, crate::ingress::Bundle>,
     /// The stored services to remove (`--remove-orphans`).
     pub orphans: BTreeSet<String>,
     /// The services whose containers are replaced even if nothing has changed (`--force-recreate`).

@@ -33,6 +33,7 @@ mod docker;
 mod engines;
 mod host;
 pub mod images;
+pub mod ingress;
 mod labels;
 mod leader;
 mod lease;

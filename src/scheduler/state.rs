@@ -36,6 +36,8 @@ pub struct State {
     pub losses: BTreeMap<String, Loss>,
     /// The hosts of named volumes.
     pub volumes: BTreeMap<String, VolumeHost>,
+    /// The records of the ingress.
+    pub ingress: crate::ingress::Records,
     /// The keys that a later version has written in a form that this one can't read. Nothing is planned
     /// while there is one.
     pub unreadable: BTreeSet<String>,
@@ -107,7 +109,7 @@ impl State {
             keys::VOLUME => (put(&mut self.volumes, name, raw), Concerns::Nothing),
             _ => (true, Concerns::Nothing),
         };
-        if is_read {
+        if self.ingress.apply(key, raw) && is_read {
             self.unreadable.remove(key);
         } else {
             self.unreadable.insert(key.to_owned());
@@ -165,7 +167,7 @@ impl State {
 }
 
 /// Returns whether the record could be read. If not, the map keeps the earlier one.
-fn put<T: Record>(map: &mut BTreeMap<String, T>, name: &str, raw: Option<&Raw>) -> bool {
+pub(crate) fn put<T: Record>(map: &mut BTreeMap<String, T>, name: &str, raw: Option<&Raw>) -> bool {
     let Some(raw) = raw else {
         map.remove(name);
         return true;

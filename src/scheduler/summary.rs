@@ -9,7 +9,7 @@ use super::records::{Health, Instance, Phase, Report, Wanted};
 use super::state::{Standing, State};
 
 /// Maximum number of problems that a summary names.
-const PROBLEMS_MAX: usize = 20;
+pub(crate) const PROBLEMS_MAX: usize = 20;
 
 /// The figures of all projects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -293,11 +293,15 @@ impl Up {
     }
 }
 
-/// Says where the published ports are, because that may be any host.
+/// Prints the URLs, and where the published ports are, because that may be any host.
 fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<'_>) -> Result<()> {
     const LINES_MAX: usize = 20;
     let own =
         view.containers.iter().filter(|it| project.services.contains_key(&it.instance.service));
+    let routes = view.project.routes().filter(|(name, _)| project.services.contains_key(*name));
+    for (service, route) in routes.take(LINES_MAX) {
+        console.print_error(shown(&format!("{service} is at {}", route.url())))?;
+    }
     for container in own.filter(|it| it.is_host_up && !it.report.ports.is_empty()).take(LINES_MAX) {
         let (name, host, ports) =
             (&container.name, &container.host, super::ps::ports(view, container));

@@ -113,6 +113,7 @@ impl Project {
             .flat_map(|service| &service.secrets)
             .chain(builds.flat_map(|build| &build.secrets))
             .map(|secret| &secret.source)
+            .chain(services().flat_map(secrets_of_ingress))
             .collect();
         let configs: BTreeSet<_> =
             services().flat_map(|service| &service.configs).map(|config| &config.source).collect();
@@ -124,4 +125,16 @@ impl Project {
         self.configs.retain(|key, _| configs.contains(key));
         self.models.retain(|key, _| models.contains(key));
     }
+}
+
+/// The secrets that `x-ingress` names for certificates and keys. No container mounts them.
+fn secrets_of_ingress(service: &Service) -> impl Iterator<Item = &String> {
+    let routes = service.extensions.get("x-ingress").into_iter();
+    let routes =
+        routes.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
+    let names =
+        routes.flat_map(|route| [&route["tls"]["cert_secret"], &route["tls"]["key_secret"]]);
+    names.filter_map(
+        |name| if let serde_json::Value::String(name) = name { Some(name) } else { None },
+    )
 }

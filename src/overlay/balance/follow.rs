@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,6 +100,22 @@ impl Overlay {
             used.entry(network).or_default().copies.insert(id.to_owned(), record);
         }
         used
+    }
+
+    /// The addresses that this host balances in a network, by the names that only one service has.
+    pub fn service_addresses(&self, network: &str) -> BTreeMap<String, IpAddr> {
+        let state = self.inner.state.lock();
+        let number = state.networks.iter().find(|it| it.name == network).map(|it| it.number);
+        drop(state);
+        let view = number.and_then(|it| self.inner.balancing.views.borrow().get(&it).cloned());
+        let mut found = BTreeMap::new();
+        for service in view.iter().flat_map(|view| view.services.values()) {
+            let address = service.addresses.iter().copied().find(IpAddr::is_ipv4);
+            for name in &service.names {
+                found.entry(name.clone()).and_modify(|it| *it = None).or_insert(address);
+            }
+        }
+        found.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
     }
 
     /// The services of a network. Just after the start of the agent or of the first container there, this

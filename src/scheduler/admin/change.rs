@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::history;
 use crate::api::{Change, Definition, Deployment};
+use crate::ingress::{self, Route, Tls};
 use crate::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
 use crate::records::{Goal, Health, Phase, Project, Service};
 use crate::state::State;
@@ -208,7 +209,8 @@ fn up(
                     (store(raw), credentials.as_ref().map(Raw::of).map(store));
                 let (restarted, recreated) =
                     old.as_ref().map_or((0, 0), |it| (it.restarted, it.recreated));
-                Service { template, credentials, restarted, recreated, ..service.clone() }
+                let routes = with_blobs(&service.routes, deployment, &project.salt, &mut blobs)?;
+                Service { routes, template, credentials, restarted, recreated, ..service.clone() }
             }
         };
         if deployment.recreate.contains(name) {
@@ -233,6 +235,26 @@ fn up(
         project.taken_over = Some(host.clone());
     }
     Ok(blobs)
+}
+
+/// Adds the own certificates of routes to the blobs, and returns the routes with their ids.
+fn with_blobs(
+    routes: &[Route],
+    deployment: &Deployment,
+    salt: &str,
+    blobs: &mut BTreeMap<String, Raw>,
+) -> Result<Vec<Route>, AdminError> {
+    let mut routes = routes.to_vec();
+    for Route { host, tls, .. } in &mut routes {
+        let Tls::Own { id, not_after } = tls else { continue };
+        let bundle = deployment.certificates.get(id).cloned().unwrap_or_default();
+        let facts =
+            ingress::inspect(&bundle, host).or_else(|why| refuse(format!("{host}: {why}")))?;
+        let raw = Raw::of(&bundle);
+        (*id, *not_after) = (blob_id(salt, &raw), facts.not_after);
+        blobs.insert(id.clone(), raw);
+    }
+    Ok(routes)
 }
 
 /// The id is also the permission to read the blob, so it has 128 bits that no host can guess.
@@ -305,6 +327,7 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), AdminErr
     {
         return refuse(format!("a project may have {CONTAINERS_A_PROJECT_MAX} containers"));
     }
+    ingress::check_claims(state, name, project).or_else(refuse)?;
     let others = state.projects.iter().filter(|(other, _)| *other != name);
     let mut owners = BTreeMap::new();
     for (of, record) in others.map(|(other, it)| (other.as_str(), it)).chain([(name, project)]) {

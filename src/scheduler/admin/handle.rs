@@ -15,12 +15,13 @@ use crate::api::{
     Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
 };
 use crate::batch::Batch;
+use crate::ingress;
 use crate::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use crate::networks;
 use crate::plan::rehearse;
 use crate::records::{Project, keys};
 use crate::state::State;
-use crate::summary::Summary;
+use crate::summary::{PROBLEMS_MAX, Summary};
 
 /// How often a command begins anew if others change the same record at the same moment.
 const ATTEMPTS_MAX: usize = 20;
@@ -85,6 +86,8 @@ impl Admin {
     pub async fn summary(&self) -> Result<Summary> {
         let Snapshot { records, state } = self.read(|_| true).await?;
         let mut summary = Summary::of(&state);
+        let of_ingress = ingress::problems(&state, time::wall_seconds());
+        summary.problems.extend(of_ingress.into_iter().take(PROBLEMS_MAX));
         if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
             summary
                 .problems
@@ -263,6 +266,11 @@ impl Admin {
                 Some(stored) => conditions.push(all.expect(&key, Some(stored))),
                 None => batch.add(all.set(&key, blob), blob.0.len()),
             }
+        }
+        if changed.project.routes().next().is_some() {
+            // Of two commands that claim a route at the same moment, one begins anew and sees the other.
+            let claims = all.save(ingress::CLAIMS, read.get(ingress::CLAIMS), &Raw::default());
+            conditions.push(claims.with_new_version());
         }
         conditions.push(all.save(&key, read.get(&key), &record));
         batch.add_together(conditions, record.0.len());

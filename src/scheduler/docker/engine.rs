@@ -69,7 +69,7 @@ pub(super) async fn ask<T>(
 }
 
 /// Turns "not found" into `None`.
-pub(super) fn found<T>(
+pub(crate) fn found<T>(
     result: std::result::Result<T, Error>,
 ) -> std::result::Result<Option<T>, Error> {
     match result {

@@ -23,4 +23,5 @@ mod take_over;
 mod usage;
 mod watch;
 
+pub(crate) use engine::found;
 pub use runtime::{Docker, DockerOptions};

@@ -41,5 +41,7 @@ pub use error::{ImageError, ServiceError};
 pub use find::find;
 pub use notice::Notice;
 pub use options::{BuildOptions, Options, PullOptions, PullPolicy, Rebuild};
+pub(crate) use pull::pull;
 pub use pull::pull_pinned;
+pub(crate) use reference::is_name;
 pub use resolve::{Origin, Resolved, resolve};

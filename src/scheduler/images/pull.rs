@@ -35,7 +35,7 @@ pub async fn pull_pinned(
 }
 
 /// Pulls a name, and returns the digest that the registry has for it. `platform` may be empty.
-pub(super) async fn pull(
+pub(crate) async fn pull(
     docker: &Docker,
     name: &str,
     platform: &str,

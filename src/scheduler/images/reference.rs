@@ -18,6 +18,11 @@ pub(super) struct Reference {
     pub(super) digest: Option<String>,
 }
 
+/// Whether a text is the name of an image.
+pub(crate) fn is_name(text: &str) -> bool {
+    Reference::parse(text).is_ok()
+}
+
 impl Reference {
     pub(super) fn parse(name: &str) -> Result<Self, ImageError> {
         let bad = |reason| ImageError::BadName { name: name.to_owned(), reason };

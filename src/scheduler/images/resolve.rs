@@ -245,12 +245,14 @@ impl Resolver<'_> {
     /// Describes an image as if only the worker had it.
     fn describe(&self, found: &ImageInspect) -> Image {
         let volumes = found.config.iter().flat_map(|config| config.volumes.iter().flatten());
+        let ports = found.config.iter().flat_map(|config| config.exposed_ports.iter().flatten());
         let own = Some(platform_of(found)).filter(|platform| !platform.os.is_empty());
         Image {
             name: self.job.name.clone(),
             id: found.id.clone().unwrap_or_default(),
             platforms: own.into_iter().collect(),
             volumes: volumes.cloned().collect(),
+            ports: ports.filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect(),
             source: self.worker.host.to_owned(),
             resolved_at: wall_seconds(),
             ..Image::default()

@@ -37,6 +37,13 @@ impl<'a> Writes<'a> {
         }
     }
 
+    /// Writes records of the ingress, or removes them. Others write some of them too.
+    pub(super) fn add_ingress(&mut self, records: Vec<(String, Option<Raw>)>) {
+        for (key, raw) in records {
+            self.put(&key, raw.as_ref(), Some(self.unchanged("", &key)));
+        }
+    }
+
     pub(super) fn add_plan(&mut self, plan: &Plan) {
         let project = &plan.project;
         if let Some(record) = &plan.record {

@@ -21,6 +21,7 @@ use crate::admin::Admin;
 use crate::api::Action;
 use crate::check::check;
 use crate::engines::Engines;
+use crate::ingress::Lead;
 use crate::lease;
 use crate::limits::RETRY_PAUSE;
 use crate::plan::{Plan, judge_hosts, plan};
@@ -112,6 +113,7 @@ struct Term<'a> {
     mirror: Mirror,
     chores: Chores,
     addresses: Addresses,
+    ingress: Lead,
     /// The projects to plan again at the next tick.
     timed: BTreeSet<String>,
     /// Whether the summary has all changes.
@@ -122,6 +124,11 @@ impl<'a> Term<'a> {
     fn new(leader: &'a Leader, leadership: Leadership<Raw>) -> Self {
         Self {
             leader,
+            ingress: Lead::new(
+                leader.admin.client.clone(),
+                leadership.guard(),
+                leader.engines.clone(),
+            ),
             leadership,
             all: keys::records(&leader.admin.client, ""),
             mirror: Mirror::new(&leader.admin.client),
@@ -176,6 +183,8 @@ impl<'a> Term<'a> {
         let plans = self.plans();
         let mut writes = Writes::new(&self.all, &self.mirror);
         writes.add_losses(&losses);
+        let stored = |key: &str| self.mirror.stored(key).map(|stored| stored.value.clone());
+        writes.add_ingress(self.ingress.review(&self.mirror.state, stored));
         for plan in &plans {
             writes.add_plan(plan);
             if !plan.progress.is_busy && !plan.has_ended && plan.record.is_none() {

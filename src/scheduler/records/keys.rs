@@ -12,6 +12,8 @@ pub(crate) const ASSIGN: &str = "assign/";
 pub(crate) const PROGRESS: &str = "progress/";
 pub(crate) const VOLUME: &str = "volume/";
 pub(crate) const LOST: &str = "lost/";
+pub(crate) const ENTRY: &str = "entry/";
+pub(crate) const SERVED: &str = "served/";
 pub(crate) const LEADER: &str = "leader";
 pub(crate) const ROUND: &str = "round";
 

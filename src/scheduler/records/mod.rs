@@ -14,6 +14,7 @@
 //! | `lost/HOST` | [`Loss`] | the leader | |
 //! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
 //! | `leader` | the leader's name, under its lease | the leader | |
+//! | `ingress/`, `entry/`, `served/` | see [`crate::ingress`] | | |
 
 mod assignment;
 mod host;

@@ -10,6 +10,7 @@ use super::host::Platform;
 use super::placement::Placement;
 use super::reach::Reach;
 use super::update::{Policy, Setback, Version};
+use crate::ingress::Route;
 
 /// A Compose project. It has no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +78,8 @@ pub struct Service {
     pub restart: Restart,
     /// Whether two copies must never run at the same time (`x-singleton`).
     pub is_singleton: bool,
+    /// The host names and paths under which the entry hosts serve it (`x-ingress`).
+    pub routes: Vec<Route>,
     /// How long a container may take to stop, in seconds.
     pub stop_seconds: u32,
     /// For the container of `run`: the service that it was made from.
@@ -119,7 +122,9 @@ impl Service {
     /// The ids of the blobs that it needs, also for a rollback.
     pub fn blobs(&self) -> impl Iterator<Item = &str> {
         let both = [self].into_iter().chain(self.previous.as_deref());
-        both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]).flatten()
+        let certificates = both.clone().flat_map(|it| &it.routes).map(Route::blob);
+        let own = both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
+        own.chain(certificates).flatten()
     }
 
     /// Whether an update or a rollback is under way.
@@ -212,6 +217,8 @@ pub struct Image {
     pub platforms: BTreeSet<Platform>,
     /// The paths that the image declares as volumes.
     pub volumes: BTreeSet<String>,
+    /// The TCP ports that the image exposes.
+    pub ports: BTreeSet<u16>,
     /// The host on which `up` found, pulled or built it.
     pub source: String,
     /// When it was pulled, in seconds since 1970; 0 if it was not.

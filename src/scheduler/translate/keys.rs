@@ -105,6 +105,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("volumes", "configuration travels; data keeps the service on its host"),
     ("volumes_from", "places both services together"),
     ("working_dir", "passed to the Engine"),
+    ("x-ingress", "[HTTPS by host name](ingress.md); a change replaces no container"),
     ("x-placement", "`pack` fills hosts; `spread` is the default"),
     ("x-publish", "`all` opens the fixed ports on every host; `home` is the default"),
     ("x-singleton", "`true` makes sure that two copies never run at once"),

@@ -11,6 +11,7 @@
 mod binds;
 mod deploy;
 mod draft;
+mod ingress;
 mod keys;
 mod mounts;
 mod networks;

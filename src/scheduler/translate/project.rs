@@ -78,6 +78,7 @@ impl Draft<'_> {
         self.add_request()?;
         self.add_namespaces()?;
         self.add_networks()?;
+        self.add_ingress()?;
         self.add_secrets_and_configs()?;
         self.add_mounts()?;
         self.add_placement();

@@ -28,7 +28,7 @@ services:
 ";
 const ENGINES: [Engine; 3] = [Engine::V28, Engine::V28, Engine::V26];
 
-fn others<'a>(hosts: &'a [Host], victim: &Host) -> Vec<&'a Host> {
+pub(super) fn others<'a>(hosts: &'a [Host], victim: &Host) -> Vec<&'a Host> {
     hosts.iter().filter(|host| !std::ptr::eq(*host, victim)).collect()
 }
 

@@ -1,9 +1,11 @@
 //! Compose projects on several hosts. Each file is one story, because a cluster takes a while to boot.
 
 mod addresses;
+mod authority;
 mod failover;
 mod fleet;
 mod images;
+mod ingress;
 mod one_host;
 mod shop;
 mod updates;

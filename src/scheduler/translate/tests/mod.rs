@@ -1,6 +1,7 @@
 //! Tests of the translation. They write Compose files and load them.
 
 mod folder;
+mod ingress;
 mod placement;
 mod refusals;
 mod template;

@@ -1,0 +1,92 @@
+//! Debian's pebble as a certificate authority on a test host, with a DNS server, and Debian's Caddy in an
+//! image. `PORTOLAN_TEST_INGRESS` names another folder with these programs.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use crate::docker_hosts::harness::{Host, seconds};
+use crate::harness::setting;
+
+/// The folder with `caddy`, `pebble` and `pebble-challtestsrv`, if this machine has them.
+pub(super) fn programs() -> Option<PathBuf> {
+    let home = || format!("{}/.cache/portolan-peers", setting("HOME").unwrap_or_default());
+    let usual = || format!("{}/ingress/usr/bin", setting("PEERS").unwrap_or_else(home));
+    let folder = PathBuf::from(setting("PORTOLAN_TEST_INGRESS").unwrap_or_else(usual));
+    folder.join("pebble").exists().then_some(folder)
+}
+
+/// Gives a host the image `caddy:test`, which has the commands of `box:1` too.
+pub(super) fn create_image(host: &Host, programs: &Path) {
+    let (caddy, root) = (programs.join("caddy"), host.file("image"));
+    let (caddy, root) = (caddy.display(), root.display());
+    host.run(&format!(
+        "mkdir {root}; cd {root}; tar -xf ../../box.tar; cp {caddy} bin/
+         cp --parents $(ldd {caddy} | grep -o '/[^ ]*') .
+         tar -c . | docker import - caddy:test"
+    ));
+}
+
+/// The shell's line that writes `NAME.pem` and `NAME.key` with a certificate that has signed itself.
+pub(super) fn self_signed(name: &str, subject: &str, days: u32) -> String {
+    format!(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days {days} -subj /CN={name} \
+         -addext subjectAltName={subject} -addext basicConstraints=CA:FALSE -out {name}.pem -keyout {name}.key"
+    )
+}
+
+/// A running pebble. Its folder has its log, and `root.pem`, with which its certificates are verified.
+pub(super) struct Authority<'a> {
+    host: &'a Host,
+    pub(super) folder: PathBuf,
+}
+
+impl<'a> Authority<'a> {
+    /// Starts it for certificates of `lifetime` seconds, and makes it the authority of the cluster.
+    pub(super) fn start(host: &'a Host, programs: &Path, lifetime: u64) -> Self {
+        let (folder, address) = (host.file("pebble"), host.address());
+        let settings = json!({ "pebble": {
+            "listenAddress": format!("{address}:14000"),
+            "managementListenAddress": format!("{address}:15000"),
+            "certificate": "api.pem",
+            "privateKey": "api.key",
+            "httpPort": 80,
+            "tlsPort": 443,
+            "certificateValidityPeriod": lifetime,
+        } });
+        let (at, programs) = (folder.display(), programs.display());
+        let certificate = self_signed("api", &format!("IP:{address}"), 1);
+        host.run(&format!(
+            "mkdir {at}; cd {at}; echo '{settings}' >pebble.json; {certificate}
+             setsid {programs}/pebble-challtestsrv -dns01 {address}:53 -management 127.0.0.1:8055 -http01 '' \
+                 -https01 '' -tlsalpn01 '' -defaultIPv4 '' -defaultIPv6 '' &>dns.log &
+             PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 \
+                 setsid {programs}/pebble -config pebble.json -dnsserver {address}:53 &>log &
+             portolan ingress set -directory https://{address}:14000/dir -root api.pem -email a@example.com \
+                 -image caddy:test"
+        ));
+        let root =
+            format!("curl -fsS --cacert api.pem https://{address}:15000/roots/0 -o root.pem");
+        host.wait_for_success(&format!("cd {at}; {root}; curl -sS 127.0.0.1:8055"), seconds(30));
+        Self { host, folder }
+    }
+
+    /// Makes its DNS server the resolver of a host.
+    pub(super) fn resolve_for(&self, host: &Host) {
+        let line = format!("nameserver {}\n", self.host.address());
+        std::fs::write(host.file("resolv.conf"), line).unwrap();
+    }
+
+    /// Points a name at hosts. pebble asks only the first one.
+    pub(super) fn point(&self, name: &str, hosts: &[&Host]) {
+        let addresses: Vec<_> = hosts.iter().map(|host| host.address()).collect();
+        let record = json!({ "host": format!("{name}."), "addresses": addresses });
+        self.host.run(&format!("curl -fsS -d '{record}' 127.0.0.1:8055/add-a"));
+    }
+
+    /// The numbers of orders and of certificates so far.
+    pub(super) fn counts(&self) -> [usize; 2] {
+        let log = std::fs::read_to_string(self.folder.join("log")).unwrap();
+        ["Added order", "Issued certificate"].map(|text| log.matches(text).count())
+    }
+}

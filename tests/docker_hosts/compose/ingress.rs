@@ -1,0 +1,306 @@
+//! HTTPS by host name. From the first certificate to the end, a load, one HTTP/2 connection and one WebSocket
+//! go through one entry host, while routes change, the other entry host dies, and agents restart.
+
+use std::path::Path;
+
+use tokio::time::Instant;
+
+use super::authority::{Authority, create_image, programs, self_signed};
+use super::failover::{leader, others};
+use super::fleet::{NO_RESOLVER, Project, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+use crate::harness::{print_uncaptured, skip};
+
+/// The lifetime of certificates, in seconds. The last third is for the failover.
+const LIFETIME: u64 = 63;
+const SHOP: &str = r#"
+x-base: &base {image: 'box:1', init: true, deploy: {placement: {constraints: [node.hostname == $THIRD]}}}
+services:
+  web:
+    <<: *base
+    command: sh -c 'echo shop >index.html; exec httpd -f'
+    expose: [80]
+    x-ingress: shop.test
+  echo:
+    <<: *base
+    command: [nc, -ll, -p, '81', -e, sh, -c,
+      'read -r _; printf "HTTP/1.1 101 Go\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"; exec cat']
+    x-ingress: {host: shop.test, path: /echo, port: 81}
+  grpc:
+    <<: *base
+    volumes: ['$CADDY:/caddy']
+    command: chroot /caddy caddy run --config /h2c
+    x-ingress: {host: shop.test, path: /shop.Orders, port: 82}
+"#;
+const H2C: &str = r#"{"admin": {"disabled": true},
+    "apps": {"http": {"servers": {"a": {"listen": [":82"], "protocols": ["h1", "h2", "h2c"],
+    "routes": [{"handle": [{"handler": "static_response", "body": "over {http.request.proto}"}]}]}}}}}"#;
+const BLOG: &str = "
+services:
+  web:
+    image: box:1
+    init: true
+    command: sh -c 'mkdir blog; echo blog | tee index.html >blog/index.html; exec httpd -f'
+    deploy: {mode: global}
+    expose: [80]
+    x-ingress:
+      - {host: shop.test, path: $PLACE}
+      - {host: own.test, tls: {cert_file: own.pem, key_file: own.key}}
+      - {host: plain.test, tls: off}
+";
+const RIVAL: &str = "
+services:
+  a: {image: 'box:1', scale: 0, x-ingress: {host: plain.test, path: /race, port: 1, tls: off}}
+";
+
+/// The hosts by their roles. The first two are the entry hosts.
+struct Story<'a> {
+    orderer: &'a Host,
+    entry: &'a Host,
+    third: &'a Host,
+    authority: Authority<'a>,
+    shop: Project<'a>,
+    blog: Project<'a>,
+}
+
+fn name(host: &Host) -> String {
+    host.run("hostname").stdout
+}
+
+/// Whether other work takes so much of this machine that times say nothing.
+fn is_overloaded() -> bool {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap();
+    let load: usize = load.split('.').next().unwrap().parse().unwrap();
+    load > 5 * std::thread::available_parallelism().unwrap().get()
+}
+
+#[test]
+fn https_takes_one_line_and_no_connection_is_dropped() {
+    let Some(programs) = programs() else {
+        return skip("compose::ingress", "there is no pebble yet: run 'tests/hosts/engines get'");
+    };
+    let engines = [Engine::V28, Engine::V26, Engine::V28];
+    let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
+    let story = Story::begin(&hosts, &programs);
+    story.first_certificate();
+    story.start_loads();
+    story.add_a_broken_entry_host();
+    story.second_project();
+    story.projects_stay_apart();
+    story.status_names_problems();
+    story.orderer_dies_during_the_renewal();
+    for host in [story.entry, story.third] {
+        host.stop_agent();
+        story.loads_go_on();
+        host.restart_agent();
+        host.wait_for_success("portolan ingress ls", seconds(30));
+    }
+    story.loads_go_on();
+    story.no_request_has_failed();
+    story.failed_order_and_end();
+}
+
+impl<'a> Story<'a> {
+    fn begin(hosts: &'a Hosts<3>, programs: &Path) -> Self {
+        let [h1, h2, h3] = hosts.all();
+        start_cluster(&[h1, h2, h3], 3);
+        let idle = "services: {a: {image: 'box:1', scale: 0}}";
+        Project::new(h1, hosts.folder(), "idle", idle).shell("compose up -d");
+        let orderer = leader(hosts.all(), true);
+        let [entry, third] = others(hosts.all(), orderer)[..] else { unreachable!() };
+        std::thread::scope(|scope| {
+            scope.spawn(|| create_image(orderer, programs));
+            create_image(entry, programs);
+        });
+        std::fs::write(entry.file("image/h2c"), H2C).unwrap();
+        let authority = Authority::start(third, programs, LIFETIME);
+        hosts.all().iter().for_each(|host| authority.resolve_for(host));
+        authority.point("shop.test", &[entry, orderer]);
+        authority.point("own.test", &[third]);
+        for host in [orderer, entry] {
+            third.run(&format!("portolan node label {} ingress=yes", name(host)));
+            assert_eq!(host.run("docker ps -aq").stdout, "");
+        }
+        let shop = Project::new(third, hosts.folder(), "shop", SHOP);
+        shop.write(
+            ".env",
+            &format!("THIRD={}\nCADDY={}", name(third), entry.file("image").display()),
+        );
+        let blog = Project::new(third, hosts.folder(), "blog", BLOG);
+        blog.write(".env", "PLACE=/blog");
+        Self { orderer, entry, third, authority, shop, blog }
+    }
+
+    /// The beginning of a command that sends its requests to this host.
+    fn curl(&self, host: &Host) -> String {
+        let root = self.authority.folder.join("root.pem");
+        format!("curl -sS -m 20 --cacert {} --connect-to ::{}:", root.display(), host.address())
+    }
+
+    fn first_certificate(&self) {
+        let (curls, began) = ([self.curl(self.orderer), self.curl(self.entry)], Instant::now());
+        assert!(self.shop.shell("compose up -d").contains("web is at https://shop.test"));
+        for curl in &curls {
+            let answer = self.shop.wait_for(&format!("{curl} -f https://shop.test"), seconds(60));
+            assert_eq!(answer.stdout, "shop");
+        }
+        print_uncaptured(&format!("from up to HTTPS at two hosts: {:.1?}", began.elapsed()));
+        assert!(began.elapsed() < seconds(15) || is_overloaded());
+        assert_eq!(self.authority.counts(), [1, 1]);
+        assert!(!self.third.file("agent/ingress").exists());
+        for curl in &curls {
+            let challenge = format!("{curl} http://shop.test/.well-known/acme-challenge/token");
+            assert!(self.shop.shell(&challenge).stdout.starts_with("token."));
+        }
+        let curl = &curls[1];
+        let grpc = "-H 'content-type: application/grpc' -d x https://shop.test/shop.Orders/List";
+        for (request, expected) in [
+            ("-w '%{http_version}' https://SHOP.test", "shop\n2"),
+            ("-w '%{http_code} %{redirect_url}' http://shop.test/a?b", "308 https://shop.test/a?b"),
+            ("-w '%{http_code}' http://other.test", "404"),
+            ("https://shop.test/shop.Orders", "over HTTP/1.1"),
+            (grpc, "over HTTP/2.0"),
+        ] {
+            assert_eq!(self.shop.shell(&format!("{curl} {request}")).stdout, expected);
+        }
+    }
+
+    fn start_loads(&self) {
+        let (curl, address) = (self.curl(self.entry), self.entry.address());
+        let load =
+            format!("{curl} -o /dev/null -w '%{{stderr}}%{{http_code}} %{{num_connects}}\\n'");
+        let upgrade =
+            r"GET /echo HTTP/1.1\r\nHost: shop.test\r\nConnection: Upgrade\r\nUpgrade: websocket";
+        let urls = "'https://shop.test/?[1-100000]'";
+        self.shop.shell(&format!(
+            r"{load} --rate 20/s --http1.1 -H 'Connection: close' {urls} &>new.log &
+              {load} --rate 10/s {urls} &>one.log &
+              {{ printf '{upgrade}\r\n\r\n'; while sleep 0.2; do echo ping; done; }} 2>/dev/null |
+                  openssl s_client -quiet -connect {address}:443 -servername shop.test &>socket.log &"
+        ));
+        self.loads_go_on();
+    }
+
+    fn log(&self, file: &str) -> String {
+        std::fs::read_to_string(self.shop.folder.join(file)).unwrap_or_default()
+    }
+
+    fn loads_go_on(&self) {
+        let count = || {
+            [("new.log", "200 "), ("one.log", "200 "), ("socket.log", "ping")]
+                .map(|(file, text)| self.log(file).matches(text).count())
+        };
+        let before = count();
+        let have_grown = |now: &[usize; 3]| now.iter().zip(before).all(|(now, old)| *now > old + 2);
+        wait_until("all loads get answers", seconds(20), count, have_grown);
+    }
+
+    fn no_request_has_failed(&self) {
+        let (new, one) = (self.log("new.log"), self.log("one.log"));
+        // The last line may be incomplete.
+        let unusual = |log: &str, usual| {
+            let lines = log.lines().rev().skip(1).filter(|line| *line != usual);
+            lines.map(str::to_owned).collect::<Vec<_>>()
+        };
+        assert_eq!(unusual(&new, "200 1"), [""; 0]);
+        assert_eq!(unusual(&one, "200 0"), ["200 1"]);
+        print_uncaptured(&format!("none of {} requests failed", (new + &one).lines().count()));
+    }
+
+    fn second_project(&self) {
+        let (blog, curl) = (&self.blog, self.curl(self.entry));
+        blog.shell(&self_signed("own", "DNS:own.test", 3));
+        blog.fails("PLACE=/echo compose up -d", &["belongs to service echo of project shop"]);
+        blog.shell("compose up -d");
+        for request in
+            ["https://shop.test/blog/", "--cacert own.pem https://own.test", "http://plain.test"]
+        {
+            blog.wait_for(&format!("[ $({curl} {request}) = blog ]"), seconds(20));
+        }
+        let containers = blog.field("web", "ID");
+        blog.shell("PLACE=/news compose up -d");
+        assert_eq!(blog.field("web", "ID"), containers);
+        blog.wait_for(&format!("! {curl} -f https://shop.test/blog/"), seconds(10));
+        blog.write("rival.yaml", RIVAL);
+        let race = "for p in a b c; do compose -p $p -f rival.yaml up -d & done; wait";
+        assert_eq!(blog.shell(race).stderr.matches("belongs to").count(), 2);
+    }
+
+    fn projects_stay_apart(&self) {
+        let proxy = self.entry.container_address("portolan-ingress", "shop_default").unwrap();
+        let inside = "docker exec portolan-ingress";
+        let listeners =
+            format!("{inside} netstat -ltn | awk '/^tcp/ {{ print $4 }}' | sort | xargs");
+        let listeners = self.entry.run(&listeners).stdout.replace(":::", "0.0.0.0:");
+        let mut listeners: Vec<_> = listeners.split(' ').collect();
+        listeners.retain(|it| !it.starts_with("127.0.0.11:")); // Docker's resolver
+        listeners.sort_unstable();
+        assert_eq!(listeners, ["0.0.0.0:443", "0.0.0.0:80", "127.0.0.1:2020"]);
+        assert_eq!(
+            self.entry.run(&format!("{inside} cat /proc/sys/net/ipv4/ip_forward")).stdout,
+            "0"
+        );
+        let connect = |port: u16| format!("compose exec -T web nc -w 2 {proxy} {port} -e true");
+        self.shop.shell(&connect(80));
+        self.shop.fails(&connect(2019), &["refused"]);
+        self.shop.fails(&connect(2020), &["refused"]);
+    }
+
+    /// The image travels to this host, but a port is taken. No order begins while it is an entry host.
+    fn add_a_broken_entry_host(&self) {
+        self.third.run("docker run -d --name squatter -p 443:80 box:1 httpd -f");
+        self.third.run(&format!("portolan node label {} ingress=yes", name(self.third)));
+    }
+
+    fn status_names_problems(&self) {
+        let closed =
+            format!("port 80 of {} ({}) is closed", name(self.third), self.third.address());
+        for text in
+            ["443 is taken", "no address for plain.test", &closed, "certificate of own.test ends"]
+        {
+            self.third.wait_for_text("portolan status", text, seconds(30));
+        }
+    }
+
+    fn orderer_dies_during_the_renewal(&self) {
+        let serial = format!(
+            "openssl s_client -connect {}:443 -servername shop.test </dev/null | openssl x509 -noout -serial",
+            self.entry.address()
+        );
+        let first = self.shop.shell(&serial).stdout;
+        assert_eq!(self.authority.counts(), [1, 1]);
+        // The agent dies at the moment at which the authority begins to validate.
+        let (log, pid) = (self.authority.folder.join("log"), self.orderer.file("agent.pid"));
+        self.orderer.run(&format!(
+            "portolan node label {} ingress- &
+             grep -m 2 'Pulled a task' <(tail -n +1 -f {} 2>&-); kill -KILL $(<{})",
+            name(self.third),
+            log.display(),
+            pid.display()
+        ));
+        let curl = self.curl(self.entry);
+        self.orderer.power_off();
+        // A third of the first connections go to the copy on the dead host.
+        let answers = self.shop.shell(&format!("{curl} -Z 'http://plain.test/?[1-30]'")).stdout;
+        assert_eq!(answers.matches("blog").count(), 30);
+        let current = || self.shop.shell(&serial).stdout;
+        wait_until("the certificate is renewed", seconds(40), current, |now| *now != first);
+        assert_eq!(self.authority.counts(), [2, 2], "the next leader continues the order");
+    }
+
+    fn failed_order_and_end(&self) {
+        assert!(!self.third.try_run("docker inspect portolan-ingress").succeeded());
+        assert!(!self.third.file("agent/ingress").exists());
+        let lost =
+            "services: {a: {image: 'box:1', scale: 0, x-ingress: {host: lost.test, port: 1}}}";
+        self.shop.write("lost.yaml", lost);
+        self.shop.shell("compose -p lost -f lost.yaml up -d");
+        self.third.wait_for_text(
+            "portolan status",
+            "the order for lost.test has failed",
+            seconds(20),
+        );
+        self.shop.shell("compose down -t 0");
+        self.entry.wait_for_success("! docker network inspect shop_default", seconds(10));
+    }
+}
