@@ -19,8 +19,9 @@ use super::{Copies, Services};
 const TURN: Duration = Duration::from_millis(20);
 const CHUNK_BYTES: u32 = 32 * 1024;
 const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 0, 200, 1);
-/// The settings: how many services the network has.
-const SIZES: [u32; 3] = [0, 1, 1000];
+/// How many services the network has, and whether the client uses the service's address. Each way has hosts
+/// of its own: a port that was just used for the other address makes the server delay the connection.
+const WAYS: [(u32, bool); 5] = [(0, false), (1, false), (1, true), (1000, false), (1000, true)];
 
 type Measure = fn(IpAddr, &TcpListener) -> f64;
 
@@ -105,31 +106,37 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values[values.len() / 2]
 }
 
+/// The figures of each round. Every other round takes the ways in the opposite order.
+async fn run_rounds(
+    settings: &[Setting],
+    measure: Measure,
+    rounds: usize,
+) -> Vec<[f64; WAYS.len()]> {
+    let mut results = vec![[0.0; WAYS.len()]; rounds];
+    for (round, figures) in results.iter_mut().enumerate() {
+        for turn in 0..WAYS.len() {
+            let at = if round % 2 == 0 { turn } else { WAYS.len() - 1 - turn };
+            let (setting, is_balanced) = (&settings[at], WAYS[at].1);
+            let to = if is_balanced { SERVICE.into() } else { setting.server.addresses[0] };
+            figures[at] = setting.measure(measure, to).await;
+        }
+    }
+    results
+}
+
 #[tokio::test]
 async fn a_service_is_reached_among_a_thousand() {
     let rounds = std::env::var_os("BALANCE_ROUNDS").and_then(|it| it.to_str()?.parse().ok());
     let mut settings = Vec::new();
-    for size in SIZES {
+    for (size, _) in WAYS {
         let Some(setting) = Setting::new(size).await else { return };
         settings.push(setting);
     }
-    // The setting, and whether the client uses the service's address.
-    let ways = [(0, false), (1, false), (1, true), (2, false), (2, true)];
     for (unit, measure) in [("Gbit/s", gigabits as Measure), ("connections/s", connections)] {
-        let mut results = Vec::new();
-        for round in 0..rounds.unwrap_or(1_usize) {
-            let mut figures = ways.map(|_| 0.0);
-            for turn in 0..ways.len() {
-                let at = if round % 2 == 0 { turn } else { ways.len() - 1 - turn };
-                let (setting, is_balanced) = (&settings[ways[at].0], ways[at].1);
-                let to = if is_balanced { SERVICE.into() } else { setting.server.addresses[0] };
-                figures[at] = setting.measure(measure, to).await;
-            }
-            results.push(figures);
-        }
-        for (at, (setting, is_balanced)) in ways.into_iter().enumerate() {
+        let results = run_rounds(&settings, measure, rounds.unwrap_or(1)).await;
+        for (at, (size, is_balanced)) in WAYS.into_iter().enumerate() {
             let share = |of: usize| 100.0 * median(results.iter().map(|it| it[at] / it[of]));
-            let (figure, size) = (median(results.iter().map(|it| it[at])), SIZES[setting]);
+            let figure = median(results.iter().map(|it| it[at]));
             let to = if is_balanced { "service" } else { "copy" };
             let mut line = format!("{size:4} services, to the {to:7}: {figure:8.1} {unit}, ");
             write!(line, "{:5.1} % of a network without services", share(0)).unwrap();
