@@ -66,14 +66,15 @@ impl Setting {
     }
 }
 
-/// How often `work` is done in a second.
+/// How often `work` can be done in a second. The median leaves out the pauses in which other programs ran.
 fn rate(mut work: impl FnMut()) -> f64 {
-    let (began, mut count) = (time::now(), 0);
-    while began.elapsed() < TURN {
+    let (began, mut times) = (time::now(), Vec::new());
+    while times.is_empty() || began.elapsed() < TURN {
+        let before = time::now();
         work();
-        count += 1;
+        times.push(before.elapsed().as_secs_f64());
     }
-    f64::from(count) / began.elapsed().as_secs_f64()
+    1.0 / median(times.into_iter())
 }
 
 fn gigabits(to: IpAddr, listener: &TcpListener) -> f64 {

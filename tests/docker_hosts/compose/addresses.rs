@@ -6,7 +6,7 @@ use super::failover::leader;
 use super::fleet::{NO_RESOLVER, Project, start_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 
-const SHOP: &str = r#"
+const SHOP: &str = r"
 x-server: &server
   image: box:1
   init: true
@@ -33,7 +33,7 @@ services:
     ports: ['8082:80', {target: 80, published: 8083, mode: host}]
     deploy: {placement: {constraints: [node.hostname == h3]}}
   client: {image: 'box:1', command: sleep 1000, init: true, deploy: {mode: global, endpoint_mode: dnsrr}}
-"#;
+";
 /// Sends requests one after another until the file `/stop` exists, and prints when each began and how it ended.
 const LOAD: &str = "rm -f /stop; until [ -e /stop ]; do read now _ </proc/uptime; \
     { timeout 2 wget -qO /dev/null http://web/cgi-bin/who 2>/dev/null && echo $now ok || echo $now failed; } & \
@@ -78,7 +78,7 @@ fn a_service_keeps_its_address_and_its_ports() {
     // Open requests finish, and new copies get none before they listen.
     let failed = failures_during(&all[0], || {
         let slow =
-            "for n in $(seq 12); do wget -qO- http://web/cgi-bin/who?3 || echo failed & done; wait";
+            "for n in $(seq 24); do wget -qO- http://web/cgi-bin/who?3 || echo failed & done; wait";
         std::thread::scope(|scope| {
             let answers = scope.spawn(|| inside(&all[1], "client", slow));
             all[2].wait_for_success("pgrep -xf 'sleep 3'", seconds(30));
