@@ -85,7 +85,8 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
     let needs_row = |key: &&&str| !key.trim_start_matches("deploy.").contains(['.', '[']);
     let missing: Vec<_> = all.difference(&listed).filter(needs_row).collect();
     assert!(missing.is_empty(), "{missing:?}");
-    assert_eq!(listed.difference(&all).collect::<Vec<_>>(), [&"x-placement", &"x-singleton"]);
+    let extensions: Vec<_> = listed.difference(&all).copied().collect();
+    assert_eq!(extensions, ["x-placement", "x-publish", "x-singleton"]);
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
 }
 
