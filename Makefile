@@ -108,7 +108,7 @@ compose-speed: build ## `compose up` beside Docker Compose, and how soon the cop
 	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all the_copies_of_a_dead_host -- --nocapture
 
 balance-speed: setup ## the address of a service beside that of its copy, also among 1,000 services: ROUNDS
-	BALANCE_ROUNDS=$${ROUNDS:-200} $(CARGO) test --workspace --locked --lib among_a_thousand -- --nocapture
+	BALANCE_ROUNDS=$${ROUNDS:-100} $(CARGO) test --workspace --locked --lib among_a_thousand -- --nocapture
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get
