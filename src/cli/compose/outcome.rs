@@ -146,13 +146,11 @@ impl Expectation {
         let is_new = is_idle || instance.revision >= self.revision;
         let patience = match (&trouble, instance.verdict(report)) {
             // The leader decides what follows from a trial.
-            (_, Some(Verdict::Failing)) => return None,
-            (Trouble::Error(_), _) => ERROR_PATIENCE,
+            (Trouble::Error(_), verdict) if verdict != Some(&Verdict::Failing) => ERROR_PATIENCE,
             (_, Some(Verdict::Failed(_))) if self.needs_health => ERROR_PATIENCE,
-            (_, Some(_)) => return None,
             (Trouble::Restarting, None) if is_new => RESTART_PATIENCE,
             (_, None) if self.needs_health && is_new => Duration::ZERO,
-            (_, None) => return None,
+            _ => return None,
         };
         Some(Obstacle { text: format!("{name} on {host} {trouble}"), patience })
     }

@@ -72,7 +72,7 @@ mod tests {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let prefix = ["\0a/", "\0a/b/", "\0ab/", "a/"][(random >> 62) as usize];
             let key = format!("{prefix}{}", random >> 40 & 7);
-            if random >> 30 & 3 == 0 && table.remove(&key).is_some() {
+            if (random >> 30).is_multiple_of(4) && table.remove(&key).is_some() {
                 let at = base::model::ClusterTime(0);
                 table.insert_tombstone(key.into(), Tombstone { index, at });
             } else {

@@ -86,11 +86,12 @@ impl KvTable {
             self.by_session.entry(session).or_default().insert(Arc::clone(&entry.key));
         }
         let session = entry.session;
-        let old = self.entries.insert(Arc::clone(&entry));
-        if let Some(old) = &old {
-            self.families.remove(old);
+        let reserved = entry.key.starts_with(RESERVED_PREFIX).then(|| Arc::clone(&entry));
+        let old = self.entries.insert(entry);
+        if let Some(new) = reserved {
+            old.iter().for_each(|old| self.families.remove(old));
+            self.families.add(&new);
         }
-        self.families.add(&entry);
         let Some(old) = old else { return };
         if let Some(holder) = old.session.filter(|holder| Some(*holder) != session) {
             self.forget_holder(&old.key, holder);
