@@ -86,7 +86,7 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
     let missing: Vec<_> = all.difference(&listed).filter(needs_row).collect();
     assert!(missing.is_empty(), "{missing:?}");
     let extensions: Vec<_> = listed.difference(&all).copied().collect();
-    assert_eq!(extensions, ["x-placement", "x-publish", "x-singleton"]);
+    assert_eq!(extensions, ["x-ingress", "x-placement", "x-publish", "x-singleton"]);
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
 }
 
