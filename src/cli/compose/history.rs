@@ -72,12 +72,13 @@ impl History {
 
 fn state(view: &ProjectView, version: &Version) -> &'static str {
     let changing = || view.project.services.iter().filter(|(_, it)| it.is_changing());
-    if version.failure.is_some() {
-        "rolled back"
-    } else if view.project.history.last() != Some(version) {
-        "replaced"
-    } else if changing().any(|(name, _)| view.progress.blocked.contains_key(name)) {
+    let is_last = view.project.history.last() == Some(version);
+    if is_last && changing().any(|(name, _)| view.progress.blocked.contains_key(name)) {
         "paused"
+    } else if version.failure.is_some() {
+        "failed"
+    } else if !is_last {
+        "replaced"
     } else if changing().next().is_some() {
         "under way"
     } else {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Health, Phase, Service, Trouble, Verdict, Wanted};
+use scheduler::{Health, Phase, Service, Setback, Trouble, Verdict, Wanted};
 
 /// How long an error must last. It may be one from before the command, or a race that the host wins next.
 const ERROR_PATIENCE: Duration = Duration::from_millis(1500);
@@ -59,9 +59,9 @@ impl Expectation {
         self.is_planned(view) && !self.is_busy(view) && (!self.needs_health || is_healthy())
     }
 
-    /// Why the leader has rolled this command's update of a service back.
-    pub(super) fn setback<'a>(&self, service: &'a Service) -> Option<&'a str> {
-        service.setback.as_ref().filter(|it| it.revision >= self.revision).map(|it| it.why.as_str())
+    /// Why this command's update of a service has failed.
+    pub(super) fn setback<'a>(&self, service: &'a Service) -> Option<&'a Setback> {
+        service.setback.as_ref().filter(|it| it.revision >= self.revision)
     }
 
     fn is_planned(&self, view: &ProjectView) -> bool {
@@ -172,12 +172,17 @@ impl Expectation {
         let mut undone = BTreeMap::<_, Vec<_>>::new();
         for (name, service) in view.project.services.iter().filter(|(name, _)| self.concerns(name))
         {
-            if let Some(why) = self.setback(service) {
-                undone.entry(why).or_default().push(name.as_str());
+            if let Some(Setback { why, has_gone_on, .. }) = self.setback(service) {
+                undone.entry((why, *has_gone_on)).or_default().push(name.as_str());
             }
         }
-        all.extend(undone.into_iter().map(|(why, names)| {
-            format!("{why}, so the update of {} was rolled back", names.join(" and "))
+        all.extend(undone.into_iter().map(|((why, has_gone_on), names)| {
+            let names = names.join(" and ");
+            if has_gone_on {
+                format!("{why}, but the update of {names} has gone on, as its failure_action says")
+            } else {
+                format!("{why}, so the update of {names} was rolled back")
+            }
         }));
         all
     }

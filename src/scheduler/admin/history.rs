@@ -59,6 +59,22 @@ impl Edition {
         dependencies.any(|it| it.condition == crate::Condition::Completed)
     }
 
+    /// Takes the numbers of copies that `scale` has changed since the `newest` version.
+    fn keep_scale(&mut self, newest: &Self, present: &Self) {
+        for (name, service) in &mut self.services {
+            let Some((written, now)) = newest.services.get(name).zip(present.services.get(name))
+            else {
+                continue;
+            };
+            if written.replicas != now.replicas
+                && service.container_name.is_none()
+                && !service.is_singleton
+            {
+                service.replicas = now.replicas;
+            }
+        }
+    }
+
     /// The services that differ from those of another edition.
     fn changes<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
         let names = self.services.keys().chain(other.services.keys());
@@ -146,7 +162,12 @@ fn choose(
     number: Option<u64>,
     given: &Given<'_>,
 ) -> Result<(u64, Edition), AdminError> {
-    let read = |version: &Version| Some((version.number, Edition::read(version, given)?));
+    let newest = project.history.last().and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let read = |version: &Version| {
+        let mut edition = Edition::read(version, given)?;
+        edition.keep_scale(&newest, present);
+        Some((version.number, edition))
+    };
     if let Some(number) = number {
         let found = project.history.iter().find(|it| it.number == number).and_then(read);
         return found.map_or_else(
@@ -158,22 +179,10 @@ fn choose(
             Ok,
         );
     }
-    // `scale` makes no version, and a migration stays as it is. So neither counts as a difference.
     let differs = |(_, edition): &(u64, Edition)| {
-        edition
-            .changes(present)
-            .into_iter()
-            .filter(|it| !present.is_job(it) && !edition.is_job(it))
-            .any(|name| {
-                let (old, new) = (edition.services.get(name), present.services.get(name));
-                let scaled = old
-                    .zip(new)
-                    .map(|(old, new)| Service { replicas: new.replicas, ..old.clone() });
-                !is_same(scaled.as_ref().or(old), new)
-            })
+        edition.changes(present).into_iter().any(|it| !present.is_job(it) && !edition.is_job(it))
     };
-    let mut good = project.history.iter().rev().filter(|it| it.failure.is_none()).filter_map(read);
-    let found = good.next().filter(differs).or_else(|| good.next());
-    found
-        .map_or_else(|| refuse("the project has no earlier version that has worked".to_owned()), Ok)
+    let good = project.history.iter().rev().filter(|it| it.failure.is_none());
+    let found = good.filter_map(read).find(differs);
+    found.map_or_else(|| refuse("the project has no other version that has worked".to_owned()), Ok)
 }

@@ -29,6 +29,9 @@ const FOLLOW_MAX: Duration = Duration::from_secs(2);
 const QUIET: Duration = Duration::from_millis(250);
 /// How long open requests may take, unless the grace period is shorter.
 const FINISH_MAX: Duration = Duration::from_secs(10);
+/// The kernel's clock ticks every few milliseconds. If both sides have last spoken within one tick, the
+/// connection may be idle or not, and gets this time.
+const UNDECIDED_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Keeps a copy out of the balancer as long as it exists. So a copy returns if its stop fails.
@@ -120,7 +123,10 @@ fn is_busy(first: &TcpConnection, now: &TcpConnection) -> bool {
     let has_moved_on = now.sent > first.sent && now.received > first.received;
     let waits = now.received > 0 && (now.since_received < now.since_sent || now.sent == 0);
     let is_answering = now.unsent > 0 || now.since_sent < QUIET;
-    !has_moved_on && (is_answering || waits && now.since_received < FINISH_MAX)
+    let may_wait = now.received > 0
+        && now.since_received == now.since_sent
+        && now.since_received < UNDECIDED_MAX;
+    !has_moved_on && (is_answering || may_wait || waits && now.since_received < FINISH_MAX)
 }
 
 #[cfg(test)]
@@ -141,6 +147,8 @@ mod tests {
             ("an upload", (9000, 500, 1, 4000), true),
             ("a download", (100, 9000, 900, 1), true),
             ("kept alive after its answer", (100, 900, 900, 400), false),
+            ("a request right after an answer", (100, 500, 900, 900), true),
+            ("an answer right after a request", (100, 500, 2000, 2000), false),
             ("opened in advance", (0, 0, 900, 900), false),
             ("further requests", (200, 900, 1, 5), false),
             ("a client that never expects an answer", (100, 500, 60_000, 90_000), false),

@@ -36,6 +36,8 @@ pub(super) struct Wiring {
     pub(super) sockets: PathBuf,
     /// The TCP ports that it publishes, or else those that it exposes.
     declared: BTreeSet<u16>,
+    /// Whether it publishes them. No other port counts then.
+    is_published: bool,
     /// Whether it is in the network namespace of the host or of another container.
     is_guest: bool,
 }
@@ -46,7 +48,8 @@ impl Wiring {
         let bindings = host.iter().flat_map(|it| it.port_bindings.iter().flatten());
         let tcp = |port: &String| port.strip_suffix("/tcp")?.parse().ok();
         let mut declared: BTreeSet<_> = bindings.clone().filter_map(|(it, _)| tcp(it)).collect();
-        if declared.is_empty() {
+        let is_published = !declared.is_empty();
+        if !is_published {
             let exposed = found.config.iter().flat_map(|it| it.exposed_ports.iter().flatten());
             declared.extend(exposed.filter_map(tcp));
         }
@@ -73,13 +76,15 @@ impl Wiring {
             copy: (text(labels::COMPOSE_ONE_OFF) != "True").then_some(copy),
             sockets: format!("/proc/{process}/net").into(),
             declared,
+            is_published,
             is_guest: mode == "host" || mode.starts_with("container:"),
         }
     }
 
     /// Whether a container that has run for `age` and has these listeners accepts requests.
     fn accepts(&self, listeners: &BTreeSet<u16>, age: Duration) -> bool {
-        let any_counts = !self.is_guest && (self.declared.is_empty() || age >= DECLARED_WAIT_MAX);
+        let any_counts = !self.is_guest
+            && (self.declared.is_empty() || age >= DECLARED_WAIT_MAX && !self.is_published);
         listeners.iter().any(|port| any_counts || self.declared.contains(port))
     }
 }
@@ -210,7 +215,7 @@ mod tests {
             ("shop", json!({}), json!({"80/tcp": {}}), 80, young, true),
             ("shop", json!({}), json!({"80/tcp": {}}), 9000, young, false),
             ("shop", json!({}), json!({"80/tcp": {}}), 9000, old, true),
-            ("shop", json!({"81/tcp": []}), json!({"80/tcp": {}, "81/tcp": {}}), 80, young, false),
+            ("shop", json!({"81/tcp": []}), json!({"80/tcp": {}, "81/tcp": {}}), 80, old, false),
             ("host", json!({}), json!({}), 22, old, false),
         ] {
             let found = json!({"Config": {"ExposedPorts": exposed},

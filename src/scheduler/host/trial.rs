@@ -61,6 +61,8 @@ impl Judge {
             let report = report?;
             let trouble =
                 Trouble::of(instance, &Report { order: instance.order, ..report.clone() });
+            let has_left = trial.must_run && report.phase == Phase::Exited;
+            let trouble = trouble.or(has_left.then_some(Trouble::Exited(report.exit_code)));
             let is_deaf =
                 is_late && trial.needs_port && report.health.is_none() && !report.is_serving;
             trouble.map(|it| it.to_string()).or_else(|| is_deaf.then(|| DEAF.to_owned()))
@@ -139,7 +141,7 @@ mod tests {
     fn a_container_passes_when_it_has_worked_for_long_enough() {
         let update = Trial { id: 1, is_update: true, ..Trial::default() };
         let restart = Trial { is_update: false, ..update };
-        let server = Trial { needs_port: true, ..update };
+        let server = Trial { needs_port: true, must_run: true, ..update };
         let slow = Trial { delay_ms: 3000, monitor_ms: Some(9000), ..update };
         for (trial, story) in [
             (
@@ -154,6 +156,7 @@ mod tests {
             (restart, "0 unhealthy Failing, 1 unhealthy Failed, 2 healthy Passed"),
             (server, "0 runs Pending, 119 runs Pending, 119 listens Monitored, 124 runs Passed"),
             (server, "0 runs Pending, 120 runs Failing, 121 listens Failed"),
+            (server, "0 runs Pending, 0 done Failing, 1 done Failed"),
             (slow, "0 healthy Resting, 3 healthy Monitored, 8 unhealthy Failing"),
             (
                 slow,

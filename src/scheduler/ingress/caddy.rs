@@ -55,7 +55,7 @@ pub(super) fn configuration() -> Value {
                 "servers": {
                     "http": server(":80", &["h1", "h2", "h2c"], plain),
                     "https": https,
-                    "keys": server(KEYS, &["h1"], vec![keys()]),
+                    "keys": server(KEYS, &["h1"], vec![lower_case_name(), keys()]),
                 },
             },
         },
@@ -95,6 +95,12 @@ fn lower_case() -> Value {
         "match": [capture("capitals", HOST, "[A-Z]")],
         "handle": [{ "handler": "headers", "request": request }],
     })
+}
+
+/// The same for the name in a handshake.
+fn lower_case_name() -> Value {
+    let letters = ('A'..='Z').map(|it| json!({ "find": it, "replace": it.to_ascii_lowercase() }));
+    json!({ "handle": [{ "handler": "rewrite", "uri_substring": letters.collect::<Vec<_>>() }] })
 }
 
 fn challenge() -> Value {
@@ -138,7 +144,12 @@ fn proxy(version: &str) -> Value {
             "dial_timeout": "750ms",
             "keep_alive": { "enabled": false, "probe_interval": "5s" },
         },
-        "load_balancing": { "try_duration": "8s", "try_interval": "100ms" },
+        // No request has this method. Caddy would repeat a GET that makes a copy crash at all the others.
+        "load_balancing": {
+            "try_duration": "8s",
+            "try_interval": "100ms",
+            "retry_match": [{ "method": ["NEVER"] }],
+        },
     })
 }
 

@@ -106,8 +106,13 @@ impl Container<'_> {
                 "CapDrop": ["ALL"],
                 "CapAdd": ["NET_BIND_SERVICE"],
                 "SecurityOpt": ["no-new-privileges"],
-                // It is in the networks of several projects, and must not route between them.
-                "Sysctls": { "net.ipv4.ip_forward": "0" },
+                "Sysctls": {
+                    // It is in the networks of several projects, and must not route between them.
+                    "net.ipv4.ip_forward": "0",
+                    // Each request takes a port, which would otherwise rest for a minute.
+                    "net.ipv4.tcp_tw_reuse": "1",
+                    "net.ipv4.ip_local_port_range": "4096 65535",
+                },
                 // This driver limits the size of the log.
                 "LogConfig": { "Type": "local" },
             },

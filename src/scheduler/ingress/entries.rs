@@ -76,6 +76,11 @@ pub(super) fn sites(state: &State) -> Sites {
             list.push(Claim { project, service, route, hosts });
         }
     }
+    // DNS leads all paths of a name to the same hosts, also if their projects have different homes.
+    for site in sites.values_mut() {
+        let hosts: BTreeSet<_> = site.hosts().into_iter().cloned().collect();
+        site.claims.iter_mut().for_each(|claim| claim.hosts.clone_from(&hosts));
+    }
     sites
 }
 

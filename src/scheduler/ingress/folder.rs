@@ -56,10 +56,26 @@ pub(super) fn files(
             files.insert(format!("hosts/{name}/={thumbprint}").into(), String::new());
         }
         if let Some(Bundle { chain, key }) = bundles.get(name) {
-            files.insert(format!("keys/{name}").into(), format!("{chain}\n{key}\n"));
+            files.insert(
+                format!("keys/{name}").into(),
+                blocks(chain, "CERTIFICATE") + &blocks(key, "PRIVATE KEY"),
+            );
         }
     }
     files
+}
+
+/// The blocks of PEM whose label ends with `kind`. Caddy refuses a file with others, such as parameters.
+fn blocks(text: &str, kind: &str) -> String {
+    let (mut kept, mut is_inside) = (String::new(), false);
+    for line in text.lines().map(|line| line.trim_start_matches('\u{feff}').trim()) {
+        is_inside |= line.starts_with("-----BEGIN ") && line.ends_with(&format!(" {kind}-----"));
+        if is_inside {
+            kept.extend([line, "\n"]);
+        }
+        is_inside &= !line.starts_with("-----END ");
+    }
+    kept
 }
 
 fn boot_id() -> String {
@@ -116,4 +132,19 @@ pub(super) fn remove(folder: &Path, stale: &[PathBuf]) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caddy_gets_only_certificates_and_keys() {
+        let block = |label: &str| format!("-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n");
+        let all =
+            ["CERTIFICATE", "DH PARAMETERS", "EC PARAMETERS", "EC PRIVATE KEY", "CERTIFICATE"];
+        let file = format!("subject=a\n{}", all.map(block).concat()).replace('\n', "\r\n");
+        assert_eq!(blocks(&file, "CERTIFICATE"), block("CERTIFICATE").repeat(2));
+        assert_eq!(blocks(&file, "PRIVATE KEY"), block("EC PRIVATE KEY"));
+    }
 }

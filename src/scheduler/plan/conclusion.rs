@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
-use super::pace::breach;
+use super::pace::{breach, excess};
 use super::survey::{Placed, Survey};
 use crate::api::Action;
 use crate::records::{Goal, OnFailure, Service, Setback};
@@ -37,14 +37,14 @@ pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
             restarted: service.restarted,
             rollback: service.rollback,
             is_restoring: true,
-            setback: Some(Setback { revision, why: why.clone() }),
+            setback: Some(Setback { revision, why: why.clone(), has_gone_on: false }),
             ..previous.clone()
         };
         record.services.insert(name.to_owned(), restored);
         draft.decide(Action::RollBack, name, "", &why);
     }
     if let Some(version) = record.history.last_mut() {
-        version.failure = Some(why);
+        version.failure = Some(format!("{why}, so it was rolled back"));
     }
     draft.plan.progress.is_busy = true;
     draft.plan.progress.busy_services.extend(services.keys().cloned());
@@ -61,6 +61,25 @@ fn with_dependents<'a>(survey: &Survey<'a>, name: &'a str) -> BTreeSet<&'a str> 
         next.extend(direct.map(|(it, _)| it.as_str()).filter(|it| all.insert(it)));
     }
     all
+}
+
+/// Records the failures of updates that pause or go on.
+pub(super) fn note_failures(survey: &Survey<'_>, draft: &mut Draft<'_>) {
+    let project = survey.project;
+    for (name, service) in project.services.iter().filter(|(_, it)| it.is_changing()) {
+        let goes_on =
+            service.policy().on_failure == OnFailure::Continue && service.setback.is_none();
+        let is_new = goes_on || project.history.last().is_some_and(|it| it.failure.is_none());
+        let Some(why) = is_new.then(|| excess(survey, name, service)).flatten() else { continue };
+        let record = draft.plan.record.get_or_insert_with(|| project.clone());
+        if let Some(service) = record.services.get_mut(name).filter(|_| goes_on) {
+            service.setback =
+                Some(Setback { revision: project.revision, why: why.clone(), has_gone_on: true });
+        }
+        if let Some(version) = record.history.last_mut() {
+            version.failure.get_or_insert(why);
+        }
+    }
 }
 
 /// Forgets the earlier version of each service whose copies all have the new one, and have passed.

@@ -11,8 +11,8 @@ pub(super) struct Pace {
     pub room: usize,
     /// Why a copy that has changed doesn't work. The others stay as they are then.
     pub failure: Option<String>,
-    /// Whether a copy on a host that is up has an earlier version.
-    pub has_outdated: bool,
+    /// Whether all copies on hosts that are up have the new version, and have passed or failed.
+    pub is_judged: bool,
 }
 
 impl Pace {
@@ -42,7 +42,11 @@ impl Pace {
             0 => usize::MAX,
             most => most.saturating_sub(changing),
         };
-        Self { room, failure, has_outdated: copies().any(|it| survey.is_outdated(it.instance)) }
+        let is_judged = copies().all(|it| {
+            !survey.is_outdated(it.instance)
+                && matches!(it.verdict(), None | Some(Verdict::Passed | Verdict::Failed(_)))
+        });
+        Self { room, failure, is_judged }
     }
 }
 
@@ -55,13 +59,18 @@ fn is_in_flux(survey: &Survey<'_>, placed: &Placed<'_>) -> bool {
         && !placed.has_failed_update()
 }
 
-/// If more copies have failed in an update than its policy allows: the first one, and why.
+/// The failure that ends an update, if there is one.
 pub(super) fn breach(survey: &Survey<'_>, name: &str, service: &Service) -> Option<String> {
+    excess(survey, name, service).filter(|_| service.policy().on_failure != OnFailure::Continue)
+}
+
+/// If more copies have failed in an update than its policy allows: the first one, and why.
+pub(super) fn excess(survey: &Survey<'_>, name: &str, service: &Service) -> Option<String> {
     let (copies, policy) = (survey.copies(name), service.policy());
     let counts =
         |it: &&Placed<'_>| it.has_failed_update() && survey.is_current(service, it.instance);
     let mut failed = copies.iter().filter(counts);
     let allowed = copies.len() * policy.failures_a_million as usize / 1_000_000;
-    let is_too_many = policy.on_failure != OnFailure::Continue && failed.clone().count() > allowed;
+    let is_too_many = failed.clone().count() > allowed;
     failed.next().filter(|_| is_too_many)?.failure()
 }

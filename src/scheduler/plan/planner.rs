@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::anchors::{Anchor, Claims, anchors, volumes};
-use super::conclusion::{complete, roll_back};
+use super::conclusion::{complete, note_failures, roll_back};
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
 use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
@@ -79,6 +79,7 @@ fn plan_project<'a>(
         progress.is_busy |= was_busy;
     }
     claim_volumes(survey, &anchors, claims, draft);
+    note_failures(survey, draft);
     complete(survey, draft);
     take_over(survey, draft);
     let mut placed = survey.staying.values().flatten();

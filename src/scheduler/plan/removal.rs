@@ -113,10 +113,44 @@ pub(super) fn remove_unwanted(survey: &Survey<'_>, draft: &mut Draft<'_>) {
             draft.plan.progress.is_busy = true;
             continue;
         }
+        let spared = stand_in(survey, name, draft);
         for placed in copies.iter().filter(|it| survey.project.is_ending || !survey.is_wanted(it)) {
-            remove(survey, placed, &why, draft);
+            if Some(placed.name) != spared {
+                remove(survey, placed, &why, draft);
+            }
         }
     }
+}
+
+/// The copy that stays although it is one too many, because none of the others works.
+fn stand_in<'a>(survey: &Survey<'a>, name: &str, draft: &mut Draft<'_>) -> Option<&'a str> {
+    let service = survey.project.services.get(name).filter(|_| !survey.project.is_ending)?;
+    // The others could not start beside it.
+    let shares = service.why_exclusive().is_some()
+        || !service.placement.ports.is_empty()
+        || service.placement.home.is_some();
+    let copies = survey.copies(name);
+    let first = copies.iter().find(|it| it.standing == Standing::Up && it.is_at_work())?;
+    if survey.is_wanted(first) || shares || service.replicas == 0 || service.goal != Goal::Running {
+        return None;
+    }
+    let is_coming = |it: &Placed<'_>| {
+        let is_starting =
+            it.instance.wanted == Wanted::Run && Trouble::of(it.instance, it.report).is_none();
+        survey.is_wanted(it) && it.standing == Standing::Up && is_starting && it.failure().is_none()
+    };
+    let progress = &mut draft.plan.progress;
+    if copies.iter().any(is_coming) {
+        progress.is_busy = true;
+        progress.busy_services.insert(name.to_owned());
+    } else {
+        progress.stuck.insert(
+            first.name.to_owned(),
+            "it stays until one of the other copies works".to_owned(),
+        );
+        progress.held_back.insert(first.name.to_owned());
+    }
+    Some(first.name)
 }
 
 /// Deletes the volumes of a project without containers if `down` asks for that, and then ends it.

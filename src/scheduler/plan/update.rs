@@ -65,6 +65,12 @@ impl Rollout<'_, '_> {
             report.is_serving && report.health.is_none()
                 || instance.trial.is_some_and(|it| it.needs_port)
         });
+        // A task that was still under way may finish sooner in its new version.
+        let must_run = before.is_some_and(|it| {
+            it.report.is_serving
+                || it.is_at_work() && survey.copies(name).len() > 1
+                || it.instance.trial.is_some_and(|trial| trial.must_run)
+        });
         // A database may migrate its data for long before it listens, and no other copy waits for it.
         let is_awaited = survey.copies(name).len() > 1 || service.why_exclusive().is_none();
         let policy = service.policy();
@@ -72,6 +78,7 @@ impl Rollout<'_, '_> {
             id: draft.random(),
             is_update: service.is_changing(),
             needs_port: has_listened && is_awaited,
+            must_run,
             delay_ms: policy.delay_ms,
             monitor_ms: policy.monitor_ms.filter(|_| service.is_changing()),
         })
@@ -168,7 +175,7 @@ impl Rollout<'_, '_> {
     /// Ends a trial that is over, or holds the update up for it.
     fn review_trial(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
         let (instance, Some(verdict)) = (placed.instance, placed.verdict()) else { return };
-        let is_last = !self.pace.has_outdated;
+        let is_last = self.pace.is_judged;
         if *verdict == Verdict::Passed && placed.is_done() {
             draft.note(
                 placed.host,
@@ -190,7 +197,7 @@ impl Rollout<'_, '_> {
                 .insert(self.name.to_owned(), format!("{why}, so the {what} is paused"));
             return;
         } else if instance.relieves.is_some() || is_last {
-            // The failure is tolerated. It counts until the last copy has changed.
+            // The failure is tolerated. It counts until the last copy is judged.
             let trial = instance.trial.filter(|_| !is_last);
             draft.order(
                 placed.host,

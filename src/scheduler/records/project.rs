@@ -109,7 +109,7 @@ pub struct Service {
     pub previous: Option<Box<Service>>,
     /// Whether its copies are going back to an earlier version.
     pub is_restoring: bool,
-    /// Why the last update was rolled back.
+    /// Why the last update has failed.
     pub setback: Option<Setback>,
 }
 

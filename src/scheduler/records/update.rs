@@ -49,7 +49,7 @@ pub enum OnFailure {
     Continue,
 }
 
-/// An update that the leader has rolled back.
+/// An update that has failed, and is over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Setback {
@@ -57,6 +57,8 @@ pub struct Setback {
     pub revision: u64,
     /// What has failed.
     pub why: String,
+    /// Whether the update has gone on nevertheless. Otherwise it was rolled back.
+    pub has_gone_on: bool,
 }
 
 /// What a container has to show before others may follow it. Its host judges, so the leader needs no clock.
@@ -69,6 +71,8 @@ pub struct Trial {
     pub is_update: bool,
     /// Whether the container has to listen on a port, if it has no health check.
     pub needs_port: bool,
+    /// Whether it fails if it exits with 0.
+    pub must_run: bool,
     /// See [`Policy::delay_ms`].
     pub delay_ms: u64,
     /// See [`Policy::monitor_ms`].
@@ -116,6 +120,6 @@ pub struct Version {
     pub change_count: usize,
     /// The version that `rollback` has brought back.
     pub restores: Option<u64>,
-    /// Why the leader has rolled it back.
+    /// Why its update has failed.
     pub failure: Option<String>,
 }

@@ -152,6 +152,10 @@ impl<'a> Story<'a> {
             let challenge = format!("{curl} http://shop.test/.well-known/acme-challenge/token");
             assert!(self.shop.shell(&challenge).stdout.starts_with("token."));
         }
+        let address = self.entry.address();
+        self.shop.shell(&format!(
+            "openssl s_client -connect {address}:443 -servername Shop.TEST </dev/null"
+        ));
         let curl = &curls[1];
         let grpc = "-H 'content-type: application/grpc' -d x https://shop.test/shop.Orders/List";
         for (request, expected) in [

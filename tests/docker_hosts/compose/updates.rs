@@ -139,5 +139,5 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
         ["site-web-1  | version 9", " is unhealthy", "so the update of web was rolled back"];
     site.fails("IMAGE=bad:1 VERSION=9 compose up -d", &texts);
     assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(10)));
-    site.shell("compose history | grep -E '^3 .* rolled back +web \\(bad:1\\)'");
+    site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1\\)'");
 }

@@ -122,7 +122,7 @@ fn a_failed_update_goes_back_and_keeps_the_container_that_still_serves() {
     assert_eq!(fleet.instance("p-web-1").template, good);
     let why = fleet.web().setback.clone().unwrap().why;
     assert!(why.starts_with("p-web-2 on h") && why.ends_with(" is unhealthy"), "{why}");
-    assert_eq!(fleet.project().history[1].failure, Some(why));
+    assert_eq!(fleet.project().history[1].failure, Some(format!("{why}, so it was rolled back")));
     assert!(
         !fleet.web().is_changing()
             && !fleet.progress().is_busy
@@ -172,6 +172,9 @@ fn a_failure_pauses_or_is_tolerated_as_the_policy_says() {
             [is_paused, fleet.web().is_changing(), fleet.progress().is_busy],
             [changed < 4, changed < 4, false]
         );
+        let goes_on = policy["on_failure"] == "continue";
+        assert_eq!(fleet.web().setback.as_ref().map(|it| it.has_gone_on), goes_on.then_some(true));
+        assert_eq!(fleet.project().history[1].failure.is_some(), is_paused || goes_on);
         fleet.up(&web(2, &policy));
         assert!(!fleet.web().is_changing(), "the same command goes on");
     }
@@ -254,7 +257,10 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
     fleet.change(&Change::Scale([("web".to_owned(), 2)].into()));
     for (wanted, restored) in [(None, 11), (Some(5), 5), (None, 11)] {
         fleet.change(&Change::Rollback(wanted));
-        assert_eq!(fleet.instance("p-web-3").template, templates[restored - 1]);
+        assert_eq!(
+            (&fleet.instance("p-web-2").template, fleet.web().replicas),
+            (&templates[restored - 1], 2)
+        );
         assert!(fleet.steps.concat().iter().all(|it| it.contains("p-web-")), "{:?}", fleet.steps);
     }
     for number in 20..32 {
@@ -267,4 +273,43 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
         (10, 15),
         "the last good version stays"
     );
+}
+
+#[test]
+fn failures_add_up_until_the_last_copy_is_judged() {
+    let mut fleet = Fleet::with(&plain(1));
+    fleet.begin(&web(2, &json!({"parallelism": 0, "failures_a_million": 250_000})));
+    fleet.judge("p-web-4", &Verdict::Pending);
+    for _ in 0..4 {
+        fleet.fail("p-web-1");
+        fleet.step();
+    }
+    fleet.fail("p-web-4");
+    fleet.step();
+    assert!(fleet.web().is_restoring);
+}
+
+#[test]
+fn rollback_passes_over_versions_that_have_failed_or_are_equal() {
+    let mut fleet = Fleet::with(&plain(1));
+    let first = fleet.web().template.clone();
+    fleet.up(&plain(2));
+    fleet.begin(&web(3, &json!({"on_failure": "pause"})));
+    fleet.fail("p-web-1");
+    fleet.settle();
+    fleet.up(&plain(2));
+    fleet.change(&Change::Rollback(None));
+    assert_eq!(fleet.instance("p-web-1").template, first);
+}
+
+#[test]
+fn scale_leaves_the_last_copy_that_works() {
+    let mut fleet = Fleet::with(&plain(1));
+    fleet.report("p-web-1").health = Some(crate::Health::Unhealthy);
+    fleet.change(&Change::Scale([("web".to_owned(), 1)].into()));
+    assert_eq!(fleet.ordered(Wanted::Remove), ["web-3 web-4"]);
+    assert!(fleet.progress().held_back.contains("p-web-2"));
+    fleet.report("p-web-1").health = Some(crate::Health::Healthy);
+    fleet.settle();
+    assert_eq!(fleet.ordered(Wanted::Remove), ["web-3 web-4", "web-2"]);
 }
