@@ -26,3 +26,5 @@ pub(crate) const INCARNATION: &str = "portolan.incarnation";
 pub(crate) const SINGLETON: &str = "portolan.singleton";
 /// What the host must remember of a container's mounts, as JSON.
 pub(crate) const MOUNTS: &str = "portolan.mounts";
+/// The interval of a health check that Portolan lets begin early, in milliseconds.
+pub(crate) const EARLY_CHECK: &str = "portolan.early-check";

@@ -62,6 +62,8 @@ pub struct Creation<'a> {
     /// The id of the container that it will replace. The new one gets a temporary name, and inherits the
     /// anonymous volumes and the changed travelling files.
     pub predecessor: Option<&'a str>,
+    /// Whether its predecessor runs on until it is ready, so that it is worth finding that out soon.
+    pub is_awaited: bool,
 }
 
 /// A container engine. It never touches a container that the scheduler did not create, except in

@@ -115,6 +115,7 @@ impl Docker {
             api: engine.api,
             image,
             image_id: described.id.unwrap_or_default(),
+            image_check: described.config.as_ref().and_then(|it| it.healthcheck.clone()),
             image_volumes: described.config.and_then(|it| it.volumes).unwrap_or_default(),
             ..Findings::default()
         })

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bollard::models::{
-    ContainerCreateBody, EndpointSettings, HostConfig, Mount, MountType, NetworkingConfig,
+    ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, Mount, MountType,
+    NetworkingConfig,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -19,6 +20,8 @@ use crate::template::{Content, DeliveryKind, Endpoint, Template};
 
 /// The first version of the API that takes several networks in the request: Engine 25.
 const SEVERAL_NETWORKS: u32 = 44;
+/// The same for the `start_interval` of a health check.
+const START_INTERVAL: u32 = 44;
 /// The fields that an older Engine would drop in silence: the field, the key in the file, and the first
 /// versions of the API and of the Engine that have it.
 const NEWER_FIELDS: [(&str, &str, u32, &str); 10] = [
@@ -44,6 +47,8 @@ pub(super) struct Findings {
     pub(super) image_id: String,
     /// The paths that the image declares as volumes.
     pub(super) image_volumes: Vec<String>,
+    /// The image's health check.
+    pub(super) image_check: Option<HealthConfig>,
     /// The predecessor's anonymous volumes, by target.
     pub(super) inherited: BTreeMap<String, String>,
     /// Where each delivery of the template is.
@@ -118,8 +123,13 @@ pub(super) fn build(
     let endpoints_config = Some(endpoints.collect::<Result<_>>()?);
     body.networking_config = Some(NetworkingConfig { endpoints_config });
     (body.image, body.host_config) = (Some(findings.image.clone()), Some(host));
+    let is_early = creation.is_awaited && findings.api >= START_INTERVAL;
+    let early = is_early
+        .then(|| check_early(&mut body.healthcheck, findings.image_check.as_ref()))
+        .flatten();
 
     let all = body.labels.get_or_insert_default();
+    all.extend(early.map(|millis| (labels::EARLY_CHECK.to_owned(), millis.to_string())));
     let is_one_off = all.get(labels::COMPOSE_ONE_OFF).is_some_and(|value| value == "True");
     let mut set = |name: &str, value: &str| all.insert(name.to_owned(), value.to_owned());
     set(labels::NODE, placeholders.node_id);
@@ -143,6 +153,25 @@ pub(super) fn build(
         set(labels::COMPOSE_REPLACE, &format!("{}-{}", service(template), creation.number));
     }
     Ok(body)
+}
+
+/// Lets the Engine check a container several times before its first interval is over. These checks can
+/// only pass, because they are in the start period. Returns that interval in milliseconds.
+fn check_early(own: &mut Option<HealthConfig>, image: Option<&HealthConfig>) -> Option<i64> {
+    const MILLI: i64 = 1_000_000;
+    let both = || own.iter().chain(image);
+    let time =
+        |field: fn(&HealthConfig) -> Option<i64>| both().filter_map(field).find(|it| *it > 0);
+    let kind = both().find_map(|it| it.test.as_ref()?.first())?;
+    if kind == "NONE" || time(|it| it.start_interval).is_some() {
+        return None;
+    }
+    let interval = time(|it| it.interval).unwrap_or(30_000 * MILLI);
+    let period = time(|it| it.start_period).unwrap_or(interval);
+    let own = own.get_or_insert_default();
+    own.start_period = Some(period);
+    own.start_interval = Some((interval / 5).clamp(MILLI, 1000 * MILLI));
+    Some(interval / MILLI)
 }
 
 fn add_deliveries(host: &mut HostConfig, template: &Template, sources: &[PathBuf]) -> MountNotes {
@@ -224,6 +253,7 @@ mod tests {
 
     fn built(findings: &Findings, is_singleton: bool) -> Value {
         let creation = Creation {
+            is_awaited: false,
             project: "p",
             instance: "p-web-1",
             number: 1,
@@ -265,5 +295,35 @@ mod tests {
         assert_eq!(check_version(&template(), 48), Ok(()));
         let refusal = check_version(&template(), 45).unwrap_err().to_string();
         assert_eq!(refusal, "gw_priority needs Docker Engine 28 or later");
+    }
+
+    #[test]
+    fn an_early_check_keeps_what_the_file_and_the_image_say() {
+        let check = |json: Value| serde_json::from_value::<Option<HealthConfig>>(json).unwrap();
+        let (second, test) = (1_000_000_000_i64, ["CMD", "true"]);
+        for (own, image, expected) in [
+            (Value::Null, Value::Null, None),
+            (Value::Null, serde_json::json!({"Test": test}), Some((30_000, 30 * second, second))),
+            (
+                serde_json::json!({"Interval": second}),
+                serde_json::json!({"Test": test}),
+                Some((1000, second, second / 5)),
+            ),
+            (
+                serde_json::json!({"Test": test, "StartPeriod": 5 * second}),
+                Value::Null,
+                Some((30_000, 5 * second, second)),
+            ),
+            (serde_json::json!({"Test": ["NONE"]}), serde_json::json!({"Test": test}), None),
+            (serde_json::json!({"Test": test}), serde_json::json!({"StartInterval": second}), None),
+        ] {
+            let mut changed = check(own.clone());
+            let interval = check_early(&mut changed, check(image).as_ref());
+            assert!(interval.is_some() || changed == check(own.clone()));
+            let found = interval
+                .zip(changed)
+                .map(|(it, new)| (it, new.start_period.unwrap(), new.start_interval.unwrap()));
+            assert_eq!(found, expected, "{own}");
+        }
     }
 }

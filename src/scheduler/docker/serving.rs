@@ -40,6 +40,9 @@ pub(super) struct Wiring {
     is_published: bool,
     /// Whether it is in the network namespace of the host or of another container.
     is_guest: bool,
+    /// If its health check begins early: when the first one would have run. Until then it has to listen too,
+    /// because a check such as `pgrep` passes too soon.
+    early_until: Option<Duration>,
 }
 
 impl Wiring {
@@ -78,6 +81,7 @@ impl Wiring {
             declared,
             is_published,
             is_guest: mode == "host" || mode.starts_with("container:"),
+            early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
         }
     }
 
@@ -85,11 +89,12 @@ impl Wiring {
     fn accepts(&self, listeners: &BTreeSet<u16>, age: Duration) -> bool {
         let any_counts = !self.is_guest
             && (self.declared.is_empty() || age >= DECLARED_WAIT_MAX && !self.is_published);
-        listeners.iter().any(|port| any_counts || self.declared.contains(port))
+        self.early_until.is_some_and(|until| age >= until)
+            || listeners.iter().any(|port| any_counts || self.declared.contains(port))
     }
 }
 
-/// One run of a container without a health check.
+/// One run of a container without a health check, or with an early one.
 #[derive(Debug)]
 struct Run {
     started_at: String,
@@ -121,7 +126,9 @@ impl Serving {
         let mut known = std::mem::take(&mut self.runs);
         for (id, observed) in containers {
             let report = &observed.container.report;
-            if report.phase != Phase::Running || report.health.is_some() {
+            if report.phase != Phase::Running
+                || report.health.is_some() && observed.wiring.early_until.is_none()
+            {
                 continue;
             }
             let run = known.remove(id).filter(|run| run.started_at == report.started_at);
@@ -140,8 +147,9 @@ impl Serving {
         let report = &observed.container.report;
         let listens = |run: &Run| run.next.is_none() && run.started_at == report.started_at;
         let is_ready = match report.health {
-            Some(health) => health == Health::Healthy,
-            None => self.runs.get(&report.id).is_some_and(listens),
+            Some(health) if health != Health::Healthy => false,
+            Some(_) if observed.wiring.early_until.is_none() => true,
+            _ => self.runs.get(&report.id).is_some_and(listens),
         };
         Some(match report.phase {
             Phase::Running | Phase::Paused if self.leaving.contains(&report.id) => {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::images::{Readiness, Templates};
 use super::link::{Assignments, Findings, Orders};
-use super::steps::{Notes, Step, current, next_step};
+use super::steps::{Notes, Step, current, next_step, split_spares};
 use super::trial::{Evidence, Judge};
 use super::work::{Key, Means, Work};
 use crate::records::{Assignment, Instance, Phase, Report, Status, Verdict, Wanted};
@@ -173,7 +173,8 @@ impl<R: Runtime> Reconciler<R> {
         let mut have_images = true;
         for (name, instance) in &assignment.instances {
             let containers = found.get(name.as_str()).map_or(&[][..], Vec::as_slice);
-            let key = Key::new(project, name);
+            let (spares, containers) = split_spares(instance, containers);
+            let (key, containers) = (Key::new(project, name), containers.as_slice());
             let verdict = self.judge(&key, instance, containers);
             let is_unproven = verdict.as_ref().is_some_and(|(_, it)| !it.works());
             let notes = Notes { was_fenced: self.work.was_fenced(&key), is_unproven };
@@ -183,7 +184,11 @@ impl<R: Runtime> Reconciler<R> {
             let step = step.filter(|step| !(has_failed && *step == Step::Wait));
             let step = if waits && instance.wanted.is_active() { Some(Step::Pull) } else { step };
             let is_held = instance.is_singleton && !may_start_singletons;
-            let mut report = self.advance(key, (instance, containers), step, is_held);
+            let is_at_rest = step.is_none() && instance.wanted == Wanted::Run;
+            let mut report = self.advance(key.clone(), (instance, containers), step, is_held);
+            if is_at_rest && report.order == instance.order {
+                self.prepare(key, instance, &report, &spares);
+            }
             report.verdict = verdict;
             have_images &= report.order == instance.order;
             if waits {
@@ -203,6 +208,31 @@ impl<R: Runtime> Reconciler<R> {
         }
         status.error = self.work.error(&key);
         status
+    }
+
+    /// Creates the upcoming replacement, and removes those that will not come. The report doesn't show this.
+    fn prepare(&mut self, key: Key, instance: &Instance, report: &Report, spares: &[&Container]) {
+        let upcoming = instance.upcoming.as_deref();
+        let readiness = upcoming.map(|it| self.templates.get(&key.project, it));
+        let is_upcoming =
+            |spare: &Container| upcoming.is_some_and(|it| it.incarnation == spare.incarnation);
+        if let Some(stale) = spares.iter().find(|it| !is_upcoming(it)) {
+            let (id, with_volumes) = (stale.report.id.clone(), false);
+            self.work.try_once(
+                key,
+                &stale.report.id,
+                Step::Remove { id, with_volumes },
+                Means::default(),
+            );
+        } else if let Some((upcoming, Readiness::Ready(template))) = upcoming.zip(readiness)
+            && spares.is_empty()
+            && report.phase == Phase::Running
+            && instance.relieves.is_none()
+        {
+            let means = Means { with: Some((upcoming.clone(), template)), timeout: None };
+            let step = Step::Create { predecessor: Some(report.id.clone()) };
+            self.work.try_once(key, &upcoming.incarnation, step, means);
+        }
     }
 
     fn judge(

@@ -38,6 +38,19 @@ pub(super) fn current<'a>(
     containers.iter().copied().find(|container| container.incarnation == instance.incarnation)
 }
 
+/// Separates the replacements that were created ahead of time from the containers that the order is about.
+pub(super) fn split_spares<'a>(
+    instance: &Instance,
+    containers: &[&'a Container],
+) -> (Vec<&'a Container>, Vec<&'a Container>) {
+    let is_settled = instance.wanted == Wanted::Run
+        && current(instance, containers)
+            .is_some_and(|it| !it.has_temporary_name && it.report.phase.is_alive());
+    containers
+        .iter()
+        .partition(|it| is_settled && it.has_temporary_name && it.report.phase == Phase::Created)
+}
+
 /// What the host knows of a container, and the engine doesn't.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Notes {

@@ -50,6 +50,10 @@ struct Memory {
     is_busy: bool,
     /// Whether the call that is under way is a start.
     is_starting: bool,
+    /// Whether it is no part of the order, so that its result doesn't count.
+    is_aside: bool,
+    /// What the last such call was about.
+    tried: String,
     is_seen: bool,
     failures: u32,
     error: Option<RuntimeError>,
@@ -111,8 +115,9 @@ impl<R: Runtime> Work<R> {
         !memory.is_busy && memory.retry_at.is_none_or(|at| at <= time::now())
     }
 
+    /// Whether a step of the order is under way.
     pub(super) fn is_busy(&self, key: &Key) -> bool {
-        self.memory.get(key).is_some_and(|memory| memory.is_busy)
+        self.memory.get(key).is_some_and(|memory| memory.is_busy && !memory.is_aside)
     }
 
     pub(super) fn is_starting(&self, key: &Key) -> bool {
@@ -218,6 +223,15 @@ impl<R: Runtime> Work<R> {
         }
     }
 
+    /// Begins a step that no order needs yet, unless the last such step had the same `subject`.
+    pub(super) fn try_once(&mut self, key: Key, subject: &str, step: Step, means: Means) {
+        let memory = self.memory.entry(key.clone()).or_default();
+        if !memory.is_busy && memory.tried != subject {
+            (memory.is_aside, memory.tried) = (true, subject.to_owned());
+            self.start(key, step, means);
+        }
+    }
+
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, Means { with, timeout }: Means) {
         let (runtime, calls, names) =
@@ -237,6 +251,7 @@ impl<R: Runtime> Work<R> {
                         is_singleton: instance.is_singleton,
                         template,
                         predecessor: predecessor.as_deref(),
+                        is_awaited: instance.relieves.is_some(),
                     };
                     runtime.create(creation).await?;
                 }
@@ -311,6 +326,9 @@ impl<R: Runtime> Work<R> {
 impl Memory {
     fn take_in(&mut self, key: &Key, result: Result<Done, RuntimeError>) {
         self.is_busy = false;
+        if std::mem::take(&mut self.is_aside) {
+            return;
+        }
         match result {
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);

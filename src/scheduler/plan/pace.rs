@@ -9,6 +9,8 @@ use crate::summary::Trouble;
 pub(super) struct Pace {
     /// How many more copies that work may be stopped or relieved.
     pub room: usize,
+    /// How many more copies get their replacements ahead of time.
+    pub ahead: usize,
     /// Why a copy that has changed doesn't work. The others stay as they are then.
     pub failure: Option<String>,
     /// Whether all copies on hosts that are up have the new version, and have passed or failed.
@@ -46,7 +48,8 @@ impl Pace {
             !survey.is_outdated(it.instance)
                 && matches!(it.verdict(), None | Some(Verdict::Passed | Verdict::Failed(_)))
         });
-        Self { room, failure, is_judged }
+        let ahead = if is_halted { 0 } else { service.policy().parallelism as usize };
+        Self { room, ahead, failure, is_judged }
     }
 }
 

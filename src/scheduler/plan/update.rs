@@ -154,6 +154,10 @@ impl Rollout<'_, '_> {
             || placed.has_failed_update() && !self.survey.is_current(self.service, instance)
         {
             self.replace(placed, draft);
+        } else if instance.upcoming.is_some() {
+            // A rollback has come first.
+            draft.note(placed.host, placed.name, Instance { upcoming: None, ..instance.clone() });
+            draft.plan.progress.is_busy = true;
         } else if self.service.goal == Goal::Created {
             if instance.wanted == Wanted::Pull && self.may_start(placed.host) {
                 let prepared = Instance { wanted: Wanted::Prepare, ..self.current(instance) };
@@ -245,21 +249,18 @@ impl Rollout<'_, '_> {
             draft.plan.progress.blocked.insert(self.name.to_owned(), why);
             return;
         }
+        let may_start_first = wanted == Wanted::Run
+            && name == placed.name
+            && !(instance.is_singleton || placed.report.keeps_data.is_some())
+            && self.service.placement.ports.is_empty()
+            && self.survey.may_overlap(self.name, self.service);
         if !self.disturb(placed, draft) {
+            if may_start_first {
+                self.announce(placed, draft);
+            }
             return;
         }
-        let why = if self.service.is_restoring {
-            "it goes back to an earlier version"
-        } else if !self.survey.is_outdated(instance) {
-            "it has failed, and a command tries again"
-        } else if self.service.recreated > instance.revision {
-            "a command replaces it"
-        } else if instance.template == self.service.template && name == placed.name {
-            "it shares a namespace or mounts with a container that is replaced"
-        } else {
-            "its image, its settings or its files have changed"
-        };
-        draft.decide(Action::Replace, &name, placed.host, why);
+        draft.decide(Action::Replace, &name, placed.host, self.why_replace(placed, &name));
         let is_renamed = name != placed.name;
         let former_name =
             is_renamed.then(|| placed.name.to_owned()).or_else(|| instance.former_name.clone());
@@ -270,12 +271,10 @@ impl Rollout<'_, '_> {
         let is_tried =
             self.service.is_changing() || placed.is_at_work() || instance.relieves.is_some();
         fresh.trial = self.trial(Some(placed), draft).filter(|_| is_tried);
-        let starts_first = wanted == Wanted::Run
-            && fresh.trial.is_some()
-            && !(is_renamed || instance.is_singleton || placed.report.keeps_data.is_some())
-            && self.service.placement.ports.is_empty()
-            && self.survey.may_overlap(self.name, self.service);
-        if starts_first {
+        if may_start_first && fresh.trial.is_some() {
+            if let Some(upcoming) = self.upcoming(instance) {
+                fresh.incarnation.clone_from(&upcoming.incarnation);
+            }
             // Until a replacement works, the container that it relieves is the one that serves.
             let serving = instance.relieves.as_ref().filter(|_| !placed.is_ready());
             let serving = serving.unwrap_or(&instance.incarnation);
@@ -285,6 +284,43 @@ impl Rollout<'_, '_> {
             fresh.relieves = Some(serving.clone());
         }
         draft.order(placed.host, &name, Instance { wanted, former_name, ..fresh });
+    }
+
+    fn why_replace(&self, placed: &Placed<'_>, name: &str) -> &'static str {
+        let instance = placed.instance;
+        if self.service.is_restoring {
+            "it goes back to an earlier version"
+        } else if !self.survey.is_outdated(instance) {
+            "it has failed, and a command tries again"
+        } else if self.service.recreated > instance.revision {
+            "a command replaces it"
+        } else if instance.template == self.service.template && name == placed.name {
+            "it shares a namespace or mounts with a container that is replaced"
+        } else {
+            "its image, its settings or its files have changed"
+        }
+    }
+
+    /// The replacement that a container was promised, if it has the right version.
+    fn upcoming<'i>(&self, instance: &'i Instance) -> Option<&'i Instance> {
+        instance.upcoming.as_deref().filter(|it| self.survey.target(self.name).has(&it.incarnation))
+    }
+
+    /// Lets the host of a copy that is next get the image and create the replacement.
+    fn announce(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
+        let instance = placed.instance;
+        let Some(rest) = self.pace.ahead.checked_sub(1) else { return };
+        self.pace.ahead = rest;
+        if self.upcoming(instance).is_none() {
+            let relieves = Some(instance.incarnation.clone());
+            let upcoming =
+                Instance { relieves, ..self.fresh(instance.number, String::new(), draft) };
+            draft.note(
+                placed.host,
+                placed.name,
+                Instance { upcoming: Some(Box::new(upcoming)), ..instance.clone() },
+            );
+        }
     }
 
     /// Starts or restarts a container, as far as the commands ask for that.

@@ -68,6 +68,9 @@ pub struct Instance {
     /// The incarnation of the container on this host that runs on until this one works.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relieves: Option<String>,
+    /// Its replacement, which is next in an update. The host creates it ahead of time if it can.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upcoming: Option<Box<Instance>>,
     /// Why it is on this host.
     pub reason: String,
 }

@@ -12,7 +12,7 @@ use crate::harness::{setting, skip};
 
 const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx*.tar";
 const PROXY: &str = "server { listen 80; access_log off; location / { proxy_pass http://web; } }";
-/// The server has no graceful stop, and listens only after a moment.
+/// The server has no graceful stop.
 const PROJECT: &str = "
 services:
   proxy:
@@ -22,10 +22,10 @@ services:
     depends_on: [web]
   web:
     image: ${IMAGE:-box:1}
-    command: sh -c 'echo version $$VERSION; sleep 0.2; [ -e /broken ] && exec sleep 999; exec httpd -f -h /etc'
-    environment: {VERSION: '${VERSION:-1}'}
+    command: sh -c 'echo version $$VERSION; sleep $${DELAY:-0}; [ -e /broken ] && exec sleep 999; exec httpd -f -h /etc'
+    environment: {VERSION: '${VERSION:-1}', DELAY: '${DELAY:-0}'}
     init: true
-    healthcheck: {test: 'wget -qO /dev/null http://127.0.0.1/hostname', interval: 1s, retries: 3, disable: '${UNCHECKED:-false}'}
+    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: 1s, retries: 3, disable: '${UNCHECKED:-false}'}
     deploy: {replicas: '${COPIES:-10}'}
 ";
 
@@ -111,7 +111,7 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     assert_eq!((running(&[h3], "web").len(), versions(all).len()), (0, 10));
     load.during(
         &site,
-        "portolan node activate h3; COPIES=2 VERSION=3 UNCHECKED=true compose up -d",
+        "portolan node activate h3; COPIES=2 VERSION=3 UNCHECKED=true DELAY=2 compose up -d",
     );
     load.during(&site, "compose rollback 1");
     assert_eq!(versions(all), "1".repeat(10));
@@ -139,5 +139,8 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
         ["site-web-1  | version 9", " is unhealthy", "so the update of web was rolled back"];
     site.fails("IMAGE=bad:1 VERSION=9 compose up -d", &texts);
     assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(10)));
+    for host in hosts {
+        host.wait_for_success("[ -z \"$(docker ps -aq --filter ancestor=bad:1)\" ]", seconds(10));
+    }
     site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1\\)'");
 }

@@ -137,7 +137,12 @@ fn a_second_up_takes_over_and_falls_back_to_what_has_last_worked() {
     let mut fleet = Fleet::with(&plain(1));
     let good = fleet.web().template.clone();
     fleet.begin(&plain(2));
+    fleet.judge("p-web-1", &Verdict::Pending);
+    let promised = fleet.instance("p-web-2").upcoming.clone().unwrap().incarnation;
+    assert_eq!(fleet.instance("p-web-3").upcoming, None);
+    fleet.judge("p-web-1", &Verdict::Passed);
     fleet.judge("p-web-2", &Verdict::Pending);
+    assert_eq!(fleet.instance("p-web-2").incarnation, promised);
     fleet.begin(&plain(3));
     fleet.step();
     fleet.fail("p-web-2");

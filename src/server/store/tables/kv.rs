@@ -89,7 +89,9 @@ impl KvTable {
         let reserved = entry.key.starts_with(RESERVED_PREFIX).then(|| Arc::clone(&entry));
         let old = self.entries.insert(entry);
         if let Some(new) = reserved {
-            old.iter().for_each(|old| self.families.remove(old));
+            if let Some(old) = &old {
+                self.families.remove(old);
+            }
             self.families.add(&new);
         }
         let Some(old) = old else { return };
