@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: balance-speed compose-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -109,6 +109,11 @@ compose-speed: build ## `compose up` beside Docker Compose, and how soon the cop
 
 balance-speed: setup ## the address of a service beside that of its copy, also among 1,000 services: ROUNDS
 	BALANCE_ROUNDS=$${ROUNDS:-100} $(CARGO) test --workspace --locked --lib among_a_thousand -- --nocapture
+
+update-speed: build ## an update of ten copies, and the last failed request after a power cut: ROUNDS
+	tests/hosts/engines get
+	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
+	$(CARGO) test --workspace --locked --test all -- compose::updates compose::addresses --nocapture --test-threads=1
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get

@@ -21,7 +21,7 @@ pub enum RemoveNetworksError {
 }
 
 /// Removes the networks from the Docker Engine and from the kernel, and reports each step. With
-/// `keep_used`, those that have containers stay.
+/// `keep_used`, those that have containers stay. An entry host loses its proxy in any case.
 ///
 /// # Errors
 ///
@@ -36,8 +36,16 @@ pub async fn remove_networks(
     // The Engine asks the driver for each step.
     let (socket, path) = overlay::open_socket()?;
     // The second branch ends only if the first can't succeed.
+    let removal = async {
+        let proxy = scheduler::ingress::remove_proxy().await;
+        docker::remove_networks(keep_used, &mut report).await?;
+        if proxy? {
+            report(Removal::Removed("portolan-ingress".to_owned()));
+        }
+        Ok(())
+    };
     let in_engine = tokio::select! {
-        outcome = docker::remove_networks(keep_used, &mut report) => outcome.map_err(Into::into),
+        outcome = removal => outcome,
         outcome = plugin_proxy::stand_in(socket) => outcome.map_err(Into::into),
     };
     fs::remove_file(path)?;

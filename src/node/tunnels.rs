@@ -178,7 +178,7 @@ impl Tunnels {
         let calling = if let Some(calling) = calling {
             calling
         } else {
-            let members = self.0.gossip.members();
+            let members = self.0.gossip.current_members();
             let member = members.iter().find(|member| member.name == host);
             match member.map(|member| member.status) {
                 Some(MemberStatus::Alive) => self.start_call(host),

@@ -77,13 +77,20 @@ fn state(view: &ProjectView, version: &Version) -> &'static str {
         "paused"
     } else if version.failure.is_some() {
         "failed"
-    } else if !is_last {
+    } else if !is_last && !is_back(view, version) {
         "replaced"
     } else if changing().next().is_some() {
         "under way"
     } else {
         "current"
     }
+}
+
+/// Whether the leader has rolled all later versions back.
+fn is_back(view: &ProjectView, version: &Version) -> bool {
+    let mut setbacks = view.project.services.values().filter_map(|it| it.setback.as_ref());
+    view.project.history.iter().rfind(|it| it.failure.is_none()) == Some(version)
+        && setbacks.any(|it| !it.has_gone_on)
 }
 
 fn changes(version: &Version) -> String {

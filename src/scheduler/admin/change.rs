@@ -13,7 +13,6 @@ use crate::ingress::{self, Route, Tls};
 use crate::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
 use crate::records::{Goal, Health, Phase, Project, Service};
 use crate::state::State;
-use crate::summary::Trouble;
 
 /// Why a command was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -160,11 +159,11 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         for (container, instance) in &assignment.instances {
             let Some(report) = status.and_then(|it| it.reports.get(container)) else { continue };
-            let runs = report.phase == Phase::Running && report.health != Some(Health::Starting);
+            // One restart a moment ago says nothing against it.
+            let runs = report.phase == Phase::Running
+                && report.health.is_none_or(|it| it == Health::Healthy);
             let is_job = || state.projects.get(name).is_some_and(|it| it.is_job(&instance.service));
-            if runs && Trouble::of(instance, report).is_none()
-                || instance.ended == Some(0) && is_job()
-            {
+            if runs || instance.ended == Some(0) && is_job() {
                 services.insert(instance.service.as_str());
             }
         }
@@ -178,7 +177,8 @@ fn fallback(old: &Service, new: &Service, works: bool) -> Option<Box<Service>> {
         (it.template.clone(), it.recreated, it.is_singleton, it.container_name.clone())
     };
     let is_update = identity(old) != identity(new) && (works || old.is_restoring);
-    let settled = || Service { is_restoring: false, setback: None, ..old.clone() };
+    let settled =
+        || Service { is_restoring: false, has_worked: false, setback: None, ..old.clone() };
     old.previous.clone().or_else(|| is_update.then(settled).map(Box::new))
 }
 

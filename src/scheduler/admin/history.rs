@@ -30,6 +30,7 @@ fn defined(service: &Service) -> Service {
         restarted: 0,
         recreated: 0,
         previous: None,
+        has_worked: false,
         is_restoring: false,
         setback: None,
         ..service.clone()
@@ -88,7 +89,14 @@ pub(super) fn record(
     restores: Option<u64>,
     given: &Given<'_>,
 ) -> Option<(String, Raw)> {
-    let (new, last) = (Edition::of(project), project.history.last_mut());
+    let restored = project.history.iter().find(|it| Some(it.number) == restores);
+    let restored = restored.and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let written = restored.services.into_iter().map(|(name, it)| (name, it.replicas));
+    let (mut new, last) = (Edition::of(project), project.history.last_mut());
+    // What `scale` has set is no part of a version that `rollback` makes.
+    for (name, replicas) in written {
+        new.services.entry(name).and_modify(|service| service.replicas = replicas);
+    }
     let old = last.as_deref().and_then(|it| Edition::read(it, given)).unwrap_or_default();
     let (changed, number) = (new.changes(&old), last.as_deref().map_or(0, |it| it.number) + 1);
     if changed.is_empty() {

@@ -33,8 +33,11 @@ impl Docker {
         if let Some(id) = creation.predecessor {
             name = format!("{id:.12}_{instance}");
             let predecessor = self.inspect_own(&engine, id).await?;
-            findings.inherited = predecessor.as_ref().map(anonymous_volumes).unwrap_or_default();
-            written.extend(predecessor.iter().flat_map(|it| Observed::new(it, 0).notes.writable));
+            if let Some(predecessor) = &predecessor {
+                let notes = Observed::new(predecessor, 0).notes;
+                (findings.inherited, written) = (notes.unmounted, notes.writable);
+                findings.inherited.extend(anonymous_volumes(predecessor));
+            }
         }
         let placeholders = Placeholders {
             node_id: &self.options.node_id,

@@ -25,10 +25,12 @@ const STORE_MAX: Duration = Duration::from_secs(2);
 const FOLLOW_MIN: Duration = Duration::from_millis(400);
 /// The most time for that. Clients that know the copy's own address never stop connecting.
 const FOLLOW_MAX: Duration = Duration::from_secs(2);
-/// After this time without a new connection or without data, no more is expected.
+/// After this time without a new connection, no more is expected.
 const QUIET: Duration = Duration::from_millis(250);
-/// How long open requests may take, unless the grace period is shorter.
-const FINISH_MAX: Duration = Duration::from_secs(10);
+/// The longest pause within an answer.
+const ANSWER_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A client that has spoken last, but longer ago than this and the grace period, expects no answer.
+const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The kernel's clock ticks every few milliseconds. If both sides have last spoken within one tick, the
 /// connection may be idle or not, and gets this time.
 const UNDECIDED_MAX: Duration = Duration::from_secs(2);
@@ -73,7 +75,7 @@ impl Docker {
             let sockets = &observed.wiring.sockets;
             drop(timeout(FOLLOW_MAX, no_more_connections(sockets)).await);
             let Some(sandbox) = &copy.sandbox else { return };
-            if let Ok(Err(error)) = timeout(grace.min(FINISH_MAX), finish(sandbox, sockets)).await {
+            if let Ok(Err(error)) = timeout(grace, finish(sandbox, sockets, grace)).await {
                 tracing::debug!(%error, container.instance, "cannot wait for open requests");
             }
         };
@@ -97,7 +99,7 @@ async fn no_more_connections(sockets: &Path) {
 }
 
 /// Returns when the requests that are open now have their answers.
-async fn finish(sandbox: &Path, sockets: &Path) -> io::Result<()> {
+async fn finish(sandbox: &Path, sockets: &Path, grace: Duration) -> io::Result<()> {
     let open = async { Connection::open(Subsystem::Sockets) };
     let (mut kernel, sockets) = (run_inside(sandbox.to_owned(), open).await??, sockets.to_owned());
     let ports = spawn_blocking(move || tcp_listeners(&sockets)).await?;
@@ -109,7 +111,8 @@ async fn finish(sandbox: &Path, sockets: &Path) -> io::Result<()> {
         let first = first.get_or_insert_with(|| {
             all.iter().filter(|it| ports.contains(&it.port)).map(|it| (it.id, *it)).collect()
         });
-        if !all.iter().any(|now| first.get(&now.id).is_some_and(|first| is_busy(first, now))) {
+        if !all.iter().any(|now| first.get(&now.id).is_some_and(|first| is_busy(first, now, grace)))
+        {
             return Ok(());
         }
         sleep(PAUSE).await;
@@ -118,15 +121,15 @@ async fn finish(sandbox: &Path, sockets: &Path) -> io::Result<()> {
 
 /// Whether a connection still works on the request that it had at the `first` look. This knows no protocol:
 /// a client that has spoken last waits for an answer.
-fn is_busy(first: &TcpConnection, now: &TcpConnection) -> bool {
+fn is_busy(first: &TcpConnection, now: &TcpConnection, grace: Duration) -> bool {
     // A connection that goes on with further requests would never be free.
     let has_moved_on = now.sent > first.sent && now.received > first.received;
     let waits = now.received > 0 && (now.since_received < now.since_sent || now.sent == 0);
-    let is_answering = now.unsent > 0 || now.since_sent < QUIET;
+    let is_answering = now.unsent > 0 || now.sent > 0 && now.since_sent < ANSWER_PAUSE_MAX;
     let may_wait = now.received > 0
         && now.since_received == now.since_sent
         && now.since_received < UNDECIDED_MAX;
-    !has_moved_on && (is_answering || may_wait || waits && now.since_received < FINISH_MAX)
+    !has_moved_on && (is_answering || may_wait || waits && now.since_received < grace.max(WAIT_MAX))
 }
 
 #[cfg(test)]
@@ -146,15 +149,16 @@ mod tests {
             ("a slow request", (100, 500, 900, 4000), true),
             ("an upload", (9000, 500, 1, 4000), true),
             ("a download", (100, 9000, 900, 1), true),
-            ("kept alive after its answer", (100, 900, 900, 400), false),
-            ("a request right after an answer", (100, 500, 900, 900), true),
+            ("kept alive after its answer", (100, 900, 1900, 1400), false),
+            ("a stream", (100, 900, 5000, 500), true),
+            ("a request right after an answer", (100, 500, 1900, 1900), true),
             ("an answer right after a request", (100, 500, 2000, 2000), false),
             ("opened in advance", (0, 0, 900, 900), false),
             ("further requests", (200, 900, 1, 5), false),
             ("a client that never expects an answer", (100, 500, 60_000, 90_000), false),
         ] {
             assert_eq!(
-                is_busy(&connection((100, 500, 0, 0)), &connection(now)),
+                is_busy(&connection((100, 500, 0, 0)), &connection(now), Duration::from_secs(10)),
                 expected,
                 "{case}"
             );

@@ -24,6 +24,8 @@ const DOWNTIME_SECONDS_MAX: u64 = 600;
 pub(super) struct MountNotes {
     /// The targets of the anonymous volumes. The Engine takes inherited ones for named volumes.
     pub(super) anonymous: BTreeSet<String>,
+    /// The anonymous volumes of its predecessors that it doesn't mount, by target. A rollback needs them.
+    pub(super) unmounted: BTreeMap<String, String>,
     pub(super) writable: Vec<WritableFile>,
     pub(super) has_secrets: bool,
 }

@@ -117,6 +117,8 @@ pub(super) fn build(
     }
     let mut notes = add_deliveries(&mut host, template, &findings.sources);
     notes.anonymous = add_anonymous_volumes(&mut host, findings);
+    notes.unmounted.clone_from(&findings.inherited);
+    notes.unmounted.retain(|target, _| !notes.anonymous.contains(target));
     let count = if findings.api < SEVERAL_NETWORKS { 1 } else { usize::MAX };
     let endpoints = template.endpoints.iter().take(count);
     let endpoints = endpoints.map(|it| Ok((it.network.clone(), endpoint(it, creation.instance)?)));

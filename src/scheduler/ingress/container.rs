@@ -4,6 +4,7 @@
 //! the networks of projects, so no connection notices.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 
 use bollard::Docker;
@@ -41,7 +42,7 @@ pub(super) enum Problem {
     #[error("has a Caddy that doesn't answer on port 80; see \"docker logs {NAME}\" there")]
     Silent,
     #[error("can't write Caddy's files: {0}")]
-    Files(#[from] std::io::Error),
+    Files(#[from] io::Error),
 }
 
 /// What the Engine says of the container.
@@ -158,4 +159,27 @@ impl Container<'_> {
         // Another container may have joined it.
         drop(self.docker.remove_network(NAME).await);
     }
+}
+
+/// Removes Caddy with its routes and keys from a host whose agent has stopped. Returns whether it was there.
+///
+/// # Errors
+///
+/// If the Engine or the disk refuses.
+pub async fn remove_proxy() -> io::Result<bool> {
+    let docker = match Docker::connect_with_defaults() {
+        Err(Error::SocketNotFoundError(_)) => return Ok(false),
+        docker => docker.map_err(io::Error::other)?,
+    };
+    let inspected = found(docker.inspect_container(NAME, None).await).map_err(io::Error::other)?;
+    let Some(folder) = inspected.and_then(|it| it.config?.labels?.remove(LABEL)) else {
+        return Ok(false);
+    };
+    let container = Container { docker, folder: Path::new(&folder) };
+    container.remove().await.map_err(io::Error::other)?;
+    container.remove_bridge().await;
+    if container.folder.ends_with("ingress") && container.folder.join(CONFIGURATION).exists() {
+        std::fs::remove_dir_all(container.folder)?;
+    }
+    Ok(true)
 }

@@ -71,7 +71,8 @@ pub(super) fn sites(state: &State) -> Sites {
             }
             let site = sites.entry(route.host.clone()).or_default();
             let is_taken = site.claims.iter().any(|other| other.route.path == route.path);
-            let (project, service, route) = (name.clone(), service.to_owned(), route.clone());
+            let route = project.services[service].served(route);
+            let (project, service) = (name.clone(), service.to_owned());
             let list = if is_taken { &mut site.duplicates } else { &mut site.claims };
             list.push(Claim { project, service, route, hosts });
         }

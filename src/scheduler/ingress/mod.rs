@@ -43,6 +43,7 @@ mod view;
 mod x509;
 
 pub use admin::IngressChange;
+pub use container::remove_proxy;
 pub use host::EntryHost;
 pub(crate) use leader::Lead;
 pub(crate) use records::CLAIMS;

@@ -114,6 +114,16 @@ impl Project {
     }
 }
 
+impl crate::Service {
+    /// A route as it is served now: until a copy of an update works, it leads to the old copies.
+    pub(crate) fn served(&self, route: &Route) -> Route {
+        let earlier = self.previous.iter().filter(|_| !self.has_worked).flat_map(|it| &it.routes);
+        let mut earlier = earlier.filter(|it| it.is_valid());
+        let old = earlier.find(|it| (&it.host, &it.path) == (&route.host, &route.path));
+        Route { tls: route.tls.clone(), ..old.unwrap_or(route).clone() }
+    }
+}
+
 /// Checks the routes that a command gives to the project `name`.
 ///
 /// # Errors

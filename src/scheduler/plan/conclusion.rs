@@ -90,12 +90,20 @@ pub(super) fn complete(survey: &Survey<'_>, draft: &mut Draft<'_>) {
         let mut copies =
             survey.copies(name).iter().filter(|it| it.standing == Standing::Up).peekable();
         let has_proof = copies.peek().is_some() || service.replicas == 0 && !service.is_global;
-        if !has_proof || service.goal != Goal::Running || !copies.all(is_through) {
+        let has_new_routes =
+            service.previous.as_ref().is_some_and(|it| it.routes != service.routes);
+        let works = |it: &Placed<'_>| !survey.is_outdated(it.instance) && it.is_ready();
+        let is_first = has_new_routes && !service.has_worked && copies.clone().any(works);
+        let is_complete = has_proof && service.goal == Goal::Running && copies.all(is_through);
+        if !is_complete && !is_first {
             continue;
         }
         let record = draft.plan.record.get_or_insert_with(|| survey.project.clone());
         if let Some(service) = record.services.get_mut(name) {
-            (service.previous, service.is_restoring) = (None, false);
+            service.has_worked = !is_complete;
+            if is_complete {
+                (service.previous, service.is_restoring) = (None, false);
+            }
         }
     }
 }

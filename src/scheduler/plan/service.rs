@@ -132,10 +132,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 self.anchor.is_none_or(|it| !it.is_fixed || it.host == Some(placed.host));
             let is_unsuited =
                 placed.standing == Standing::Up && suits(survey, service, placed.host).is_err();
-            if is_unsuited || !is_with_its_data {
+            let is_too_large = self.outgrows_host(placed);
+            if is_unsuited || is_too_large || !is_with_its_data {
                 self.draft.plan.progress.held_back.insert(placed.name.to_owned());
             }
-            if is_with_its_data {
+            if is_with_its_data && !is_too_large {
                 self.rollout.update(placed, self.draft);
             }
         } else if is_abandoned {
@@ -146,6 +147,22 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             return self.send_away(placed, &why);
         }
         false
+    }
+
+    /// Whether an update of a container reserves more than its host has left.
+    fn outgrows_host(&mut self, placed: &Placed<'a>) -> bool {
+        let Rollout { survey, service, .. } = self.rollout;
+        let has_grown = service
+            .previous
+            .as_ref()
+            .is_some_and(|it| it.placement.reserved != service.placement.reserved);
+        has_grown && placed.is_at_work() && survey.is_outdated(placed.instance) && {
+            let others = self.loads.of(placed.host).without(service);
+            matches!(
+                has_room(survey, service, placed.host, &others),
+                Err(Unfit::Processors | Unfit::Memory)
+            )
+        }
     }
 
     /// Takes a container from its host. Returns whether it runs on until its successor is ready.

@@ -107,6 +107,8 @@ pub struct Service {
     pub recreated: u64,
     /// While an update is under way: the service as it has last worked.
     pub previous: Option<Box<Service>>,
+    /// Whether a copy of that update has worked. This is only noted if the update changes routes.
+    pub has_worked: bool,
     /// Whether its copies are going back to an earlier version.
     pub is_restoring: bool,
     /// Why the last update has failed.

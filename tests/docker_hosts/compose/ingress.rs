@@ -306,5 +306,10 @@ impl<'a> Story<'a> {
         );
         self.shop.shell("compose down -t 0");
         self.entry.wait_for_success("! docker network inspect shop_default", seconds(10));
+        self.entry.run("docker inspect portolan-ingress");
+        self.entry.stop_agent();
+        self.entry
+            .run("portolan docker remove-networks; [ -z \"$(docker ps -aq -f name=ingress)\" ]");
+        assert!(!self.entry.file("agent/ingress").exists());
     }
 }

@@ -29,6 +29,11 @@ services:
     deploy: {replicas: '${COPIES:-10}'}
 ";
 
+const DATA: &str = "
+services:
+  db: {image: 'box:1', command: '${COMMAND:-httpd -f}', init: true, volumes: ['${VOLUME:-/data}']}
+";
+
 /// Clients on a host that send requests one after another, each over a new connection.
 struct Load<'a>(&'a Host);
 
@@ -120,6 +125,7 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     assert_eq!(site.field("proxy", "StartedAt"), proxy);
     load.stop();
 
+    keep_data_through_a_rollback(&Project::new(h1, hosts.folder(), "data", DATA));
     let rounds = setting("PORTOLAN_UPDATE_ROUNDS").map_or(0, |text| text.parse().unwrap());
     for round in 0..rounds {
         let load = Load::start(h1, 1, 50);
@@ -142,5 +148,16 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
     for host in hosts {
         host.wait_for_success("[ -z \"$(docker ps -aq --filter ancestor=bad:1)\" ]", seconds(10));
     }
+    site.shell("compose history | grep -E '^2 .* current'");
     site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1\\)'");
+}
+
+/// The version that fails mounts no volume where the data is.
+fn keep_data_through_a_rollback(data: &Project<'_>) {
+    data.shell("compose up -d; compose exec -T db touch /data/row");
+    data.fails(
+        "COMMAND=false VOLUME=/other compose up -d",
+        &["has exited with code 1", "rolled back"],
+    );
+    data.shell("compose exec -T db test -e /data/row");
 }

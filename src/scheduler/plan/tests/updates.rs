@@ -318,3 +318,25 @@ fn scale_leaves_the_last_copy_that_works() {
     fleet.settle();
     assert_eq!(fleet.ordered(Wanted::Remove), ["web-3 web-4", "web-2"]);
 }
+
+#[test]
+fn an_update_that_reserves_too_much_replaces_nothing() {
+    let mut fleet = Fleet::with(&json!({"web": {}}));
+    fleet.up(&json!({"web": {"version": 2, "placement": {"reserved": {"millicpus": 9000}}}}));
+    assert!(fleet.steps.is_empty() && fleet.progress().held_back.contains("p-web-1"));
+}
+
+#[test]
+fn a_route_gets_its_new_port_when_a_new_copy_works() {
+    let routed = |port: u16| {
+        let route = json!({"host": "a.b", "network": "n", "target": "web.n", "port": port});
+        json!({"web": {"replicas": 2, "version": port, "routes": [route]}})
+    };
+    let mut fleet = Fleet::with(&routed(80));
+    fleet.begin(&routed(81));
+    for (verdict, port) in [(Verdict::Pending, 80), (Verdict::Resting, 81)] {
+        fleet.judge("p-web-1", &verdict);
+        fleet.settle();
+        assert_eq!(fleet.web().served(&fleet.web().routes[0]).port, port);
+    }
+}
