@@ -59,6 +59,7 @@ impl Project {
 /// What the planner knows of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Service {
     /// The number of copies. It has no effect on a global service.
     pub replicas: u32,
