@@ -96,6 +96,8 @@ fn status_shows_a_restart_loop(h1: &Host, h2: &Host) {
     assert!(!status.succeeded(), "{status:?}");
     h1.run("docker stop crash");
     h2.wait_for_text(STATUS, ALL_IS_WELL, seconds(10));
+    // The next start of the Engine would begin the loop again.
+    h1.run("docker rm crash");
 }
 
 fn status_shows_a_stopped_engine(h1: &Host, h2: &Host) {
