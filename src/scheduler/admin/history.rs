@@ -109,8 +109,6 @@ pub(super) fn record(
         |name: &&String| ((*name).clone(), new.services.get(*name).map(|it| it.image.name.clone()));
     let raw = Raw::of(&new);
     let blob = blob_id(&project.salt, &raw);
-    let needed = new.services.values().flat_map(Service::blobs).chain([blob.as_str()]);
-    project.kept_blobs.extend(needed.map(|id| (id.to_owned(), number)));
     project.history.push(Version {
         number,
         at: given.now,
@@ -125,8 +123,12 @@ pub(super) fn record(
         let is_last_good = project.history[1..VERSIONS_MAX].iter().all(|it| it.failure.is_some());
         project.history.remove(usize::from(is_last_good));
     }
-    let oldest = project.history.first().map_or(0, |it| it.number);
-    project.kept_blobs.retain(|_, newest| *newest >= oldest);
+    let earlier = project.history.iter().filter_map(|it| Edition::read(it, given));
+    let services = earlier.chain([new]).flat_map(|it| it.services.into_values());
+    project.kept_blobs = project.history.iter().map(|it| it.blob.clone()).collect();
+    for service in services {
+        project.kept_blobs.extend(service.blobs().map(str::to_owned));
+    }
     Some((blob, raw))
 }
 

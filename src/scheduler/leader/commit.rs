@@ -83,8 +83,7 @@ impl<'a> Writes<'a> {
         let instances = assignments.flat_map(|assignment| assignment.instances.values());
         let of_containers =
             instances.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
-        let of_history =
-            state.projects.get(project).into_iter().flat_map(|it| it.kept_blobs.keys());
+        let of_history = state.projects.get(project).into_iter().flat_map(|it| &it.kept_blobs);
         let used = services.flat_map(Service::blobs).chain(of_containers.flatten());
         let used: BTreeSet<_> = used.chain(of_history.map(String::as_str)).collect();
         // A blob that is newer than the project belongs to an `up` that is under way.

@@ -44,8 +44,8 @@ pub struct Project {
     pub salt: String,
     /// The last versions, the oldest first.
     pub history: Vec<Version>,
-    /// The blobs that those versions need, each with the number of the newest one that does.
-    pub kept_blobs: BTreeMap<String, u64>,
+    /// The blobs that those versions need. The leader keeps them without reading the versions.
+    pub kept_blobs: BTreeSet<String>,
 }
 
 impl Project {

@@ -257,7 +257,7 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
     let numbers =
         |fleet: &Fleet| fleet.project().history.iter().map(|it| it.number).collect::<Vec<_>>();
     assert_eq!(numbers(&fleet), (3..=12).collect::<Vec<_>>());
-    let is_kept = |at: usize| fleet.project().kept_blobs.contains_key(&templates[at]);
+    let is_kept = |at: usize| fleet.project().kept_blobs.contains(&templates[at]);
     assert_eq!([is_kept(1), is_kept(2)], [false, true]);
     fleet.change(&Change::Scale([("web".to_owned(), 2)].into()));
     for (wanted, restored) in [(None, 11), (Some(5), 5), (None, 11)] {
