@@ -139,12 +139,8 @@ fn command(project: &mut Project, change: &Change) -> Result<(), AdminError> {
             for_each(project, &BTreeSet::from([name.clone()]), |service| {
                 start(service);
                 service.replicas = *count;
-                if let Some(previous) = service
-                    .previous
-                    .as_mut()
-                    .filter(|it| it.container_name.is_none() && !it.is_singleton)
-                {
-                    previous.replicas = *count;
+                if let Some(previous) = &mut service.previous {
+                    previous.follow_scale(*count);
                 }
             })
         }),

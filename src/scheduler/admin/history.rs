@@ -56,8 +56,7 @@ impl Edition {
     }
 
     fn is_job(&self, name: &str) -> bool {
-        let mut dependencies = self.services.values().filter_map(|it| it.depends_on.get(name));
-        dependencies.any(|it| it.condition == crate::Condition::Completed)
+        self.services.values().any(|it| it.awaits_end_of(name))
     }
 
     /// Takes the numbers of copies that `scale` has changed since the `newest` version.
@@ -67,11 +66,8 @@ impl Edition {
             else {
                 continue;
             };
-            if written.replicas != now.replicas
-                && service.container_name.is_none()
-                && !service.is_singleton
-            {
-                service.replicas = now.replicas;
+            if written.replicas != now.replicas {
+                service.follow_scale(now.replicas);
             }
         }
     }

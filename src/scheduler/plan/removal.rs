@@ -70,8 +70,7 @@ pub(super) fn finish_retirements<'a>(
                         let may_start = next.instance.has_run
                             && survey.is_current(service, next.instance)
                             || gate(survey, service) == Gate::Open;
-                        let waits =
-                            placed.instance.is_singleton || !survey.may_overlap(name, service);
+                        let waits = survey.must_end_first(placed, service);
                         next.is_done() && may_start && waits
                     }
                     _ => next.is_ready(),

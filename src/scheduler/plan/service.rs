@@ -308,7 +308,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
-        let Rollout { survey, name, service, .. } = self.rollout;
+        let Rollout { survey, service, .. } = self.rollout;
         let retiring = || {
             survey
                 .leaving
@@ -338,8 +338,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 && matches!(it.instance.wanted, Wanted::Run | Wanted::Retire)
         });
         let other = serving.or_else(|| retiring().copied());
-        let waits =
-            other.is_some_and(|it| it.instance.is_singleton || !survey.may_overlap(name, service));
+        let waits = other.is_some_and(|it| survey.must_end_first(&it, service));
         if wanted == Wanted::Run && waits {
             wanted = Wanted::Prepare;
         }

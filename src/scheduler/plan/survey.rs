@@ -157,6 +157,11 @@ impl<'a> Survey<'a> {
         copies.get(at.ok()?)
     }
 
+    /// Whether a container that leaves has to end before its successor starts.
+    pub(super) fn must_end_first(&self, leaving: &Placed<'_>, service: &Service) -> bool {
+        leaving.instance.is_singleton || !self.may_overlap(&leaving.instance.service, service)
+    }
+
     /// Whether a copy may run beside its replacement on another host.
     pub(super) fn may_overlap(&self, name: &str, service: &Service) -> bool {
         let mut dependencies =

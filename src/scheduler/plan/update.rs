@@ -87,8 +87,7 @@ impl Rollout<'_, '_> {
     /// Whether a container that has moved still waits for the end of its predecessor.
     fn is_preceded(&self, placed: &Placed<'_>) -> bool {
         let mut others = self.survey.leaving.iter().filter(|it| it.name == placed.name);
-        others
-            .any(|it| it.instance.is_singleton || !self.survey.may_overlap(self.name, self.service))
+        others.any(|it| self.survey.must_end_first(it, self.service))
     }
 
     /// Whether a container on this host may start. One that leaves the host may still have its volume or

@@ -51,8 +51,7 @@ pub struct Project {
 impl Project {
     /// Whether another service waits for the end of this one.
     pub fn is_job(&self, service: &str) -> bool {
-        let mut dependencies = self.services.values().filter_map(|it| it.depends_on.get(service));
-        dependencies.any(|dependency| dependency.condition == Condition::Completed)
+        self.services.values().any(|it| it.awaits_end_of(service))
     }
 }
 
@@ -128,6 +127,18 @@ impl Service {
         let certificates = both.clone().flat_map(|it| &it.routes).map(Route::blob);
         let own = both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
         own.chain(certificates).flatten()
+    }
+
+    /// Whether it starts only after another service has ended.
+    pub fn awaits_end_of(&self, other: &str) -> bool {
+        self.depends_on.get(other).is_some_and(|it| it.condition == Condition::Completed)
+    }
+
+    /// Takes a number of copies from `scale`, unless it can have only one.
+    pub fn follow_scale(&mut self, replicas: u32) {
+        if self.container_name.is_none() && !self.is_singleton {
+            self.replicas = replicas;
+        }
     }
 
     /// Whether an update or a rollback is under way.
