@@ -10,7 +10,7 @@ use super::fleet::{NO_RESOLVER, Project, SHARED, running, start_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::harness::{setting, skip};
 
-const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx*.tar";
+const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx.tar";
 const PROXY: &str = "server { listen 80; access_log off; location / { proxy_pass http://web; } }";
 /// The server has no graceful stop.
 const PROJECT: &str = "
@@ -31,7 +31,12 @@ services:
 
 const DATA: &str = "
 services:
-  db: {image: 'box:1', command: '${COMMAND:-httpd -f}', init: true, volumes: ['${VOLUME:-/data}']}
+  db:
+    image: box:1
+    command: ${COMMAND:-httpd -f}
+    init: true
+    volumes: ['${VOLUME:-/data}']
+    deploy: {update_config: {failure_action: '${ACTION:-rollback}'}}
 ";
 
 /// Clients on a host that send requests one after another, each over a new connection.
@@ -96,9 +101,10 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
         return;
     };
     let all @ [h1, _, h3] = hosts.all();
-    if !h1.try_run(&format!("docker load -qi {NGINX}")).succeeded() {
+    if !h1.try_run(&format!("test -e {NGINX}")).succeeded() {
         return skip("updates behind nginx", "run 'peers/images get'");
     }
+    h1.run(&format!("docker load -qi {NGINX}"));
     start_cluster(&all.each_ref(), 3);
     let site = Project::new(h1, hosts.folder(), "site", PROJECT);
     site.write("proxy.conf", PROXY);
@@ -152,12 +158,14 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
     site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1\\)'");
 }
 
-/// The version that fails mounts no volume where the data is.
+/// The first version that fails mounts no volume where the data is. Each `failure_action` ends with an error.
 fn keep_data_through_a_rollback(data: &Project<'_>) {
     data.shell("compose up -d; compose exec -T db touch /data/row");
     data.fails(
         "COMMAND=false VOLUME=/other compose up -d",
         &["has exited with code 1", "rolled back"],
     );
-    data.shell("compose exec -T db test -e /data/row");
+    data.fails("COMMAND=false ACTION=pause compose up -d", &["so the update is paused"]);
+    data.shell("compose rollback; compose exec -T db test -e /data/row");
+    data.fails("COMMAND=false ACTION=continue compose up -d", &["has gone on"]);
 }

@@ -340,3 +340,14 @@ fn a_route_gets_its_new_port_when_a_new_copy_works() {
         assert_eq!(fleet.web().served(&fleet.web().routes[0]).port, port);
     }
 }
+
+#[test]
+fn to_scale_down_and_up_spreads_the_copies_again() {
+    let mut fleet = Fleet::with(&json!({"web": {"replicas": 3}}));
+    fleet.drain("h3");
+    fleet.state.settings.clear();
+    for count in [1, 3] {
+        fleet.change(&Change::Scale([("web".to_owned(), count)].into()));
+    }
+    assert_eq!(fleet.hosts("web"), "h1 h2 h3");
+}
