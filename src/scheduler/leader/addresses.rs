@@ -1,7 +1,7 @@
 //! Keeps the addresses and the published ports of services equal to the projects.
 //!
 //! The leader does this before it plans a changed project, so an address exists before any container
-//! that could ask for it. It needs only the records of the projects, whoever has written them.
+//! that could ask for it. It reads only the records of the projects, so a rollback needs no call.
 
 use std::collections::BTreeMap;
 
