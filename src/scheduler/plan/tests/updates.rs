@@ -278,6 +278,8 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
         (10, 15),
         "the last good version stays"
     );
+    // Ten versions, the template of each of nine failures, two of the good version, and the database's.
+    assert_eq!(fleet.project().kept_blobs.len(), 10 + 9 + 2 + 1);
 }
 
 #[test]
