@@ -43,6 +43,7 @@ mod placeholders;
 mod plan;
 mod records;
 mod runtime;
+mod sample;
 #[cfg(feature = "sim")]
 pub mod simulated;
 mod state;
@@ -66,6 +67,7 @@ pub use records::{
 };
 pub use records::{Presence, Reach};
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+pub use sample::{ContainerUse, Disk, HostUse, Sample};
 pub use state::{ByProject, Standing, State};
 pub use summary::{Summary, Trouble};
 pub use template::{Credentials, Template};

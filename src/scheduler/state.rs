@@ -9,6 +9,7 @@ use super::records::{
     Assignment, Attribute, Host, HostSettings, Loss, Progress, Project, Resources, Status,
     VolumeHost, keys,
 };
+use super::sample::Sample;
 
 /// Records by project, and then by host.
 pub type ByProject<T> = BTreeMap<String, BTreeMap<String, T>>;
@@ -46,6 +47,8 @@ pub struct State {
     pub servers: BTreeSet<String>,
     /// For how long the leader has seen each host down.
     pub down_for: BTreeMap<String, Duration>,
+    /// The latest sample of each host. One that is older than a few intervals is missing.
+    pub samples: BTreeMap<String, Sample>,
 }
 
 /// Whether a host can be relied on.

@@ -71,6 +71,9 @@ pub struct Instance {
     /// Its replacement, which is next in an update. The host creates it ahead of time if it can.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upcoming: Option<Box<Instance>>,
+    /// Whether the host counts its connections, because its service scales by them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub counts_connections: bool,
     /// Why it is on this host.
     pub reason: String,
 }
