@@ -52,6 +52,18 @@ pub(super) async fn change_host(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change_host(call.required("Missing node name")?, &change).await?))
 }
 
+/// `GET /v1/internal/compose/options`.
+pub(super) async fn options(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.options(None).await?))
+}
+
+/// `PUT /v1/internal/compose/options`.
+pub(super) async fn change_options(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let options = body(&mut call).await?;
+    Ok(call.json(&admin.options(Some(options)).await?))
+}
+
 /// `GET /v1/internal/compose/ingress`.
 pub(super) async fn ingress(call: Call) -> Outcome {
     Ok(call.json(&admin(&call)?.ingress().await?))

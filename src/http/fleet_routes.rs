@@ -98,6 +98,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
     ),
     fleet(
         GET,
+        "/v1/internal/compose/options",
+        Async(|call| Box::pin(compose::options(call))),
+        "whether the fleet rebalances",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/options",
+        Async(|call| Box::pin(compose::change_options(call))),
+        "changes that",
+    ),
+    fleet(
+        GET,
         "/v1/internal/compose/ingress",
         Async(|call| Box::pin(compose::ingress(call))),
         "the routes, certificates and settings of the ingress",

@@ -8,6 +8,7 @@
 //! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::Summary) |
 //! | `GET /v1/internal/compose/hosts` | | [`FleetView`] |
 //! | `PUT /v1/internal/compose/host/NAME` | [`HostChange`] | [`HostView`] |
+//! | `GET` or `PUT /v1/internal/compose/options` | [`Options`](crate::Options) | the same |
 //! | `GET /v1/internal/compose/ingress` | | [`IngressView`](crate::ingress::IngressView) |
 //! | `PUT /v1/internal/compose/ingress` | [`IngressChange`](crate::ingress::IngressChange) | the same |
 //!
@@ -19,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::records::{
-    Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
+    Entry, Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
 };
 use super::template::{Credentials, Template};
 
@@ -147,6 +148,24 @@ pub enum Action {
     Remove,
     /// A service goes back to its earlier version.
     RollBack,
+    /// A service gets more copies for its load.
+    ScaleUp,
+    /// A service loses copies that its load doesn't need.
+    ScaleDown,
+    /// A container moves, so that the hosts are more even.
+    Rebalance,
+    /// A container stays after all, because its successor doesn't work.
+    Stay,
+    /// An unhealthy container is replaced.
+    Heal,
+    /// A job gets a schedule.
+    Schedule,
+    /// A job runs.
+    Run,
+    /// A run of a job is left out.
+    Skip,
+    /// A run of a job has ended.
+    Finish,
     /// No host fits a container.
     Unplaced,
     /// A container can't leave its host.
@@ -155,6 +174,33 @@ pub enum Action {
     CreateNetwork,
     /// A volume is deleted.
     DeleteVolume,
+}
+
+impl std::fmt::Display for Action {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Create => "create",
+            Self::Replace => "replace",
+            Self::Start => "start",
+            Self::Restart => "restart",
+            Self::Stop => "stop",
+            Self::Remove => "remove",
+            Self::RollBack => "roll back",
+            Self::ScaleUp => "scale up",
+            Self::ScaleDown => "scale down",
+            Self::Rebalance => "rebalance",
+            Self::Stay => "stay",
+            Self::Heal => "heal",
+            Self::Schedule => "schedule",
+            Self::Run => "run",
+            Self::Skip => "skip",
+            Self::Finish => "finish",
+            Self::Unplaced => "no place",
+            Self::Stuck => "can't move",
+            Self::CreateNetwork => "create network",
+            Self::DeleteVolume => "delete volume",
+        })
+    }
 }
 
 /// A project with the state of its containers.
@@ -169,6 +215,8 @@ pub struct ProjectView {
     pub project: Project,
     /// What the leader says.
     pub progress: Progress,
+    /// What the fleet has lately done for it by itself, the oldest first.
+    pub journal: Vec<Entry>,
     /// The containers that have a host, by service and number.
     pub containers: Vec<ContainerView>,
     /// What hosts report that concerns no single container, by host.

@@ -60,7 +60,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
         }
     }
     let unchanged = before.iter().filter(|(host, _)| !plan.assignments.contains_key(*host));
-    let (mut names, mut singletons) = (BTreeSet::new(), BTreeSet::new());
+    let (mut names, mut singletons, mut jobs) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (host, assignment) in unchanged.chain(&plan.assignments) {
         for (name, instance) in &assignment.instances {
             let may_run = matches!(instance.wanted, Wanted::Run | Wanted::Retire);
@@ -68,6 +68,8 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
                 report(name, host, "it would be on two hosts");
             } else if instance.is_singleton && may_run && !singletons.insert(name) {
                 report(name, host, "a singleton could run twice");
+            } else if instance.run.is_some() && may_run && !jobs.insert(&instance.service) {
+                report(name, host, "two runs of a job could overlap");
             }
         }
     }
@@ -107,8 +109,9 @@ impl Checker<'_> {
             require(!may_run, "a singleton could run twice")?;
         }
         let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
-        let is_wanted =
-            !self.project.is_ending && (service.is_global || old.number <= service.replicas);
+        let is_wanted = !self.project.is_ending
+            && old.run.is_none()
+            && (service.is_global || old.number <= service.replicas);
         let leaves = !old.wanted.is_leaving() && new.is_none_or(|new| new.wanted.is_leaving());
         let has_data = old.has_run
             && (service.placement.stays.is_some()
@@ -119,7 +122,9 @@ impl Checker<'_> {
 
     /// The rules for a container that a host is to create.
     fn of_new(&self, host: &str, old: Option<&Instance>, new: &Instance) -> Rule {
-        let may_purge = self.project.deletes_volumes || self.project.purged.contains(&new.service);
+        let may_purge = self.project.deletes_volumes
+            || new.run.is_some()
+            || self.project.purged.contains(&new.service);
         let purges = |instance: &Instance| instance.wanted == Wanted::Purge;
         require(
             !purges(new) || may_purge || old.is_some_and(purges),

@@ -29,6 +29,7 @@ mod admin;
 pub mod api;
 mod batch;
 mod check;
+mod cron;
 mod docker;
 mod engines;
 mod host;
@@ -39,6 +40,7 @@ mod leader;
 mod lease;
 mod limits;
 mod networks;
+mod outlook;
 mod placeholders;
 mod plan;
 mod records;
@@ -58,12 +60,16 @@ pub use docker::{Docker, DockerOptions};
 pub use engines::Engines;
 pub use host::HostAgent;
 pub use leader::Leader;
+pub use outlook::{Demand, Occasion, Strain};
 pub use plan::{Plan, plan};
 pub use records::{
     Assignment, Attribute, Condition, Constraint, Dependency, Goal, Health, Host, HostSettings,
     Image, Instance, Loss, Network, OnFailure, Phase, Placement, Platform, Policy, Port, Progress,
     Project, Report, Resources, Restart, Service, Setback, Status, Trial, Verdict, Version, Volume,
     VolumeHost, Wanted,
+};
+pub use records::{
+    Autoscale, Bookmark, Cron, Entry, Healing, JobRun, Journal, Move, Options, Upkeep,
 };
 pub use records::{Presence, Reach};
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use client::{Raw, Record};
 
+use super::outlook::{Demand, Occasion};
 use super::records::{
-    Assignment, Attribute, Host, HostSettings, Loss, Progress, Project, Resources, Status,
-    VolumeHost, keys,
+    Assignment, Attribute, Host, HostSettings, Journal, Loss, Options, Progress, Project,
+    Resources, Status, VolumeHost, keys,
 };
 use super::sample::Sample;
 
@@ -21,6 +22,10 @@ pub struct State {
     pub projects: BTreeMap<String, Project>,
     /// What the leader has last said of each project.
     pub progress: BTreeMap<String, Progress>,
+    /// What the fleet has done for each project by itself.
+    pub journals: BTreeMap<String, Journal>,
+    /// What administrators have said of the whole fleet.
+    pub options: Options,
     /// The assignments.
     pub assignments: ByProject<Assignment>,
     /// What the hosts report.
@@ -45,6 +50,12 @@ pub struct State {
 
     /// The hosts that are servers. This field and those that follow are not among the records.
     pub servers: BTreeSet<String>,
+    /// The time, in seconds since 1970.
+    pub now: u64,
+    /// What the load of services asks for, by project and then by service.
+    pub demands: ByProject<Demand>,
+    /// What may be rebalanced. It is empty in most plans.
+    pub occasion: Occasion,
     /// For how long the leader has seen each host down.
     pub down_for: BTreeMap<String, Duration>,
     /// The latest sample of each host. One that is older than a few intervals is missing.
@@ -84,6 +95,11 @@ impl State {
         let (is_read, concerns) = match kind {
             keys::PROJECT => (put(&mut self.projects, name, raw), of_project(name.to_owned())),
             keys::PROGRESS => (put(&mut self.progress, name, raw), of_project(name.to_owned())),
+            keys::JOURNAL => (put(&mut self.journals, name, raw), of_project(name.to_owned())),
+            _ if key == keys::OPTIONS => {
+                let read = raw.map_or(Ok(Options::default()), |raw| Options::decode(&raw.0));
+                (read.map(|options| self.options = options).is_ok(), Concerns::Nothing)
+            }
             keys::ASSIGN => {
                 (put_below(&mut self.assignments, project, host, raw), of_project(project.into()))
             }

@@ -94,6 +94,9 @@ impl Summary {
                 .blocked
                 .iter()
                 .map(|(name, why)| format!("{name} of {project} can't go on: {why}"));
+            let unmeasured = progress.unmeasured.iter();
+            let unmeasured = unmeasured
+                .map(|(name, why)| format!("{name} of {project} can't scale by its load: {why}"));
             summary.problems.extend(
                 progress
                     .errors
@@ -102,6 +105,7 @@ impl Summary {
                     .chain(unplaced)
                     .chain(misplaced)
                     .chain(blocked)
+                    .chain(unmeasured)
                     .take(PROBLEMS_MAX),
             );
         }

@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 14] = [
+pub(crate) const FLEET_ROUTES: [&str; 15] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -40,6 +40,7 @@ pub(crate) const FLEET_ROUTES: [&str; 14] = [
     "/v1/internal/compose/summary",
     "/v1/internal/compose/hosts",
     "/v1/internal/compose/host/",
+    "/v1/internal/compose/options",
     "/v1/internal/compose/ingress",
 ];
 /// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists

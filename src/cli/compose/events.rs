@@ -1,4 +1,4 @@
-//! `compose events`: merges the events of the project's containers on all hosts.
+//! `compose events`: merges the events of the project's containers on all hosts with the scheduler's journal.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -9,8 +9,8 @@ use bollard::query_parameters::EventsOptions;
 use chrono::{DateTime, Local, SecondsFormat, TimeDelta, Utc};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use scheduler::Engines as _;
 use scheduler::api::ProjectView;
+use scheduler::{Engines as _, Entry};
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services, engine_error};
@@ -25,6 +25,8 @@ use crate::cli::console::{Console, DONE, FAILED};
 const LABELS: &str = "com.docker.compose.";
 
 /// Shows the events of the project's containers, on all hosts that have one.
+///
+/// Events of the type "scheduler" say what the fleet does by itself, and why.
 #[derive(Debug, clap::Args)]
 pub(super) struct Events {
     /// Print each event as an object of JSON.
@@ -72,7 +74,10 @@ impl Events {
             None => watch.warn(&format!("the project {} is not deployed yet", watch.project))?,
         }
         let (mut readers, mut code) = (FuturesUnordered::new(), DONE);
+        let last = view.as_ref().and_then(|view| view.journal.last()).filter(|_| since.is_none());
+        let mut told = last.map_or(0, |entry| entry.number);
         loop {
+            told = watch.print_journal(view.as_ref(), told)?;
             for host in watch.new_hosts(view.as_ref()) {
                 readers.push(watch.read_host(host, since));
             }
@@ -116,6 +121,38 @@ impl Watch<'_, '_> {
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
+    }
+
+    /// Prints the entries after the one with the number `told`, and returns the number of the last one.
+    fn print_journal(&self, view: Option<&ProjectView>, told: u64) -> Result<u64> {
+        let entries = view.map_or(&[][..], |view| &view.journal);
+        let Events { since, until, json, .. } = *self.flags;
+        for Entry { at, action, service, name, host, reason, .. } in
+            entries.iter().filter(|it| it.number > told)
+        {
+            // The journal has whole seconds.
+            let at = i64::try_from(*at).unwrap_or_default();
+            let is_asked = since.is_none_or(|it| it.timestamp() <= at)
+                && until.is_none_or(|it| at <= it.timestamp());
+            if !is_asked || !self.selection.has_service(service) {
+                continue;
+            }
+            let time = DateTime::from_timestamp(at, 0).unwrap_or_default().with_timezone(&Local);
+            let line = if json {
+                serde_json::json!({
+                    "action": action, "attributes": {"name": name, "reason": reason}, "host": host, "id": name,
+                    "service": service, "time": time.to_rfc3339_opts(SecondsFormat::Nanos, true), "type": "scheduler",
+                })
+                .to_string()
+            } else {
+                let host = if host.is_empty() { String::new() } else { format!("host={host}, ") };
+                let time = time.format("%F %T%.6f");
+                printable(&format!("{time} scheduler {action} {name} ({host}reason={reason})"))
+                    .collect()
+            };
+            self.console.borrow_mut().print(line)?;
+        }
+        Ok(entries.last().map_or(0, |entry| entry.number))
     }
 
     fn warn(&self, text: &str) -> Result<()> {

@@ -114,6 +114,18 @@ impl Fleet {
         self.api.put(path, &[], serde_json::to_vec(change)?).await?.json()
     }
 
+    /// Returns the options of the fleet, after it has stored `new`.
+    pub(in crate::cli) async fn options(
+        &self,
+        new: Option<scheduler::Options>,
+    ) -> Result<scheduler::Options> {
+        let path = "internal/compose/options";
+        match new {
+            Some(new) => self.api.put(path, &[], serde_json::to_vec(&new)?).await?.json(),
+            None => self.api.get(path, &[]).await?.json(),
+        }
+    }
+
     async fn link(&self) -> Result<Link> {
         let mut slot = self.link.lock().await;
         if let Some(link) = slot.as_ref().filter(|link| !link.is_closed()) {

@@ -203,7 +203,11 @@ fn is_at_rest(view: &ProjectView, selection: &Selection) -> bool {
     };
     let progress = &view.progress;
     let is_planned = progress.revision >= view.project.revision && !progress.is_busy;
-    is_planned && progress.unplaced.is_empty() && selection.of(view).iter().all(has_ended)
+    let has_job = progress.scheduled.keys().any(|name| selection.has_service(name));
+    is_planned
+        && !has_job
+        && progress.unplaced.is_empty()
+        && selection.of(view).iter().all(has_ended)
 }
 
 /// Waits for a later view than that with `index`, however long the server is away.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Health, Phase, Service, Setback, Trouble, Verdict, Wanted};
+use scheduler::{Health, Instance, Phase, Service, Setback, Trouble, Verdict, Wanted};
 
 /// How long an error must last. It may be one from before the command, or a race that the host wins next.
 const ERROR_PATIENCE: Duration = Duration::from_millis(1500);
@@ -44,7 +44,14 @@ impl Expectation {
         &'a self,
         view: &'a ProjectView,
     ) -> impl Iterator<Item = &'a ContainerView> {
-        view.containers.iter().filter(|container| self.concerns(&container.instance.service))
+        // No command waits for the run of a job, unless it ends that.
+        let is_own = |it: &Instance| {
+            let is_job = view.project.services.get(&it.service).is_some_and(|it| it.cron.is_some());
+            it.run.is_none() || !is_job || view.project.is_ending || it.wanted == Wanted::Stop
+        };
+        view.containers
+            .iter()
+            .filter(move |it| self.concerns(&it.instance.service) && is_own(&it.instance))
     }
 
     /// Whether all is done, provided that there is no obstacle.

@@ -234,21 +234,9 @@ pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> R
     }
     let mut rows = vec![row(["ACTION", "NAME", "HOST", "WHY"])];
     for Decision { action, name, host, reason } in decisions {
-        let action = match action {
-            Action::Create => "create",
-            Action::Replace => "replace",
-            Action::Start => "start",
-            Action::Restart => "restart",
-            Action::Stop => "stop",
-            Action::Remove => "remove",
-            Action::RollBack => "roll back",
-            Action::Unplaced => "no place",
-            Action::Stuck => "can't move",
-            Action::CreateNetwork => "create network",
-            Action::DeleteVolume => "delete volume",
-        };
+        let action = action.to_string();
         rows.push(
-            [action, name, if host.is_empty() { "-" } else { host }, reason].map(shown).to_vec(),
+            [&*action, name, if host.is_empty() { "-" } else { host }, reason].map(shown).to_vec(),
         );
     }
     console.print(table(&rows))?;

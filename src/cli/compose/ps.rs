@@ -141,12 +141,29 @@ impl Ps {
                     [name, "", "", "-", "no place", "", why].map(shown).to_vec()
                 }),
             );
+            rows.extend(next_runs(&view, &selection).filter(|_| self.status.is_empty()));
             let more = view.progress.unplaced_count.saturating_sub(view.progress.unplaced.len());
             let more = (is_listed && more > 0).then(|| format!("{more} more have no place."));
             [table(&rows)].into_iter().chain(more).collect()
         };
         lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
     }
+}
+
+/// A row for each service with `x-cron`.
+fn next_runs<'a>(
+    view: &'a ProjectView,
+    selection: &'a Selection,
+) -> impl Iterator<Item = Vec<String>> {
+    let jobs = view.progress.scheduled.iter().filter(|(name, _)| selection.has_service(name));
+    jobs.map(|(name, time)| {
+        let why = match view.progress.waiting.get(name) {
+            Some(what) => format!("a run is due, and waits: {what}"),
+            None => format!("runs next at {time}"),
+        };
+        let image = view.project.services.get(name).map_or("", |it| &it.image.name);
+        ["-", image, name, "-", "scheduled", "", &why].map(shown).to_vec()
+    })
 }
 
 fn parse_filter(text: &str) -> Result<Status, String> {

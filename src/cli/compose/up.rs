@@ -172,6 +172,12 @@ impl Up {
         }
         for (name, count) in &self.scale {
             let Some(service) = project.services.get_mut(name) else { continue };
+            let all = service.deploy.iter().map(|it| &it.extensions).chain([&service.extensions]);
+            if all.flat_map(|it| it.keys()).any(|key| key == "x-autoscale") {
+                bail!(
+                    "{name} has x-autoscale, so \"up\" keeps its copies; \"compose scale\" sets them for a while"
+                );
+            }
             service.scale = Some((*count).into());
             if let Some(deploy) = &mut service.deploy {
                 deploy.replicas = service.scale;
@@ -253,7 +259,9 @@ impl Up {
             let started = current
                 .containers
                 .iter()
-                .filter(|it| project.services.contains_key(&it.instance.service))
+                .filter(|it| {
+                    project.services.contains_key(&it.instance.service) && it.instance.run.is_none()
+                })
                 .filter(|it| matches!(it.instance.wanted, Wanted::Run | Wanted::Keep));
             let ended = started.clone().filter(|it| {
                 it.report.order == it.instance.order
@@ -293,7 +301,7 @@ impl Up {
     }
 }
 
-/// Prints the URLs, and where the published ports are, because that may be any host.
+/// Prints the URLs, the next runs of jobs, and where the published ports are, because that may be any host.
 fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<'_>) -> Result<()> {
     const LINES_MAX: usize = 20;
     let own =
@@ -306,6 +314,11 @@ fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<
         let (name, host, ports) =
             (&container.name, &container.host, super::ps::ports(view, container));
         console.print_error(shown(&format!("{name} on {host} is at {ports}")))?;
+    }
+    let jobs =
+        view.progress.scheduled.iter().filter(|(name, _)| project.services.contains_key(*name));
+    for (service, time) in jobs.take(LINES_MAX) {
+        console.print_error(shown(&format!("{service} runs next at {time}")))?;
     }
     for problem in view.closed_ports.iter().take(LINES_MAX) {
         console.print_error(shown(problem))?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::list::{Host, Hosts};
-use super::settings::{Capacity, Label, activate, drain};
+use super::settings::{Capacity, Label, Rebalance, activate, drain};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
 use crate::cli::columns::printable;
@@ -46,6 +46,7 @@ pub(in crate::cli) enum Node {
     Ls(Ls),
     /// Makes a host a server. It starts again by itself, and gets all secrets of the cluster.
     Promote(OfHost),
+    Rebalance(Rebalance),
     /// Throws a host out, also one that still runs.
     ///
     /// This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
@@ -79,6 +80,7 @@ impl Node {
             Self::Ls(ls) => return ls.run(console).await,
             Self::Label(label) => return label.run(console).await,
             Self::Capacity(capacity) => return capacity.run(console).await,
+            Self::Rebalance(rebalance) => return rebalance.run(console).await,
             Self::Activate(it)
             | Self::Approve(it)
             | Self::Drain(it)
@@ -112,9 +114,11 @@ impl Node {
             Self::Rm(_) => remove(&api, name, console).await,
             Self::Activate(_) => activate(&Fleet::new(api, false), name, console).await,
             Self::Drain(_) => drain(&Fleet::new(api, false), name, console).await,
-            Self::Inspect(_) | Self::Ls(_) | Self::Label(_) | Self::Capacity(_) => {
-                inspect(&api, name, console).await
-            }
+            Self::Inspect(_)
+            | Self::Ls(_)
+            | Self::Label(_)
+            | Self::Capacity(_)
+            | Self::Rebalance(_) => inspect(&api, name, console).await,
         }
     }
 }

@@ -1,11 +1,11 @@
-//! `node label`, `capacity`, `drain` and `activate`: what the scheduler may put on a host.
+//! `node label`, `capacity`, `drain`, `activate` and `rebalance`: what the scheduler may put on a host.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use scheduler::api::{ContainerView, HostChange, HostView};
-use scheduler::{Health, Trouble, Wanted};
+use scheduler::{Health, Options, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::columns::printable;
@@ -42,6 +42,29 @@ pub(in crate::cli) struct Capacity {
     /// The host.
     #[arg(value_name = "HOST")]
     args: Vec<String>,
+}
+
+/// Switches rebalancing on or off for the whole cluster, and prints which it is.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Rebalance {
+    #[command(flatten)]
+    target: Servers,
+    /// Without this, nothing changes.
+    #[arg(value_name = "on|off")]
+    args: Vec<String>,
+}
+
+impl Rebalance {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let new = match self.args.as_slice() {
+            [] => None,
+            [word] if word == "on" || word == "off" => Some(Options { rebalances: word == "on" }),
+            _ => bail!("Write on or off"),
+        };
+        let options = Fleet::new(self.target.open()?, false).options(new).await?;
+        let state = if options.rebalances { "on" } else { "off" };
+        console.print(format_args!("Rebalancing is {state}.")).map(|()| DONE)
+    }
 }
 
 impl Label {

@@ -26,6 +26,13 @@ pub struct Duration(pub i64);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileMode(pub u32);
 
+impl Bytes {
+    /// Reads a size such as `512m`.
+    pub fn parse(text: &str) -> Option<Self> {
+        crate::syntax::quantity::size(text)
+    }
+}
+
 impl Duration {
     /// Converts to the standard type. A negative duration becomes zero.
     pub fn to_std(self) -> std::time::Duration {

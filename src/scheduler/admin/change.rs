@@ -11,7 +11,7 @@ use super::history;
 use crate::api::{Change, Definition, Deployment};
 use crate::ingress::{self, Route, Tls};
 use crate::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
-use crate::records::{Goal, Health, Phase, Project, Service};
+use crate::records::{Autoscale, Goal, Health, Phase, Project, Service};
 use crate::state::State;
 
 /// Why a command was not carried out.
@@ -133,18 +133,28 @@ fn command(project: &mut Project, change: &Change) -> Result<(), AdminError> {
             service.restarted = revision;
         }),
         Change::Scale(counts) => counts.iter().try_for_each(|(name, count)| {
-            if project.services.get(name).is_some_and(|service| service.is_global) {
-                return refuse(format!("{name} is global, and has one container on each host"));
-            }
+            project.services.get(name).map_or(Ok(()), |it| check_scale(name, it, *count))?;
             for_each(project, &BTreeSet::from([name.clone()]), |service| {
                 start(service);
-                service.replicas = *count;
-                if let Some(previous) = &mut service.previous {
-                    previous.follow_scale(*count);
-                }
+                service.scale(*count);
             })
         }),
         Change::Up(_) | Change::Rollback(_) | Change::Remove { .. } | Change::Down { .. } => Ok(()),
+    }
+}
+
+fn check_scale(name: &str, service: &Service, count: u32) -> Result<(), AdminError> {
+    match service.upkeep.autoscale {
+        _ if service.is_global => {
+            refuse(format!("{name} is global, and has one container on each host"))
+        }
+        _ if service.cron.is_some() => {
+            refuse(format!("{name} has x-cron, and runs one container at a time"))
+        }
+        Some(it @ Autoscale { min, max, .. }) if it.bound(count) != count => refuse(format!(
+            "x-autoscale keeps {name} between {min} and {max} copies; change that, or use \"compose stop\""
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -159,7 +169,7 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
             let runs = report.phase == Phase::Running
                 && report.health.is_none_or(|it| it == Health::Healthy);
             let is_job = || state.projects.get(name).is_some_and(|it| it.is_job(&instance.service));
-            if runs || instance.ended == Some(0) && is_job() {
+            if runs || instance.ended == Some(0) && (instance.run.is_some() || is_job()) {
                 services.insert(instance.service.as_str());
             }
         }
@@ -209,6 +219,9 @@ fn up(
                 Service { routes, template, credentials, restarted, recreated, ..service.clone() }
             }
         };
+        if let Some(old) = &old {
+            new.keep_count(old);
+        }
         if deployment.recreate.contains(name) {
             new.recreated = revision;
         }
@@ -318,7 +331,8 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), AdminErr
             "{bad:?} is no valid name; use up to {NAME_BYTES_MAX} letters, digits and _.-"
         ));
     }
-    if project.services.values().map(|it| u64::from(it.replicas)).sum::<u64>()
+    let most = |it: &Service| it.upkeep.autoscale.map_or(it.replicas, |autoscale| autoscale.max);
+    if project.services.values().map(|it| u64::from(most(it))).sum::<u64>()
         > CONTAINERS_A_PROJECT_MAX
     {
         return refuse(format!("a project may have {CONTAINERS_A_PROJECT_MAX} containers"));

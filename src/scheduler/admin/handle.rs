@@ -19,7 +19,7 @@ use crate::ingress;
 use crate::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use crate::networks;
 use crate::plan::rehearse;
-use crate::records::{Project, keys};
+use crate::records::{Options, Project, keys};
 use crate::state::State;
 use crate::summary::{PROBLEMS_MAX, Summary};
 
@@ -62,7 +62,8 @@ impl Admin {
         needed: impl Fn(&str) -> bool,
     ) -> std::result::Result<Snapshot, Unavailable> {
         let records = keys::records::<Raw>(&self.client, "").list().await?;
-        let mut state = State { servers: (self.servers)(), ..State::default() };
+        let mut state =
+            State { servers: (self.servers)(), now: time::wall_seconds(), ..State::default() };
         for (key, stored) in records.iter().filter(|(key, _)| needed(key)) {
             state.apply(key, Some((&stored.value, stored.version().0)));
         }
@@ -282,6 +283,23 @@ impl Admin {
         Ok(true)
     }
 
+    /// Returns the options of the fleet, after it has stored `new`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn options(&self, new: Option<Options>) -> Result<Options> {
+        let Snapshot { records, state } = self.read(|key| key == keys::OPTIONS).await?;
+        let Some(new) = new else { return Ok(state.options) };
+        let stored = records.get(keys::OPTIONS);
+        let record = Raw(new.encode(stored.map(|stored| &stored.value.0)));
+        let save = keys::records::<Raw>(&self.client, "").save(keys::OPTIONS, stored, &record);
+        if !self.client.transact([save]).await?.is_applied() {
+            return refuse("others change the options at the same time; try again".to_owned());
+        }
+        Ok(new)
+    }
+
     /// Changes the settings of a host.
     ///
     /// # Errors
@@ -334,6 +352,7 @@ impl Admin {
 
 /// Whether a command for this project needs a record. The containers of other projects don't matter.
 fn is_for(project: &str, key: &str) -> bool {
-    let is_of_containers = key.starts_with(keys::ASSIGN) || key.starts_with(keys::STATUS);
+    let is_of_containers =
+        [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|it| key.starts_with(it));
     !is_of_containers || key.rsplit_once('/').is_some_and(|(_, name)| name == project)
 }

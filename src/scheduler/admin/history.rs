@@ -24,6 +24,7 @@ struct Edition {
 /// A service without what commands have asked of it.
 fn defined(service: &Service) -> Service {
     Service {
+        replicas: service.upkeep.autoscale.map_or(service.replicas, |it| it.min),
         goal: Goal::Running,
         skipped: BTreeSet::new(),
         started: 0,
@@ -141,7 +142,7 @@ pub(super) fn restore(
     for name in wanted.changes(&present).into_iter().filter(|name| !is_job(name)) {
         let old = project.services.remove(name).unwrap_or_default();
         let Some(service) = wanted.services.get(name) else { continue };
-        let restored = Service {
+        let mut restored = Service {
             skipped: service.depends_on.keys().filter(|it| is_job(it)).cloned().collect(),
             started: project.revision,
             restarted: old.restarted,
@@ -149,6 +150,7 @@ pub(super) fn restore(
             is_restoring: true,
             ..service.clone()
         };
+        restored.keep_count(&old);
         project.purged.remove(name);
         project.services.insert(name.clone(), restored);
     }

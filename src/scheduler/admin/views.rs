@@ -11,6 +11,7 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
         name: name.to_owned(),
         project: state.projects.get(name)?.clone(),
         progress: state.progress.get(name).cloned().unwrap_or_default(),
+        journal: state.journals.get(name).map(|it| it.entries.clone()).unwrap_or_default(),
         ..ProjectView::default()
     };
     view.project.salt.clear();

@@ -79,7 +79,8 @@ pub(super) fn next_step(
         }
         Wanted::Prepare | Wanted::Run => {
             let Some(current) = current(instance, containers) else {
-                return Some(create(containers));
+                let has_begun = instance.run.is_some_and(|run| run.has_begun);
+                return (!has_begun).then(|| create(containers));
             };
             let mut others = containers.iter().filter(|it| it.report.id != current.report.id);
             if instance.relieves.is_some() && containers.len() > 1 {
@@ -124,6 +125,9 @@ fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option
     let is_stale = instance.stale_start.as_ref() == Some(&report.started_at);
     if report.phase.is_alive() {
         return is_stale.then(|| Step::Stop(id()));
+    }
+    if instance.run.is_some() && report.phase != Phase::Created {
+        return None;
     }
     if report.phase == Phase::Created || is_stale || container.was_interrupted || was_fenced {
         return Some(Step::Start(id()));
@@ -174,6 +178,8 @@ mod tests {
         let singleton = Instance { is_singleton: true, restart: Restart::Always, ..run.clone() };
         let first = Instance { relieves: Some("old".to_owned()), ..run.clone() };
         let unproven = Instance { trial: Some(crate::Trial::default()), ..first.clone() };
+        let job =
+            |has_begun| Instance { run: Some(crate::JobRun { at: 0, has_begun }), ..run.clone() };
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
             (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
@@ -199,6 +205,9 @@ mod tests {
             (&run, "b:new:running", "None"),
             (&run, "b:new:exited", "None"),
             (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
+            (&job(false), "b:new:created", r#"Some(Start("b"))"#),
+            (&job(false), "b:new:exited:interrupted", "None"),
+            (&job(true), "", "None"),
             (&again, "b:new:running", r#"Some(Stop("b"))"#),
             (&again, "b:new:exited", r#"Some(Start("b"))"#),
             (&done, "b:new:exited", "None"),

@@ -67,7 +67,9 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
             for (network, presence) in &reach.networks {
                 let in_network = WantedService {
                     names: presence.names.clone(),
-                    is_single: !service.is_global && service.replicas <= 1,
+                    is_single: !service.is_global
+                        && service.replicas <= 1
+                        && service.upkeep.autoscale.is_none(),
                     is_balanced: !reach.is_dnsrr && presence.fixed.is_empty(),
                     fixed: presence.fixed.clone(),
                 };

@@ -1,7 +1,8 @@
 //! Turns plans into transactions.
 //!
 //! A large plan takes several transactions, and the leader may die between them. Their order makes each
-//! state in between a good one: a volume is recorded before its users come, and a container leaves a lost
+//! state in between a good one: a run of a job is noted before it is ordered, a volume is recorded before
+//! its users come, and a container leaves a lost
 //! host before it comes to another.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +53,10 @@ impl<'a> Writes<'a> {
             let raw = Raw(record.encode(stored.map(|stored| &stored.value.0)));
             self.batch.add(self.all.save(&key, stored, &raw), raw.0.len());
         }
+        let journal = format!("{}{project}", keys::JOURNAL);
+        if let Some(record) = plan.journal.as_ref().filter(|_| !plan.has_ended) {
+            self.put(&journal, Some(record), None);
+        }
         for (name, host) in &plan.volumes {
             self.put(&format!("{}{name}", keys::VOLUME), host.as_ref(), None);
         }
@@ -69,7 +74,8 @@ impl<'a> Writes<'a> {
             let blobs = self.mirror.keys_under(&blobs).map(|key| self.all.remove(key));
             let record = self.all.remove(&format!("{}{project}", keys::PROJECT));
             let rest = [self.unchanged(keys::PROJECT, project), record, self.all.remove(&key)];
-            self.batch.add_together(rest.into_iter().chain(blobs), 0);
+            self.batch
+                .add_together(rest.into_iter().chain([self.all.remove(&journal)]).chain(blobs), 0);
         } else if self.mirror.state.progress.get(project) != Some(&plan.progress) {
             self.put(&key, Some(&plan.progress), None);
         }

@@ -10,5 +10,6 @@ mod chores;
 mod commit;
 mod mirror;
 mod run;
+mod timers;
 
 pub use run::Leader;

@@ -17,6 +17,7 @@ use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
+use super::timers::Timers;
 use crate::admin::Admin;
 use crate::api::Action;
 use crate::check::check;
@@ -113,6 +114,7 @@ struct Term<'a> {
     mirror: Mirror,
     chores: Chores,
     addresses: Addresses,
+    timers: Timers,
     ingress: Lead,
     /// The projects to plan again at the next tick.
     timed: BTreeSet<String>,
@@ -134,6 +136,7 @@ impl<'a> Term<'a> {
             mirror: Mirror::new(&leader.admin.client),
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
+            timers: Timers::new(),
             timed: BTreeSet::new(),
             is_counted: false,
         }
@@ -154,6 +157,7 @@ impl<'a> Term<'a> {
             tokio::select! {
                 () = self.mirror.follow() => {}
                 project = self.chores.finished() => drop(self.mirror.dirty.insert(project)),
+                () = tokio::time::sleep_until(self.timers.next_look) => {}
                 () = tokio::time::sleep_until(next_tick) => {
                     next_tick = time::now() + IDLE_TICK;
                     self.tick();
@@ -179,6 +183,7 @@ impl<'a> Term<'a> {
             self.mirror.touch_all();
         }
         self.mirror.read_clock();
+        self.timers.look(&mut self.mirror);
         let losses = judge_hosts(&self.mirror.state);
         let plans = self.plans();
         let mut writes = Writes::new(&self.all, &self.mirror);
@@ -239,6 +244,7 @@ impl<'a> Term<'a> {
                 *plan = Plan { project, progress, ..Plan::default() };
             }
             self.chores.review(state, plan);
+            self.timers.note(plan);
             if plan.waits_for_time {
                 self.timed.insert(plan.project.clone());
             }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::fit::{Loads, Unfit, admits, explain, has_room};
-use super::survey::{Survey, mix};
+use super::survey::{Placed, Survey, mix};
 use crate::records::Service;
 
 /// How good a host is. The lowest rank wins.
@@ -52,7 +52,8 @@ impl<'s, 'a> Chooser<'s, 'a> {
             copies_by_values: BTreeMap::new(),
             refusals: Vec::new(),
         };
-        for placed in survey.copies(name).iter().filter(|placed| !survey.may_abandon(placed)) {
+        let counts = |it: &&Placed<'_>| !survey.may_abandon(it) && it.instance.run.is_none();
+        for placed in survey.copies(name).iter().filter(counts) {
             chooser.count(placed.host);
         }
         for host in survey.state.hosts.keys() {

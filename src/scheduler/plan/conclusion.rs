@@ -30,7 +30,7 @@ pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
         else {
             continue;
         };
-        let restored = Service {
+        let mut restored = Service {
             goal: service.goal,
             skipped: service.skipped.clone(),
             started: if is_job { previous.started } else { service.started },
@@ -40,8 +40,9 @@ pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
             setback: Some(Setback { revision, why: why.clone(), has_gone_on: false }),
             ..previous.clone()
         };
+        restored.keep_count(service);
         record.services.insert(name.to_owned(), restored);
-        draft.decide(Action::RollBack, name, "", &why);
+        draft.tell(Action::RollBack, name, (name, ""), &why);
     }
     if let Some(version) = record.history.last_mut() {
         version.failure = Some(format!("{why}, so it was rolled back"));
@@ -94,7 +95,14 @@ pub(super) fn complete(survey: &Survey<'_>, draft: &mut Draft<'_>) {
             service.previous.as_ref().is_some_and(|it| it.routes != service.routes);
         let works = |it: &Placed<'_>| !survey.is_outdated(it.instance) && it.is_ready();
         let is_first = has_new_routes && !service.has_worked && copies.clone().any(works);
-        let is_complete = has_proof && service.goal == Goal::Running && copies.all(is_through);
+        let is_complete = if service.cron.is_some() {
+            // Its runs prove nothing, but it goes back with a dependency that fails.
+            let mut dependencies =
+                service.depends_on.keys().filter_map(|it| survey.project.services.get(it));
+            !dependencies.any(Service::is_changing)
+        } else {
+            has_proof && service.goal == Goal::Running && copies.all(is_through)
+        };
         if !is_complete && !is_first {
             continue;
         }

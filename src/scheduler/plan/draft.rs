@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::survey::{Placed, mix};
 use crate::api::{Action, Decision};
-use crate::records::{Assignment, Instance, Progress, Project, VolumeHost, Wanted};
+use crate::records::{Assignment, Entry, Instance, Journal, Progress, Project, VolumeHost, Wanted};
 use crate::state::{Standing, State};
 
 /// The next step for one project.
@@ -14,6 +14,8 @@ pub struct Plan {
     pub project: String,
     /// Its new record, if an update has ended. The plan holds only if no command has come since.
     pub record: Option<Project>,
+    /// Its new journal, if that changes.
+    pub journal: Option<Journal>,
     /// The assignments that change, by host. An empty one is deleted.
     pub assignments: BTreeMap<String, Assignment>,
     /// The volumes that get a host, or with `None` are forgotten.
@@ -28,12 +30,15 @@ pub struct Plan {
     pub has_ended: bool,
     /// Whether the next plan may differ only because time has passed.
     pub waits_for_time: bool,
+    /// When that is so at the latest, in seconds since 1970.
+    pub due: Option<u64>,
 }
 
 impl Plan {
     /// Changes a state as the leader's write changes the store.
     pub fn apply_to(&self, state: &mut State) {
         state.projects.extend(self.record.clone().map(|record| (self.project.clone(), record)));
+        state.journals.extend(self.journal.clone().map(|it| (self.project.clone(), it)));
         let assignments = state.assignments.entry(self.project.clone()).or_default();
         assignments.extend(self.assignments.clone());
         assignments.retain(|_, assignment| *assignment != Assignment::default());
@@ -47,6 +52,7 @@ impl Plan {
         if self.has_ended {
             state.projects.remove(&self.project);
             state.progress.remove(&self.project);
+            state.journals.remove(&self.project);
             state.assignments.remove(&self.project);
         }
     }
@@ -88,6 +94,12 @@ impl<'a> Draft<'a> {
         entry.or_insert_with(|| stored.cloned().unwrap_or_default())
     }
 
+    /// Whether the plan has changed the instance of a container.
+    pub(super) fn has_changed(&self, placed: &Placed<'_>) -> bool {
+        let planned = self.plan.assignments.get(placed.host);
+        planned.is_some_and(|it| it.instances.get(placed.name) != Some(placed.instance))
+    }
+
     /// Gives a host a new order.
     pub(super) fn order(&mut self, host: &str, name: &str, instance: Instance) {
         let (order, has_run) = (self.random(), instance.has_run || instance.wanted == Wanted::Run);
@@ -111,6 +123,38 @@ impl<'a> Draft<'a> {
     pub(super) fn decide(&mut self, action: Action, name: &str, host: &str, reason: &str) {
         let (name, host, reason) = (name.to_owned(), host.to_owned(), reason.to_owned());
         self.plan.decisions.push(Decision { action, name, host, reason });
+    }
+
+    /// The journal, to change it.
+    pub(super) fn journal(&mut self) -> &mut Journal {
+        let stored = self.state.journals.get(&self.plan.project);
+        self.plan.journal.get_or_insert_with(|| stored.cloned().unwrap_or_default())
+    }
+
+    /// Records a decision that no command has asked for. `compose events` shows it.
+    pub(super) fn tell(
+        &mut self,
+        action: Action,
+        service: &str,
+        (name, host): (&str, &str),
+        reason: &str,
+    ) {
+        self.decide(action, name, host, reason);
+        let entry = Entry {
+            number: 0,
+            at: self.state.now,
+            action: action.to_string().replace(' ', "_"),
+            service: service.to_owned(),
+            name: name.to_owned(),
+            host: host.to_owned(),
+            reason: reason.to_owned(),
+        };
+        self.journal().add(entry);
+    }
+
+    /// Asks for another plan at this time.
+    pub(super) fn wake_at(&mut self, time: u64) {
+        self.plan.due = Some(self.plan.due.map_or(time, |due| due.min(time)));
     }
 
     /// Records that a container can't leave its host.

@@ -13,6 +13,7 @@
 //! | `order` | whether the dependencies of a service let it start |
 //! | `service`, `update` | the containers that a service gets and loses; the next order of each one |
 //! | `pace`, `conclusion` | how many copies may change now; whether an update is complete or is rolled back |
+//! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal` | containers that leave, and the end of a project |
 //! | `losses` | when a host counts as gone |
 //! | `rehearse` | all steps of a change, for `--dry-run` |
@@ -22,12 +23,16 @@ mod choose;
 mod conclusion;
 mod draft;
 mod fit;
+mod healing;
+mod jobs;
 mod losses;
 mod order;
 mod pace;
 mod planner;
+mod rebalance;
 mod rehearse;
 mod removal;
+mod scaling;
 mod service;
 mod survey;
 #[cfg(test)]

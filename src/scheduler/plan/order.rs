@@ -45,7 +45,8 @@ fn of_dependency(survey: &Survey<'_>, name: &str, service: &Service, condition: 
     if let Some(why) = progress.and_then(|progress| progress.blocked.get(name)) {
         return Gate::Blocked(why.clone());
     }
-    let wanted = if service.is_global { 0 } else { service.replicas as usize };
+    let least = service.upkeep.autoscale.map_or(service.replicas, |it| it.min);
+    let wanted = if service.is_global { 0 } else { least as usize };
     if copies.len() < wanted || service.is_global && progress.is_none() {
         let is_unplaced =
             progress.is_some_and(|progress| progress.unplaced_services.contains(name));

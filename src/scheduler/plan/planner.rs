@@ -6,7 +6,10 @@ use super::anchors::{Anchor, Claims, anchors, volumes};
 use super::conclusion::{complete, note_failures, roll_back};
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
+use super::jobs::forget_schedules;
+use super::rebalance::{Round, undo_failed_moves};
 use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
+use super::scaling::follow_demands;
 use super::service::ServicePlanner;
 use super::survey::Survey;
 use crate::records::{Goal, Project, VolumeHost, Wanted};
@@ -29,11 +32,12 @@ pub(super) fn plan_all<'a>(
     is_rehearsal: bool,
 ) -> Vec<Plan> {
     let (mut loads, mut claims) = (Loads::new(state), Claims::new());
+    let mut round = Round::new(state);
     let projects = projects.into_iter().filter_map(|name| state.projects.get_key_value(name));
     let plan_one = |(name, project): (&'a String, &'a Project)| {
         let survey = Survey::new(state, name, project);
         let mut draft = Draft::new(state, name, seed, is_rehearsal);
-        plan_project(&survey, &mut loads, &mut claims, &mut draft);
+        plan_project(&survey, &mut loads, &mut claims, &mut round, &mut draft);
         let mut plan = draft.plan;
         plan.progress.revision = project.revision;
         plan
@@ -45,9 +49,10 @@ fn plan_project<'a>(
     survey: &Survey<'a>,
     loads: &mut Loads<'a>,
     claims: &mut Claims<'a>,
+    round: &mut Round<'a>,
     draft: &mut Draft<'a>,
 ) {
-    if !survey.project.is_ending && roll_back(survey, draft) {
+    if !survey.project.is_ending && (roll_back(survey, draft) || undo_failed_moves(survey, draft)) {
         return;
     }
     let gone = finish_removals(survey, draft);
@@ -66,7 +71,7 @@ fn plan_project<'a>(
     for (name, service) in services {
         let anchor = anchors.get(name.as_str());
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
-        ServicePlanner::new(survey, (name, service), anchor, loads, draft).plan(&gone);
+        ServicePlanner::new(survey, (name, service), anchor, loads, draft).plan(&gone, round);
         let progress = &mut draft.plan.progress;
         let leaving = survey.leaving.iter().filter(|it| it.instance.wanted != Wanted::Retire);
         let mut leaving = leaving.filter(|it| it.standing == Standing::Up);
@@ -81,9 +86,12 @@ fn plan_project<'a>(
     claim_volumes(survey, &anchors, claims, draft);
     note_failures(survey, draft);
     complete(survey, draft);
+    follow_demands(survey, draft);
+    forget_schedules(survey, draft);
     take_over(survey, draft);
     let mut placed = survey.staying.values().flatten();
-    let is_working = placed.any(|it| it.standing == Standing::Up && !it.is_done());
+    let is_working =
+        placed.any(|it| it.standing == Standing::Up && !it.is_done() && it.instance.run.is_none());
     draft.plan.progress.is_busy |= is_working || !gone.is_empty();
 }
 

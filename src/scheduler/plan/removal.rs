@@ -13,7 +13,9 @@ use crate::summary::Trouble;
 /// Orders the removal of a container.
 pub(super) fn remove(survey: &Survey<'_>, placed: &Placed<'_>, why: &str, draft: &mut Draft<'_>) {
     let project = survey.project;
-    let purges = project.deletes_volumes || project.purged.contains(&placed.instance.service);
+    let purges = project.deletes_volumes
+        || placed.instance.run.is_some()
+        || project.purged.contains(&placed.instance.service);
     let wanted = if purges { Wanted::Purge } else { Wanted::Remove };
     draft.decide(Action::Remove, placed.name, placed.host, why);
     draft.order(placed.host, placed.name, Instance { wanted, ..placed.instance.clone() });
@@ -30,7 +32,9 @@ pub(super) fn finish_removals<'a>(
             continue;
         }
         // A host removes by itself what it is not assigned, but it keeps the volumes then.
-        let may_wait = placed.instance.wanted == Wanted::Purge && placed.standing == Standing::Lost;
+        let may_wait = placed.instance.wanted == Wanted::Purge
+            && placed.standing == Standing::Lost
+            && placed.instance.run.is_none();
         if placed.is_done() && placed.standing == Standing::Up
             || survey.may_abandon(placed) && !may_wait
         {
@@ -92,7 +96,7 @@ pub(super) fn finish_retirements<'a>(
     services
 }
 
-fn why_not_ready(successor: &Placed<'_>) -> Option<String> {
+pub(super) fn why_not_ready(successor: &Placed<'_>) -> Option<String> {
     let Placed { name, host, instance, report, .. } = *successor;
     let error = || Trouble::of(instance, report).filter(|it| matches!(it, Trouble::Error(_)));
     successor.failure().or_else(|| Some(format!("{name} on {host} {}", error()?)))

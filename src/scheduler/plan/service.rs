@@ -6,29 +6,31 @@ use super::anchors::Anchor;
 use super::choose::Chooser;
 use super::draft::Draft;
 use super::fit::{Loads, Unfit, admits, has_room, suits};
+use super::healing::heal;
 use super::order::{Gate, gate, is_still_needed};
 use super::pace::Pace;
+use super::rebalance::Round;
 use super::removal::remove;
 use super::survey::{Placed, Survey};
 use super::update::{Rollout, keep_if_ended};
 use crate::api::Action;
-use crate::records::{Goal, Instance, Phase, Service, Wanted};
+use crate::records::{Goal, Instance, Move, Phase, Service, Wanted};
 use crate::state::Standing;
 
 /// A container that needs a host.
-struct Missing<'a> {
-    name: String,
-    number: u32,
+pub(super) struct Missing<'a> {
+    pub name: String,
+    pub number: u32,
     /// The container whose place it takes.
-    instead_of: Option<Placed<'a>>,
+    pub instead_of: Option<Placed<'a>>,
 }
 
 /// Plans one service.
 pub(super) struct ServicePlanner<'p, 's, 'a> {
-    rollout: Rollout<'s, 'a>,
-    anchor: Option<&'p Anchor<'a>>,
-    loads: &'p mut Loads<'a>,
-    draft: &'p mut Draft<'a>,
+    pub rollout: Rollout<'s, 'a>,
+    pub anchor: Option<&'p Anchor<'a>>,
+    pub loads: &'p mut Loads<'a>,
+    pub draft: &'p mut Draft<'a>,
     /// Whether any host would take one more container; an error says why none does.
     vacancy: Option<Result<(), String>>,
 }
@@ -54,8 +56,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     /// `gone` has the containers that were removed in this plan, by name.
-    pub(super) fn plan(mut self, gone: &BTreeMap<&str, Placed<'a>>) {
+    pub(super) fn plan(mut self, gone: &BTreeMap<&str, Placed<'a>>, round: &mut Round<'a>) {
         let Rollout { survey, name, service, .. } = self.rollout;
+        if let Some(cron) = &service.cron {
+            return self.plan_job(cron);
+        }
         let (mut numbers, mut missing) = (BTreeSet::new(), Vec::new());
         for placed in survey.copies(name).iter().filter(|placed| survey.is_wanted(placed)) {
             numbers.insert(placed.instance.number);
@@ -88,6 +93,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             missing.extend(free);
             self.add(&missing);
         }
+        heal(&self.rollout, self.draft);
+        self.rebalance(round);
         let progress = &mut self.draft.plan.progress;
         match self.rollout.gate {
             Gate::Waiting(what) if self.rollout.is_gated => {
@@ -222,8 +229,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             && copies.iter().all(|copy| copy.host != home)
             && survey.leaving.iter().all(|copy| copy.instance.service != name)
             && survey.own_data(service, placed).is_none()
-            && admits(survey, service, home).is_ok()
-            && has_room(survey, service, home, self.loads.of(home)).is_ok();
+            && self.has_place(home);
         may_go.then(|| format!("its ports are expected at the home host {home}"))
     }
 
@@ -256,6 +262,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
     }
 
+    /// Whether a host takes one more container.
+    pub(super) fn has_place(&mut self, host: &'a str) -> bool {
+        let Rollout { survey, service, .. } = self.rollout;
+        admits(survey, service, host).is_ok()
+            && has_room(survey, service, host, self.loads.of(host)).is_ok()
+    }
+
     /// Checks a host that is not a matter of choice. It may be drained, because there is no other one.
     fn check_anchor(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
         let Rollout { survey, service, .. } = self.rollout;
@@ -265,10 +278,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
     }
 
-    fn add(&mut self, missing: &[Missing<'a>]) {
+    pub(super) fn add(&mut self, missing: &[Missing<'a>]) {
         let Rollout { survey, name, service, .. } = self.rollout;
         let mut chooser = None;
-        let copies = survey.copies(name).len() - missing.iter().filter(|it| it.is_lost()).count();
+        let copies = survey.copies(name).iter().filter(|it| it.instance.run.is_none()).count()
+            - missing.iter().filter(|it| it.is_lost()).count();
         for (at, container) in missing.iter().enumerate() {
             let found = if let Some((host, reason)) = self.fixed_host(container) {
                 let most =
@@ -307,7 +321,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         was_there.then(|| (host, "Docker Compose has run it here".to_owned()))
     }
 
-    fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
+    pub(super) fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
         let Rollout { survey, service, .. } = self.rollout;
         let retiring = || {
             survey
@@ -347,7 +361,12 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let is_tried = serving.is_some() || service.is_changing();
         let trial = self.rollout.trial(serving.as_ref(), self.draft).filter(|_| is_tried);
         let has_run = goes_on && is_free;
-        self.draft.order(host, &container.name, Instance { wanted, has_run, trial, ..fresh });
+        let moved = before.map(|_| Move::Displaced);
+        self.draft.order(
+            host,
+            &container.name,
+            Instance { wanted, has_run, trial, moved, ..fresh },
+        );
     }
 
     /// A container of a global service never moves, and waits for its host.

@@ -140,8 +140,11 @@ impl<'a> Survey<'a> {
 
     /// Whether the project has a service with such a container.
     pub(super) fn is_wanted(&self, placed: &Placed<'_>) -> bool {
-        let Instance { service, number, .. } = placed.instance;
-        self.project.services.get(service).is_some_and(|it| it.is_global || *number <= it.replicas)
+        let Instance { service, number, run, .. } = placed.instance;
+        self.project.services.get(service).is_some_and(|it| match run {
+            Some(_) => it.cron.is_some(),
+            None => it.is_global || *number <= it.replicas,
+        })
     }
 
     /// The names of all containers, but for those that wait for a successor.
@@ -212,7 +215,8 @@ impl<'a> Survey<'a> {
         let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
         let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
         let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
-        reason.filter(|_| placed.standing != Standing::Removed && (!is_new || is_taken_over))
+        let lasts = placed.standing != Standing::Removed && placed.instance.run.is_none();
+        reason.filter(|_| lasts && (!is_new || is_taken_over))
     }
 }
 

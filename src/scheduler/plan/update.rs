@@ -39,6 +39,7 @@ impl Rollout<'_, '_> {
             is_singleton: service.is_singleton,
             restart: service.restart,
             stop_seconds: service.stop_seconds,
+            counts_connections: service.upkeep.autoscale.is_some_and(|it| it.connections.is_some()),
             ended: None,
             attached_to: self.survey.target(self.name).attached_to,
             revision: self.survey.project.revision,
@@ -282,7 +283,11 @@ impl Rollout<'_, '_> {
             }
             fresh.relieves = Some(serving.clone());
         }
-        draft.order(placed.host, &name, Instance { wanted, former_name, ..fresh });
+        draft.order(
+            placed.host,
+            &name,
+            Instance { wanted, former_name, moved: instance.moved, ..fresh },
+        );
     }
 
     fn why_replace(&self, placed: &Placed<'_>, name: &str) -> &'static str {
@@ -391,7 +396,7 @@ pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool 
     is_final
 }
 
-fn kept(instance: &Instance, code: i64) -> Instance {
+pub(super) fn kept(instance: &Instance, code: i64) -> Instance {
     Instance {
         wanted: Wanted::Keep,
         ended: Some(code),

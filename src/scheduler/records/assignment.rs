@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::project::Restart;
 use super::update::{Trial, Verdict};
+use super::upkeep::{Healing, JobRun, Move};
 
 /// The containers of one project on one host. Those that it doesn't list are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +75,15 @@ pub struct Instance {
     /// Whether the host counts its connections, because its service scales by them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub counts_connections: bool,
+    /// How it came to this host, if it was on another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved: Option<Move>,
+    /// With `x-heal`: how it has been unhealthy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub healing: Option<Healing>,
+    /// With `x-cron`: the run that it is. The host starts it at most once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<JobRun>,
     /// Why it is on this host.
     pub reason: String,
 }
@@ -229,6 +239,10 @@ pub struct Progress {
     pub stuck: BTreeMap<String, String>,
     /// Those of them that break a rule of their service, such as a constraint.
     pub held_back: BTreeSet<String>,
+    /// The services with `x-cron`, each with the time of its next run.
+    pub scheduled: BTreeMap<String, String>,
+    /// The services with `x-autoscale` that lack measurements, each with the reason.
+    pub unmeasured: BTreeMap<String, String>,
     /// The services for which the leader still has something to do.
     pub busy_services: BTreeSet<String>,
     /// What the leader has failed to do, such as to copy an image. It keeps trying.

@@ -5,11 +5,13 @@
 //! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates | |
 //! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |
+//! | `options/fleet` | [`Options`] | an administrator | |
 //! | `host/HOST` | [`Host`] | the host | the host |
 //! | `live/HOST` | nothing, under the host's lease | the host | the host |
 //! | `status/HOST/PROJECT` | [`Status`] | the host | the host |
 //! | `assign/HOST/PROJECT` | [`Assignment`] | the leader | the host |
 //! | `progress/PROJECT` | [`Progress`] | the leader | |
+//! | `journal/PROJECT` | [`Journal`] | the leader | |
 //! | `volume/NAME` | [`VolumeHost`] | the leader | |
 //! | `lost/HOST` | [`Loss`] | the leader | |
 //! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
@@ -23,6 +25,7 @@ mod placement;
 mod project;
 mod reach;
 mod update;
+mod upkeep;
 
 pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
 pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
@@ -30,3 +33,6 @@ pub use placement::{Attribute, Constraint, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
 pub use reach::{Presence, Reach};
 pub use update::{OnFailure, Policy, Setback, Trial, Verdict, Version};
+pub use upkeep::{
+    Autoscale, Bookmark, Cron, Entry, Healing, JobRun, Journal, Move, Options, Upkeep,
+};

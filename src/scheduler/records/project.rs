@@ -10,6 +10,7 @@ use super::host::Platform;
 use super::placement::Placement;
 use super::reach::Reach;
 use super::update::{Policy, Setback, Version};
+use super::upkeep::{Cron, Upkeep};
 use crate::ingress::Route;
 
 /// A Compose project. It has no secrets.
@@ -90,6 +91,11 @@ pub struct Service {
     pub update: Policy,
     /// How they go back to an earlier version.
     pub rollback: Policy,
+    /// What the fleet does for it without a command.
+    pub upkeep: Upkeep,
+    /// When it runs, if it is a job on a schedule. It has no `replicas` then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cron: Option<Cron>,
 
     /// The id of the template. The server sets this field and all that follow.
     pub template: String,
@@ -136,8 +142,23 @@ impl Service {
 
     /// Takes a number of copies from `scale`, unless it can have only one.
     pub fn follow_scale(&mut self, replicas: u32) {
-        if self.container_name.is_none() && !self.is_singleton {
-            self.replicas = replicas;
+        if self.container_name.is_none() && !self.is_singleton && self.cron.is_none() {
+            self.replicas = self.upkeep.autoscale.map_or(replicas, |it| it.bound(replicas));
+        }
+    }
+
+    /// Sets the number of copies, also for a rollback.
+    pub(crate) fn scale(&mut self, replicas: u32) {
+        self.replicas = replicas;
+        if let Some(previous) = &mut self.previous {
+            previous.follow_scale(replicas);
+        }
+    }
+
+    /// With `x-autoscale`, takes the number of copies of the service that it replaces.
+    pub(crate) fn keep_count(&mut self, old: &Self) {
+        if let Some(autoscale) = self.upkeep.autoscale {
+            self.replicas = autoscale.bound(old.replicas);
         }
     }
 

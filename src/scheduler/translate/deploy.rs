@@ -10,7 +10,7 @@ use crate::records::{Attribute, Constraint, Restart};
 const ATTRIBUTES: &str = "use node.id, node.hostname, node.role, node.platform.os, \
                           node.platform.arch or node.labels.NAME";
 
-impl Draft<'_> {
+impl<'a> Draft<'a> {
     pub(super) fn add_deploy(&mut self) -> Result {
         let Deploy {
             mode,
@@ -40,16 +40,13 @@ impl Draft<'_> {
     }
 
     /// An extension may stand in the service or under `deploy`.
-    fn extension(&self, name: &str) -> Option<(String, String)> {
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let own = self.service.extensions.get(name).map(|value| (name.to_owned(), text(value)));
-        let under_deploy = self.service.deploy.as_ref().and_then(|it| it.extensions.get(name));
-        own.or_else(|| under_deploy.map(|value| (format!("deploy.{name}"), text(value))))
+    pub(super) fn extension(&self, name: &str) -> Option<(String, &'a Value)> {
+        find_extension(self.service, name)
     }
 
     /// Whether an extension with two values has the second one.
     pub(super) fn choose(&self, name: &str, no: &str, yes: &str) -> Result<bool> {
-        match self.extension(name) {
+        match self.extension(name).map(|(key, value)| (key, text(value))) {
             Some((key, value)) if value != no && value != yes => {
                 Err(self.refuse(&key, &format!("{name} must be {yes} or {no}, not {value:?}")))
             }
@@ -178,6 +175,21 @@ impl Draft<'_> {
             );
         }
     }
+}
+
+/// The value of an extension, with its key.
+pub(super) fn find_extension<'a>(
+    service: &'a compose::Service,
+    name: &str,
+) -> Option<(String, &'a Value)> {
+    let own = service.extensions.get(name).map(|value| (name.to_owned(), value));
+    let under_deploy = service.deploy.as_ref().and_then(|it| it.extensions.get(name));
+    own.or_else(|| under_deploy.map(|value| (format!("deploy.{name}"), value)))
+}
+
+/// A variable makes a text of a number, so both are read alike.
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 fn constraint(text: &str) -> Option<Constraint> {

@@ -105,8 +105,12 @@ pub const KEYS: &[(&str, &str)] = &[
     ("volumes", "configuration travels; data keeps the service on its host"),
     ("volumes_from", "places both services together"),
     ("working_dir", "passed to the Engine"),
+    ("x-autoscale", "[the number of copies follows the load](upkeep.md#autoscaling)"),
+    ("x-cron", "[runs on a schedule](upkeep.md#jobs)"),
+    ("x-heal", "`true` [replaces a container that stays unhealthy](upkeep.md#healing)"),
     ("x-ingress", "[HTTPS by host name](ingress.md); a change replaces no container"),
     ("x-placement", "`pack` fills hosts; `spread` is the default"),
     ("x-publish", "`all` opens the fixed ports on every host; `home` is the default"),
+    ("x-rebalance", "`false` keeps [rebalancing](upkeep.md#rebalancing) away from its copies"),
     ("x-singleton", "`true` makes sure that two copies never run at once"),
 ];

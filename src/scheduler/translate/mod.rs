@@ -26,6 +26,7 @@ mod secrets;
 mod tests;
 mod unsupported;
 mod update;
+mod upkeep;
 
 pub use keys::KEYS;
 pub use project::{Context, TranslateError, Translated, translate};

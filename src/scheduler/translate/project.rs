@@ -83,6 +83,7 @@ impl Draft<'_> {
         self.add_mounts()?;
         self.add_placement();
         self.add_policies()?;
+        self.add_upkeep()?;
         self.template.request.insert("HostConfig".to_owned(), self.host.clone().into());
         self.find_placeholders();
         let size = serde_json::to_vec(&self.template).map_or(usize::MAX, |json| json.len());

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::fleet::{NO_RESOLVER, Project, running, start_cluster, wait_for_cluster};
+use super::load::Load;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 
 const WEB: &str = "
 services:
-  web: {image: 'box:1', command: httpd -f, init: true, restart: always, deploy: {replicas: 9}}
+  web: {image: 'box:1', command: httpd -f -h /etc, init: true, restart: always, deploy: {replicas: 9}}
 ";
 const CHAIN: &str = "
 services:
@@ -62,7 +63,7 @@ fn come_back(victim: &Host) {
 }
 
 #[test]
-fn the_copies_of_a_dead_host_run_elsewhere() {
+fn the_copies_of_a_dead_host_run_elsewhere_and_it_gets_its_share_back() {
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
@@ -82,9 +83,32 @@ fn the_copies_of_a_dead_host_run_elsewhere() {
         );
         let role = if is_leader { "the leader" } else { "a follower" };
         println!("power cut of {role}: its copies run elsewhere after {:.1?}", began.elapsed());
-        come_back(victim);
-        victim.wait_for_success("[ -z \"$(docker ps -aq)\" ]", seconds(30));
+        if is_leader {
+            fill_again(&web, victim, rest[0]);
+        } else {
+            rest[0].run("portolan node rebalance off");
+            come_back(victim);
+            victim.wait_for_success("[ -z \"$(docker ps -aq)\" ]", seconds(30));
+        }
     }
+}
+
+fn fill_again(web: &Project<'_>, victim: &Host, other: &Host) {
+    let (web, load) = (web.on(other), Load::inside(other, "web_default", 50));
+    assert_eq!(web.shell("portolan node rebalance").stdout, "Rebalancing is off.");
+    web.shell("portolan node rebalance on");
+    let began = Instant::now();
+    come_back(victim);
+    let has_its_share = "[ \"$(compose ps | awk '$4 ~ /^h/ { print $4 }' | sort | xargs)\" = 'h1 h1 h1 h2 h2 h2 h3 h3 h3' ]";
+    web.wait_for(has_its_share, seconds(180).saturating_sub(began.elapsed()));
+    println!(
+        "a host has its share {:.0?} after its boot; none of {} requests has failed",
+        began.elapsed(),
+        load.count()
+    );
+    assert!(load.count() > 0 && running(&[victim], "web").len() == 3);
+    let events = web.shell("compose events --since 1h --until 0s | grep ' scheduler '").stdout;
+    assert_eq!(events.matches("copies of web, and h").count(), 3, "{events}");
 }
 
 #[test]

@@ -6,6 +6,8 @@ mod failover;
 mod fleet;
 mod images;
 mod ingress;
+mod load;
 mod one_host;
 mod shop;
 mod updates;
+mod upkeep;

@@ -1,12 +1,10 @@
 //! Updates, rollbacks, `scale`, `restart` and a drain behind a real nginx, under a load that never repeats a
 //! request. With `PORTOLAN_UPDATE_ROUNDS`, so many more updates are timed under a light load.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
-use tokio::time::Instant;
-
 use super::fleet::{NO_RESOLVER, Project, SHARED, running, start_cluster};
+use super::load::Load;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::harness::{setting, skip};
 
@@ -38,49 +36,6 @@ services:
     volumes: ['${VOLUME:-/data}']
     deploy: {update_config: {failure_action: '${ACTION:-rollback}'}}
 ";
-
-/// Clients on a host that send requests one after another, each over a new connection.
-struct Load<'a>(&'a Host);
-
-impl<'a> Load<'a> {
-    fn start(host: &'a Host, clients: u32, each_a_second: u32) -> Self {
-        let (address, file) = (host.address(), host.file("answers"));
-        host.run(&format!(
-            "true >{file}; for _ in $(seq {clients}); do
-                 setsid stdbuf -eL curl -s -m 5 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}\n' \
-                     'http://{address}:8080/hostname?[1-1000000]' </dev/null >/dev/null 2>>{file} &
-             done",
-            file = file.display()
-        ));
-        Self(host)
-    }
-
-    /// Asserts that no request has failed, and returns their number.
-    #[track_caller]
-    fn count(&self) -> usize {
-        let (answers, mut codes) =
-            (std::fs::read_to_string(self.0.file("answers")).unwrap(), BTreeMap::new());
-        for code in answers.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
-            *codes.entry(code).or_insert(0) += 1;
-        }
-        assert!(codes.keys().all(|code| *code == "200"), "requests have failed: {codes:?}");
-        codes.values().sum()
-    }
-
-    /// Runs a command, and asserts that requests were answered meanwhile, and none has failed.
-    #[track_caller]
-    fn during(&self, project: &Project<'_>, line: &str) {
-        let (before, began) = (self.count(), Instant::now());
-        project.shell(line);
-        let count = self.count() - before;
-        println!("{line}: {:.1?}, none of {count} requests has failed", began.elapsed());
-        assert!(count > 0);
-    }
-
-    fn stop(self) {
-        self.0.run("pkill -x curl");
-    }
-}
 
 /// The value of `VERSION` in each copy that runs, sorted.
 fn versions(hosts: &[Host]) -> String {

@@ -12,6 +12,9 @@ use crate::plan::{judge_hosts, plan};
 use crate::records::{Host, Progress, Project, Report, Resources, Service, Wanted};
 use crate::{State, Template, check};
 
+/// The time at which a fleet begins: 2026-01-01 in UTC.
+pub(super) const MIDNIGHT: u64 = 1_767_225_600;
+
 /// The project `p` on the hosts h1 to hN. h1 is its home.
 pub(super) struct Fleet {
     pub state: State,
@@ -23,7 +26,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     pub(super) fn new(count: usize) -> Self {
-        let mut state = State::default();
+        let mut state = State { now: MIDNIGHT, ..State::default() };
         for name in (1..=count).map(|number| format!("h{number}")) {
             let capacity = Resources { millicpus: 4000, memory: 8 << 30 };
             state
@@ -40,7 +43,7 @@ impl Fleet {
         let mut deployment = Deployment::default();
         for (name, record) in services.as_object().unwrap() {
             let mut service: Service = serde_json::from_value(record.clone()).unwrap();
-            service.replicas = service.replicas.max(1);
+            service.replicas = service.replicas.max(service.cron.is_none().into());
             let mut template = Template::default();
             template.image.id = record["version"].to_string();
             deployment.volumes.extend(
@@ -87,6 +90,7 @@ impl Fleet {
         self.steps.extend((!orders.is_empty()).then_some(orders));
         let has_changed = !plan.assignments.is_empty()
             || plan.record.is_some()
+            || plan.journal.is_some()
             || self.state.progress.get("p") != Some(&plan.progress);
         plan.apply_to(&mut self.state);
         for (name, volume) in &self.state.volumes {
@@ -114,6 +118,24 @@ impl Fleet {
         }
         self.steps.clear();
         self.settle();
+    }
+
+    pub(super) fn bring_back(&mut self, host: &str) {
+        self.state.live.insert(host.to_owned());
+        self.state.down_for.remove(host);
+        self.state.losses.remove(host);
+        self.settle();
+    }
+
+    pub(super) fn wait(&mut self, seconds: u64) {
+        self.state.now += seconds;
+        self.settle();
+    }
+
+    /// `SECOND ACTION NAME` for each entry of the journal.
+    pub(super) fn journal(&self) -> Vec<String> {
+        let entries = self.state.journals.get("p").into_iter().flat_map(|it| &it.entries);
+        entries.map(|it| format!("{} {} {}", it.at - MIDNIGHT, it.action, it.name)).collect()
     }
 
     pub(super) fn drain(&mut self, host: &str) {

@@ -1,5 +1,9 @@
 //! Scenarios of the planner.
 
 mod fleet;
+mod healing;
+mod jobs;
 mod placing;
+mod rebalancing;
+mod scaling;
 mod updates;

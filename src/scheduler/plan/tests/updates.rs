@@ -7,7 +7,7 @@ use crate::api::Change;
 use crate::records::{Instance, Project, Service, Verdict, Wanted};
 
 impl Fleet {
-    fn project(&self) -> &Project {
+    pub(super) fn project(&self) -> &Project {
         &self.state.projects["p"]
     }
 

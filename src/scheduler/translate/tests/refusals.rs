@@ -21,6 +21,29 @@ fn what_the_fleet_cannot_do_is_refused_with_file_and_line() {
         ("volumes: [{type: npipe, source: x, target: /y}]", "", 3, "npipe"),
         ("x-singleton: maybe", "", 3, "x-singleton must be true or false"),
         ("x-singleton: true, scale: 2", "", 3, "x-singleton allows only one copy"),
+        ("x-autoscale: 3", "", 3, "write { min: 2"),
+        ("x-autoscale: {max: 3, cpus: 60%}", "", 3, "unknown field `cpus`"),
+        ("x-autoscale: {max: 3}", "", 3, "it needs cpu, memory or connections"),
+        ("x-autoscale: {min: 0, max: 3, cpu: 60%}", "", 3, "min must be a whole number from 1"),
+        ("x-autoscale: {min: 4, max: 3, cpu: 60%}", "", 3, "more than max"),
+        ("x-autoscale: {max: 3, cpu: 60}", "", 3, "a share such as 60%"),
+        ("x-autoscale: {max: 3, cpu: 95%}, cpus: 1", "", 3, "at most 90% of its limit"),
+        ("x-autoscale: {max: 3, memory: 60%}", "", 3, "needs a limit or a reservation"),
+        ("x-autoscale: {max: 3, memory: 60}", "", 3, "a size such as 300m"),
+        ("x-autoscale: {max: 3, cpu: 60%}, container_name: xy", "", 3, "it has a container_name"),
+        ("x-autoscale: {max: 3, cpu: 60%}, volumes: ['vol:/v']", "volumes: {vol: }", 3, "it has storage: the volume p_vol"),
+        ("x-autoscale: {max: 3, cpu: 60%}, volumes: ['/v']", "", 3, "it has storage: it has an anonymous volume"),
+        ("x-autoscale: {max: 3, cpu: 60%}, volumes: ['/srv:/v']", "", 3, "it has storage"),
+        ("x-rebalance: true, volumes: ['/v']", "", 3, "can't move it, because it has storage"),
+        ("x-heal: true, healthcheck: {disable: true}", "", 3, "x-heal needs a health check"),
+        ("x-cron: '0 25 * * *'", "", 3, "is no schedule"),
+        ("x-cron: '@reboot'", "", 3, "is no schedule"),
+        ("x-cron: '0 0 30 2 *'", "", 3, "never comes"),
+        ("x-cron: 'CRON_TZ=UTC 0 3 * * *'", "", 3, "timezone: Europe/Berlin"),
+        ("x-cron: {schedule: '@daily', timezone: Mars/Olympus}", "", 3, "is no time zone"),
+        ("x-cron: '@daily', restart: always", "", 3, "never starts twice"),
+        ("x-cron: '@daily', scale: 2", "", 3, "a run has one container"),
+        ("depends_on: [b]", "  b: {image: box, x-cron: '@daily'}", 3, "can't wait for b"),
         ("x-placement: tight", "", 3, "x-placement must be pack or spread"),
         ("x-publish: some", "", 3, "x-publish must be all or home"),
         ("x-publish: all, ports: ['127.0.0.1:80:80', '81']", "", 3, "needs a fixed TCP or UDP port"),
@@ -77,6 +100,25 @@ fn what_has_no_effect_or_a_cure_gives_one_warning() {
 }
 
 #[test]
+fn the_targets_of_autoscaling_are_shares_of_the_limit_or_else_of_the_reservation() {
+    let folder = Folder::new();
+    let reserved = "deploy: {resources: {reservations: {cpus: '0.2', memory: 100m}}}";
+    for (keys, target, expected) in [
+        ("scale: 9", "cpu: 60%", (5, Some(600), None)),
+        ("cpus: 0.5", "cpu: 60%", (2, Some(300), None)),
+        ("cpu_quota: 50000", "cpu: 60%", (2, Some(300), None)),
+        (reserved, "cpu: 150%, memory: 50%", (2, Some(300), Some(50 << 20))),
+        ("mem_limit: 1g", "memory: 300m", (2, None, Some(300 << 20))),
+    ] {
+        let keys = format!("{keys}, x-autoscale: {{min: '2', max: 5, {target}}}");
+        let translated = folder.translate(&keys, "", &at_home()).unwrap();
+        let service = &translated.deployment.services["a"].service;
+        let rule = service.upkeep.autoscale.unwrap();
+        assert_eq!((service.replicas, rule.millicpus, rule.memory), expected, "{keys}");
+    }
+}
+
+#[test]
 fn the_table_has_exactly_the_keys_of_the_loader() {
     let all = compose::keys();
     let all: BTreeSet<_> =
@@ -86,7 +128,19 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
     let missing: Vec<_> = all.difference(&listed).filter(needs_row).collect();
     assert!(missing.is_empty(), "{missing:?}");
     let extensions: Vec<_> = listed.difference(&all).copied().collect();
-    assert_eq!(extensions, ["x-ingress", "x-placement", "x-publish", "x-singleton"]);
+    assert_eq!(
+        extensions,
+        [
+            "x-autoscale",
+            "x-cron",
+            "x-heal",
+            "x-ingress",
+            "x-placement",
+            "x-publish",
+            "x-rebalance",
+            "x-singleton"
+        ]
+    );
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
 }
 
