@@ -1,6 +1,6 @@
 //! Reads what the sockets of a network namespace do, without connecting to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::net::IpAddr;
@@ -29,6 +29,20 @@ pub fn tcp_listeners(folder: &Path) -> BTreeSet<u16> {
 pub fn udp_listeners(folder: &Path) -> BTreeSet<u16> {
     let all = sockets(&folder.join("udp")).chain(sockets(&folder.join("udp6")));
     all.filter(|(state, _)| state == "07").filter_map(|(_, port)| port).collect()
+}
+
+/// The number of established TCP connections to those listeners whose ports `counts` accepts, other than
+/// on loopback. `None` if the namespace can't be read.
+pub fn tcp_clients(folder: &Path, counts: impl Fn(u16) -> bool) -> Option<usize> {
+    let (mut listeners, mut clients) = (BTreeSet::new(), BTreeMap::<u16, usize>::new());
+    for (state, port) in sockets(&folder.join("tcp")).chain(sockets(&folder.join("tcp6"))) {
+        match (state.as_str(), port) {
+            ("0A", Some(port)) if counts(port) => drop(listeners.insert(port)),
+            ("01", Some(port)) => *clients.entry(port).or_default() += 1,
+            _ => {}
+        }
+    }
+    folder.join("tcp").exists().then(|| listeners.iter().filter_map(|it| clients.get(it)).sum())
 }
 
 /// The state of each socket in a table, and its port unless it is on loopback.
@@ -116,6 +130,7 @@ fn read_connection(answer: &[u8]) -> Option<TcpConnection> {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt::Write as _;
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
@@ -131,5 +146,28 @@ mod tests {
             assert_eq!(udp_listeners(folder).contains(&udp), is_listed, "{address}");
         }
         assert!(accepted_connections(folder).is_some());
+    }
+
+    #[test]
+    fn only_connections_from_outside_to_a_listener_are_clients() {
+        let (folder, mut table) = (tempfile::tempdir().unwrap(), "sl local remote st\n".to_owned());
+        assert_eq!(tcp_clients(folder.path(), |_| true), None);
+        let (any, own, loopback) = ([0; 4], [10, 0, 0, 2], [127, 0, 0, 1]);
+        for (address, port, state) in [
+            (any, 80, "0A"),
+            (any, 81, "0A"),
+            (own, 80, "01"),
+            (own, 80, "01"),
+            (own, 81, "01"),
+            (own, 80, "06"),
+            (loopback, 80, "01"),
+            (own, 40_000, "01"),
+        ] {
+            writeln!(table, "0: {:08X}:{port:04X} 0:0 {state}", u32::from_ne_bytes(address))
+                .unwrap();
+        }
+        fs::write(folder.path().join("tcp"), table).unwrap();
+        assert_eq!(tcp_clients(folder.path(), |_| true), Some(3));
+        assert_eq!(tcp_clients(folder.path(), |port| port == 80), Some(2));
     }
 }

@@ -11,11 +11,12 @@ use base::model::{
     Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerHealth, Session,
     SessionId, Unavailable, Written,
 };
+use bytes::Bytes;
 
 use super::backend::Backend;
 use super::enrolment::{Enrolled, Enrolment};
 use super::remote::Remote;
-use super::requests::{ClusterStatus, Digest, Request, Response};
+use super::requests::{ClusterStatus, Digest, Posts, Request, Response};
 use super::transport::Transport;
 
 /// Reads and writes the cluster's data. Cheap to clone.
@@ -131,6 +132,33 @@ impl Client {
     pub async fn renew(&self, id: SessionId) -> Result<Option<Arc<Session>>, Unavailable> {
         match self.backend.send(Request::Renew(id)).await? {
             Response::Renewed(session) => Ok(session),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Replaces this host's post on the board, which is only in the memory of the leader. A post expires,
+    /// and a new leader has none, so the host has to post again and again. Every server of a secure cluster
+    /// has the version for this.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if no leader answers in time, if the post is too long, or if the board is full.
+    pub async fn post(&self, host: &str, content: Bytes) -> Result<(), Unavailable> {
+        match self.backend.send(Request::Post(host.to_owned(), content)).await? {
+            Response::Flag(_) => Ok(()),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// The posts that are newer than the answer with this cursor. With 0, or with the cursor of another
+    /// leader, these are all posts. Only a server may ask.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if no leader answers in time.
+    pub async fn posts(&self, cursor: u64) -> Result<Posts, Unavailable> {
+        match self.backend.send(Request::Posts(cursor)).await? {
+            Response::Posts(posts) => Ok(posts),
             other => Err(other.unexpected()),
         }
     }

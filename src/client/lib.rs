@@ -21,6 +21,7 @@
 //! - A [`Watcher`] follows a collection, and reports only what has changed.
 //! - A [`Lease`] keeps records for as long as their owner lives.
 //! - A [`Leadership`] lets one owner act at a time, and stops the writes of an earlier one.
+//! - [`Client::post`] shares what is soon outdated, such as measurements, without the Raft log.
 //! - [`Client::supports`] says whether all servers have the version that a feature needs.
 
 mod backend;
@@ -46,7 +47,7 @@ pub use leadership::Leadership;
 pub use lease::{Lease, LeaseError, LeaseOptions};
 pub use record::{Raw, Record, UnknownRecord};
 pub use remote::{Remote, RemoteOptions};
-pub use requests::{ClusterStatus, Digest, Request, Response};
+pub use requests::{ClusterStatus, Digest, Post, Posts, Request, Response};
 pub use transaction::{Operation, Outcome};
 pub use transport::{SendError, ServerClientOptions, Transport};
 pub use watcher::{Change, Watcher};

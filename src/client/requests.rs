@@ -43,6 +43,12 @@ pub enum Request {
     /// Asks for the identity of the calling host. Needs
     /// [`Feature::Identities`](base::model::Feature::Identities). Answer: [`Response::Enrolled`].
     Enrol(Box<Enrolment>),
+    /// Replaces the post of the host with this name on the leader's board. It came with
+    /// [`Feature::Identities`](base::model::Feature::Identities). Answer: [`Response::Flag`].
+    Post(String, Bytes),
+    /// Asks for the posts after this [`Posts::cursor`]. It came with the same feature. Answer:
+    /// [`Response::Posts`].
+    Posts(u64),
 }
 
 impl Request {
@@ -63,7 +69,9 @@ impl Request {
             | Self::Status
             | Self::Health
             | Self::Digest
-            | Self::Enrol(_) => true,
+            | Self::Enrol(_)
+            | Self::Post(..)
+            | Self::Posts(_) => true,
         }
     }
 }
@@ -81,7 +89,7 @@ pub enum Response {
     Renewed(Option<Arc<Session>>),
     /// What the server knows about the cluster.
     Status(Box<ClusterStatus>),
-    /// For `RemoveServer`, whether the server was a member; for `Transfer`, always true.
+    /// For `RemoveServer`, whether the server was a member; for `Transfer` and `Post`, always true.
     Flag(bool),
     /// The health of all servers, ordered by name.
     Health(Vec<ServerHealth>),
@@ -93,6 +101,8 @@ pub enum Response {
     Unavailable(Unavailable),
     /// The standing of the calling host.
     Enrolled(Box<Enrolled>),
+    /// What is new on the board.
+    Posts(Posts),
 }
 
 impl Response {
@@ -101,6 +111,26 @@ impl Response {
     pub fn unexpected(&self) -> Unavailable {
         Unavailable::Unknown(format!("a server answered {self:?}"))
     }
+}
+
+/// What hosts have posted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Posts {
+    /// The latest post of each host that has posted since the cursor of the request.
+    pub posts: Vec<Post>,
+    /// The cursor for the next request.
+    pub cursor: u64,
+}
+
+/// The latest post of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Post {
+    /// The host's name.
+    pub host: String,
+    /// How long ago the leader received it.
+    pub age: Duration,
+    /// What the host has sent.
+    pub content: Bytes,
 }
 
 /// What a server knows about the cluster without asking another server.
@@ -163,6 +193,8 @@ mod tests {
             Request::Health,
             Request::Digest,
             Request::Enrol(Box::default()),
+            Request::Post(String::new(), Bytes::new()),
+            Request::Posts(0),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

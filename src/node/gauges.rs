@@ -1,13 +1,13 @@
 //! Gauges of the cluster's status. They are read from Raft and gossip only when a client reads the
 //! metrics, which costs less than updating them on every change.
 
-use scheduler::Summary;
+use scheduler::{HostFigures, ServiceUse, Summary, Traffic};
 use tokio::sync::watch;
 
 use crate::gossip::Gossip;
 use crate::model::{MemberStatus, ServerHealth};
 use crate::replica::Replica;
-use crate::telemetry::{Gauge, Metrics};
+use crate::telemetry::{Gauge, Metrics, UseGauge, UseSeries};
 
 /// Sets the gauges of the cluster membership, and on a server those of Raft, each time `metrics`
 /// are read.
@@ -49,6 +49,17 @@ fn register_raft(metrics: &Metrics, replica: Replica) {
 
 /// Sets the gauges of Compose projects. `summary` has them while this server leads the scheduler.
 pub(super) fn register_scheduler(metrics: &Metrics, summary: watch::Receiver<Option<Summary>>) {
+    let of_use = summary.clone();
+    metrics.report_use(move |series| {
+        // The leader must not wait for the lock while the series are made.
+        let Some(usage) = of_use.borrow().as_ref().map(|it| it.usage.clone()) else { return };
+        for service in &usage.services {
+            add_service(series, service);
+        }
+        for (name, host) in &usage.hosts {
+            add_host(series, name, host);
+        }
+    });
     metrics.before_reading(move |metrics| {
         let summary = summary.borrow();
         let set = |gauge, figure: fn(&Summary) -> usize| {
@@ -59,6 +70,50 @@ pub(super) fn register_scheduler(metrics: &Metrics, summary: watch::Receiver<Opt
         set(Gauge::ContainersFailing, |it| it.failing);
         set(Gauge::ContainersRestarting, |it| it.restarting);
     });
+}
+
+fn add_service(
+    series: &mut UseSeries,
+    ServiceUse { project, service, containers, used }: &ServiceUse,
+) {
+    let labels = [project.as_str(), service.as_str()];
+    series.add(UseGauge::ServiceContainers, &labels, count(*containers));
+    series.add(UseGauge::ServiceCpus, &labels, count(used.millicpus) / 1000.0);
+    series.add(UseGauge::ServiceMemory, &labels, count(used.memory));
+    if let Some(connections) = used.connections {
+        series.add(UseGauge::ServiceConnections, &labels, connections.into());
+    }
+    for (direction, rate) in rates(used.network, ["in", "out"]) {
+        series.add(UseGauge::ServiceNetwork, &[project, service, direction], rate);
+    }
+    for (direction, rate) in rates(used.disk, ["read", "write"]) {
+        series.add(UseGauge::ServiceDisk, &[project, service, direction], rate);
+    }
+}
+
+fn add_host(series: &mut UseSeries, name: &str, HostFigures { capacity, used }: &HostFigures) {
+    let parts =
+        |used: u64, all: u64| [("used", count(used)), ("free", count(all.saturating_sub(used)))];
+    for (state, millicpus) in parts(used.millicpus, capacity.millicpus) {
+        series.add(UseGauge::HostCpus, &[name, state], millicpus / 1000.0);
+    }
+    for (state, bytes) in parts(used.memory, capacity.memory) {
+        series.add(UseGauge::HostMemory, &[name, state], bytes);
+    }
+    for (direction, rate) in rates(used.network, ["in", "out"]) {
+        series.add(UseGauge::HostNetwork, &[name, direction], rate);
+    }
+    for disk in &used.disks {
+        series.add(UseGauge::HostDisk, &[name, &disk.path, "used"], count(disk.used));
+        series.add(UseGauge::HostDisk, &[name, &disk.path, "free"], count(disk.free));
+    }
+}
+
+/// The two rates with the names of their directions, if they are known.
+fn rates(traffic: Option<Traffic>, names: [&str; 2]) -> impl Iterator<Item = (&str, f64)> {
+    names
+        .into_iter()
+        .zip(traffic.into_iter().flat_map(|it| [it.input_rate, it.output_rate].map(count)))
 }
 
 fn length(length: usize) -> u64 {

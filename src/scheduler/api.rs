@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::records::{
     Entry, Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
 };
+use super::sample::Sample;
 use super::template::{Credentials, Template};
 
 /// A command for a project. An empty list of services means all of them.
@@ -271,6 +272,16 @@ pub struct HostView {
     pub settings: HostSettings,
     /// The number of its containers.
     pub containers: usize,
+}
+
+/// What hosts and containers use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UseView {
+    /// The latest sample of each host, unless it is outdated.
+    pub samples: BTreeMap<String, Sample>,
+    /// Why figures of a host are missing.
+    pub problems: BTreeMap<String, String>,
 }
 
 /// A command for a host. What is `None` stays as it is.

@@ -53,6 +53,7 @@ mod summary;
 mod template;
 mod translate;
 pub mod tunnel;
+mod usage;
 
 pub use admin::{Admin, AdminError};
 pub use check::{Violation, check};
@@ -73,8 +74,9 @@ pub use records::{
 };
 pub use records::{Presence, Reach};
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
-pub use sample::{ContainerUse, Disk, HostUse, Sample};
+pub use sample::{ContainerUse, Disk, HostUse, Sample, Traffic};
 pub use state::{ByProject, Standing, State};
 pub use summary::{Summary, Trouble};
 pub use template::{Credentials, Template};
 pub use translate::{Context, KEYS, TranslateError, Translated, translate};
+pub use usage::{HostFigures, ServiceUse, Usage};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::records::{Host, Report};
+use super::sample::Sample;
 use super::template::{Credentials, Template};
 
 /// Why the engine did not do something.
@@ -79,6 +80,14 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns when [`Self::containers`] or [`Self::inventory`] may have another result than at the last
     /// return of this method. Cancel safe. It has only one caller at a time.
     fn changed(&self) -> impl Future<Output = ()> + Send;
+
+    /// Measures what the host and its containers have used since the last call, and counts the connections
+    /// of the instances in `counted`. `None` at the first call, and while the engine is away. It has only
+    /// one caller at a time.
+    fn sample(
+        &self,
+        counted: &BTreeSet<String>,
+    ) -> impl Future<Output = Result<Option<Sample>, RuntimeError>> + Send;
 
     /// Whether the host has the template's image.
     fn has_image(

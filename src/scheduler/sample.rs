@@ -1,8 +1,32 @@
 //! What a host and its containers use. Samples are no records, and never reach the Raft log.
+//!
+//! Each host takes them (`host/sampling`) and posts them on the board in the memory of Raft's leader. The
+//! scheduler's leader reads them there (`leader/samples`), and so does a server for an administrator.
+//!
+//! A post is a list of encoded parts, of which this version knows the first. The order of the fields in
+//! this file is its format. A later version puts its new figures into a further part.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use base::codec;
+use bytes::Bytes;
+use client::Post;
 use serde::{Deserialize, Serialize};
+
+/// The time between two samples of a host.
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+/// With each further number of so many containers, a host waits for one more interval.
+const CONTAINERS_AN_INTERVAL: usize = 500;
+/// For how many containers one counts whose connections are counted. The kernel searches all its sockets.
+const COUNTING_WEIGHT: usize = 5;
+/// Maximum number of intervals between two samples. The board keeps a post for three times as long.
+const INTERVALS_MAX: u32 = 5;
+/// Maximum number of disks of a host that a reader accepts.
+const DISKS_MAX: usize = 4;
+
+/// A sample, or why the host can't take any.
+pub(crate) type Measurement = Result<Sample, String>;
 
 /// The latest measurement of one host. Rates are averages since the sample before it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +39,46 @@ pub struct Sample {
     /// The containers that run, by project and then by the name of their instance. One whose figures
     /// can't be read, or that has not run for a whole interval, is missing.
     pub containers: BTreeMap<String, BTreeMap<String, ContainerUse>>,
+    /// Why figures are missing.
+    pub problem: Option<String>,
+}
+
+impl Sample {
+    /// The time until the host's next sample.
+    pub fn interval(&self) -> Duration {
+        let all = self.containers.values().flat_map(BTreeMap::values);
+        let work: usize = all.map(|it| it.connections.map_or(1, |_| COUNTING_WEIGHT)).sum();
+        let intervals = u32::try_from(work.div_ceil(CONTAINERS_AN_INTERVAL)).unwrap_or(u32::MAX);
+        SAMPLE_INTERVAL * intervals.clamp(1, INTERVALS_MAX)
+    }
+
+    /// Adds a container. During an update, an instance has two. They share its requests, so their figures
+    /// add up, except for the memory: the sum of that would look like a reason for more copies.
+    pub(crate) fn add(&mut self, project: &str, instance: &str, new: ContainerUse) {
+        let all = self.containers.entry(project.to_owned()).or_default();
+        let merged = match all.remove(instance) {
+            None => new,
+            Some(old) => ContainerUse { memory: old.memory.max(new.memory), ..old.plus(&new) },
+        };
+        all.insert(instance.to_owned(), merged);
+    }
+}
+
+/// The post for a measurement.
+pub(crate) fn encode(measurement: &Measurement) -> Bytes {
+    codec::to_bytes(&vec![codec::to_bytes(measurement)])
+}
+
+/// The measurement in a post, and for how much longer it is valid. `None` if it is outdated.
+pub(crate) fn decode(post: &Post) -> Option<(Measurement, Duration)> {
+    let parts = codec::decode::<Vec<&[u8]>>(&post.content).unwrap_or_default();
+    let read = parts.first().and_then(|part| codec::decode::<Measurement>(part).ok());
+    let mut measurement = read.unwrap_or_else(|| Err("its samples can't be read".to_owned()));
+    if let Ok(sample) = &mut measurement {
+        sample.host.disks.truncate(DISKS_MAX);
+    }
+    let interval = measurement.as_ref().map_or(SAMPLE_INTERVAL, Sample::interval);
+    Some((measurement, (interval * 3).checked_sub(post.age)?))
 }
 
 /// What a host uses.
@@ -27,6 +91,8 @@ pub struct HostUse {
     pub memory: u64,
     /// The file systems with the Engine's data and with the agent's.
     pub disks: Vec<Disk>,
+    /// The traffic of its physical network devices, or else of those with a default route.
+    pub network: Option<Traffic>,
 }
 
 /// A file system.
@@ -41,6 +107,39 @@ pub struct Disk {
     pub free: u64,
 }
 
+impl Disk {
+    /// How full it is, as `df` counts: what only root may use is left out, and the result is rounded up.
+    pub fn percent(&self) -> u64 {
+        let (used, free) = (u128::from(self.used), u128::from(self.free));
+        u64::try_from((used * 100).div_ceil((used + free).max(1))).unwrap_or(100)
+    }
+}
+
+/// The bytes that have passed a network device, or were read from and written to block devices.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Traffic {
+    /// The bytes received or read since the start.
+    pub input: u64,
+    /// The bytes sent or written since the start.
+    pub output: u64,
+    /// The bytes received or read in a second.
+    pub input_rate: u64,
+    /// The bytes sent or written in a second.
+    pub output_rate: u64,
+}
+
+impl Traffic {
+    fn plus(self, other: Self) -> Self {
+        Self {
+            input: self.input.saturating_add(other.input),
+            output: self.output.saturating_add(other.output),
+            input_rate: self.input_rate.saturating_add(other.input_rate),
+            output_rate: self.output_rate.saturating_add(other.output_rate),
+        }
+    }
+}
+
 /// What a container uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -51,4 +150,80 @@ pub struct ContainerUse {
     pub memory: u64,
     /// The open TCP connections that it has accepted, if its instance asks for them.
     pub connections: Option<u32>,
+    /// The bytes of memory that it may use; `None` if only the host limits them.
+    pub memory_limit: Option<u64>,
+    /// Its network traffic; `None` also if it is in the network of the host or of another container.
+    pub network: Option<Traffic>,
+    /// What it reads from and writes to block devices.
+    pub disk: Option<Traffic>,
+    /// Its processes and threads.
+    pub pids: Option<u64>,
+}
+
+impl ContainerUse {
+    /// What two containers use together. The limit is the higher one.
+    #[must_use]
+    pub fn plus(&self, other: &Self) -> Self {
+        fn sum<T: Copy>(one: Option<T>, other: Option<T>, add: fn(T, T) -> T) -> Option<T> {
+            one.into_iter().chain(other).reduce(add)
+        }
+        Self {
+            millicpus: self.millicpus.saturating_add(other.millicpus),
+            memory: self.memory.saturating_add(other.memory),
+            connections: sum(self.connections, other.connections, u32::saturating_add),
+            memory_limit: self.memory_limit.zip(other.memory_limit).map(|(a, b)| a.max(b)),
+            network: sum(self.network, other.network, Traffic::plus),
+            disk: sum(self.disk, other.disk, Traffic::plus),
+            pids: sum(self.pids, other.pids, u64::saturating_add),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn post(content: Bytes, seconds: u64) -> Post {
+        Post { host: "h1".to_owned(), age: Duration::from_secs(seconds), content }
+    }
+
+    /// Servers of other releases read these bytes.
+    #[test]
+    fn the_format_does_not_change_and_can_grow() {
+        let mut sample = Sample { at: 9, ..Sample::default() };
+        sample.add("p", "c", ContainerUse { millicpus: 7, memory: 8, ..ContainerUse::default() });
+        let part = [1, 0, 9, 0, 0, 0, 0, 1, 1, b'p', 1, 1, b'c', 7, 8, 0, 0, 0, 0, 0, 0];
+        assert_eq!(encode(&Ok(sample.clone())), [&[1, 1, 21][..], &part].concat());
+        let later = codec::to_bytes(&vec![Bytes::copy_from_slice(&part), Bytes::from("new")]);
+        assert_eq!(decode(&post(later.clone(), 5)), Some((Ok(sample), Duration::from_secs(1))));
+        assert_eq!(decode(&post(later, 7)), None);
+        assert!(decode(&post(Bytes::from("x"), 0)).unwrap().0.is_err());
+    }
+
+    #[test]
+    fn a_full_host_posts_less_often_and_within_the_limit() {
+        let traffic =
+            Traffic { input: 1 << 40, output: 1 << 40, input_rate: 1 << 20, output_rate: 1 << 20 };
+        let (network, disk, memory) = (Some(traffic), Some(traffic), 1 << 30);
+        let busy =
+            ContainerUse { millicpus: 900, memory, network, disk, ..ContainerUse::default() };
+        let mut sample = Sample::default();
+        for number in 0..crate::limits::CONTAINERS_A_HOST_MAX {
+            assert_eq!(sample.interval() == SAMPLE_INTERVAL, number <= 500);
+            sample.add("shop", &format!("{number:0>150}"), busy.clone());
+        }
+        assert_eq!(sample.interval(), SAMPLE_INTERVAL * 4);
+        assert!(encode(&Ok(sample)).len() < base::limits::POST_BYTES_MAX);
+        assert!(SAMPLE_INTERVAL * INTERVALS_MAX * 3 <= base::limits::POST_LIFETIME);
+    }
+
+    #[test]
+    fn a_replacement_does_not_double_the_memory_of_its_instance() {
+        let mut sample = Sample::default();
+        for (millicpus, memory) in [(100, 70), (200, 50)] {
+            sample.add("p", "c", ContainerUse { millicpus, memory, ..ContainerUse::default() });
+        }
+        let both = &sample.containers["p"]["c"];
+        assert_eq!((both.millicpus, both.memory), (300, 70));
+    }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::plan::vanished_together;
 use super::records::{Health, Instance, Phase, Report, Wanted};
 use super::state::{Standing, State};
+use super::usage::Usage;
 
 /// Maximum number of problems that a summary names.
 pub(crate) const PROBLEMS_MAX: usize = 20;
@@ -25,6 +26,9 @@ pub struct Summary {
     pub restarting: usize,
     /// The first problems, each in a sentence.
     pub problems: Vec<String>,
+    /// What services and hosts use. Only the leader has this, for its metrics.
+    #[serde(skip)]
+    pub usage: Usage,
 }
 
 /// What is wrong with a container.

@@ -181,6 +181,8 @@ fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
         (Guest, Request::Transfer(Some(Uuid::nil().to_string()))),
         (Guest, Request::Renew(SessionId(Uuid::new_v4()))),
         (Owner, Request::Renew(lease)),
+        (Owner, Request::Post("a1".to_owned(), Bytes::new())),
+        (Nobody, Request::Posts(0)),
     ];
     all.extend(complete(commands(lease)).iter().map(|(rank, command)| (*rank, write(command))));
     for (rank, query) in complete(queries()) {

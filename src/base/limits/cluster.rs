@@ -72,3 +72,10 @@ pub const HOSTS_WAITING_MAX: usize = 256;
 pub const ENROLMENT_WAIT: Duration = Duration::from_secs(45);
 /// Maximum number of such questions at one server. Each agent asks one at a time.
 pub const ENROLMENTS_MAX: usize = 16_384;
+
+/// Maximum length of a host's post on the leader's board, in bytes. A container takes about 70.
+pub const POST_BYTES_MAX: usize = 512 * 1024;
+/// Maximum size of all posts together, in bytes. One message between servers has to hold them.
+pub const BOARD_BYTES_MAX: usize = 12 * 1024 * 1024;
+/// How long a post stays on the board.
+pub const POST_LIFETIME: Duration = Duration::from_secs(30);

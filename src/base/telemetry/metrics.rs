@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus::core::Collector;
-use prometheus::proto::MetricType;
+use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{
     Encoder as _, Gauge as PlainGauge, Histogram, HistogramOpts, HistogramVec, IntCounterVec, Opts,
     Registry, TextEncoder,
@@ -17,6 +17,7 @@ use super::table::{
     GAUGES, Gauge, HTTP_REFUSED, HTTP_REQUESTS, HTTP_SECONDS, MetricDescription, READS, WAKES,
     WRITE_SECONDS, WRITES, metric_descriptions,
 };
+use super::usage::UseSeries;
 use super::{consul, process};
 
 /// Upper bounds of the buckets of all histograms, in seconds. The last buckets are for blocking
@@ -53,6 +54,8 @@ pub enum Amount {
 
 /// A callback that updates gauges.
 type Source = Box<dyn Fn(&Metrics) + Send + Sync>;
+/// A callback that adds what services and hosts use.
+type UseSource = Box<dyn Fn(&mut UseSeries) + Send + Sync>;
 
 /// The metrics of the process. Cheap to clone; all clones share the numbers.
 #[derive(Clone)]
@@ -76,6 +79,7 @@ struct Inner {
     http_refused: IntCounterVec,
     gauges: Vec<PlainGauge>,
     sources: Mutex<Vec<Arc<Source>>>,
+    use_source: Mutex<Option<UseSource>>,
 }
 
 /// Counts a connection as open until this value is dropped.
@@ -125,6 +129,7 @@ impl Metrics {
             http_refused: counter(&registry, &HTTP_REFUSED),
             gauges: GAUGES.iter().map(|(_, text)| gauge(&registry, text)).collect(),
             sources: Mutex::new(Vec::new()),
+            use_source: Mutex::new(None),
             registry,
         };
         Self(Arc::new(inner))
@@ -225,15 +230,31 @@ impl Metrics {
         self.0.sources.lock().push(Arc::new(Box::new(update)));
     }
 
+    /// Sets the callback that adds what services and hosts use, each time the metrics are read. The rules
+    /// of [`Self::before_reading`] apply.
+    pub fn report_use(&self, add: impl Fn(&mut UseSeries) + Send + Sync + 'static) {
+        *self.0.use_source.lock() = Some(Box::new(add));
+    }
+
+    fn gather(&self) -> Vec<MetricFamily> {
+        self.update_gauges();
+        let mut families = self.0.registry.gather();
+        if let Some(add) = &*self.0.use_source.lock() {
+            let mut series = UseSeries::new();
+            add(&mut series);
+            families.extend(series.gather());
+        }
+        families
+    }
+
     /// All metrics in the text format of Prometheus.
     ///
     /// # Panics
     ///
     /// Never, because the text is written to memory.
     pub fn text(&self) -> String {
-        self.update_gauges();
         let mut out = Vec::new();
-        let families = self.0.registry.gather();
+        let families = self.gather();
         TextEncoder::new().encode(&families, &mut out).expect("writing to memory does not fail");
         String::from_utf8(out).expect("metrics are valid UTF-8")
     }
@@ -241,9 +262,8 @@ impl Metrics {
     /// All metrics, for the JSON of `/v1/agent/metrics`. The metrics that dashboards for Consul use
     /// are repeated at the end, with Consul's names and units. Gauges without a value are left out.
     pub fn samples(&self) -> Vec<Sample> {
-        self.update_gauges();
         let mut samples = Vec::new();
-        for family in self.0.registry.gather() {
+        for family in self.gather() {
             let found = metric_descriptions().find(|text| text.name == family.name());
             let name = found.map_or(family.name(), |text| text.json);
             for metric in family.get_metric() {

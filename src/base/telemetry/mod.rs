@@ -1,7 +1,7 @@
 //! Metrics and logs, and what Linux reports about this process and its host.
 //!
 //! - `table` lists all metrics, `metrics` counts them, and `consul` repeats some under the names
-//!   that Consul uses. Start reading at [`Metrics`].
+//!   that Consul uses. `usage` has those of services and hosts. Start reading at [`Metrics`].
 //! - `logs` writes log lines to a file or to standard error, `rotate` starts new files, and
 //!   `monitor` sends lines to clients of the HTTP API.
 //! - `process` and `host` read `/proc`.
@@ -18,6 +18,7 @@ mod monitor;
 mod process;
 mod rotate;
 mod table;
+mod usage;
 
 pub use host::{Cpu, Disk, Host, Memory, host};
 pub use last_problem::LastProblem;
@@ -29,3 +30,4 @@ pub use monitor::{
 pub use process::{open_files_threshold, resident_bytes};
 pub use rotate::LogRotation;
 pub use table::{Gauge, MetricDescription, metric_descriptions};
+pub use usage::{UseGauge, UseSeries};

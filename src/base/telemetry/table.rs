@@ -1,5 +1,7 @@
 //! The table of all metrics: names, labels, unit and meaning.
 
+use super::usage::USE_GAUGES;
+
 /// The description of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetricDescription {
@@ -16,7 +18,7 @@ pub struct MetricDescription {
 }
 
 /// Creates the description of a metric.
-const fn text(
+pub(super) const fn text(
     name: &'static str,
     json: &'static str,
     labels: &'static [&'static str],
@@ -425,7 +427,8 @@ const LABELLED: [MetricDescription; 14] = [
 
 /// The descriptions of all metrics.
 pub fn metric_descriptions() -> impl Iterator<Item = MetricDescription> {
-    LABELLED.into_iter().chain(GAUGES.into_iter().map(|(_, text)| text))
+    let of_use = USE_GAUGES.into_iter().map(|(_, text)| text);
+    LABELLED.into_iter().chain(GAUGES.into_iter().map(|(_, text)| text)).chain(of_use)
 }
 
 #[cfg(test)]

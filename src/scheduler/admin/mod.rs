@@ -4,6 +4,7 @@
 mod change;
 mod handle;
 mod history;
+mod samples;
 mod views;
 
 pub use change::AdminError;

@@ -1,9 +1,10 @@
 //! A connection to the Engine, and its errors.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bollard::errors::Error;
-use bollard::models::{ContainerInspectResponse, ContainerSummary};
+use bollard::models::{ContainerInspectResponse, ContainerSummary, SystemInfo};
 use bollard::query_parameters::ListContainersOptions;
 use tokio::time::timeout;
 
@@ -24,6 +25,10 @@ pub(super) struct Engine {
     pub(super) api: u32,
     pub(super) platform: Platform,
     pub(super) capacity: Resources,
+    /// Whether it runs on the agent's machine.
+    pub(super) is_local: bool,
+    /// The folders with its data.
+    pub(super) folders: Vec<PathBuf>,
 }
 
 impl Engine {
@@ -34,8 +39,11 @@ impl Engine {
         let (version, info) = (ask(client.version()).await?, ask(client.info()).await?);
         let api = version.api_version.unwrap_or_default();
         let count = |number: Option<i64>| number.unwrap_or(0).unsigned_abs();
+        let (is_local, folders) = (is_local(&info), folders(&info));
         Ok(Self {
             client,
+            is_local,
+            folders,
             api: api.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX),
             platform: Platform {
                 os: version.os.unwrap_or_default(),
@@ -59,6 +67,25 @@ impl Engine {
         let options = ListContainersOptions { all: true, filters, ..Default::default() };
         ask(self.client.list_containers(Some(options))).await
     }
+}
+
+/// A socket may lead into a virtual machine, which has another kernel. An address may be this machine's.
+fn is_local(info: &SystemInfo) -> bool {
+    let is_own = |file: &str, value: &Option<String>| {
+        let own = std::fs::read_to_string(format!("/proc/sys/kernel/{file}")).ok();
+        own.zip(value.as_deref()).is_none_or(|(own, value)| own.trim() == value)
+    };
+    let address = std::env::var_os("DOCKER_HOST").unwrap_or_default();
+    let is_socket = address.is_empty() || address.as_encoded_bytes().starts_with(b"unix:");
+    is_own("osrelease", &info.kernel_version) && (is_socket || is_own("hostname", &info.name))
+}
+
+/// With containerd's image store, the images are not in the Engine's own folder.
+fn folders(info: &SystemInfo) -> Vec<PathBuf> {
+    let mut status = info.driver_status.iter().flatten().flatten();
+    let has_store = status.any(|text| text.starts_with("io.containerd.snapshotter"));
+    let store = Some(PathBuf::from("/var/lib/containerd")).filter(|it| has_store && it.exists());
+    info.docker_root_dir.iter().map(PathBuf::from).chain(store).collect()
 }
 
 /// Waits for the answer to a question that changes nothing.

@@ -19,9 +19,11 @@ use super::create::join_networks;
 use super::engine::{Engine, Result, failure, found, is_conflict};
 use super::files::Folders;
 use super::hooks;
+use super::measure::Meter;
 use super::observe::{self, Observed, WritableFile, anonymous_volumes, label};
 use super::watch::Cache;
 use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+use crate::sample::Sample;
 use crate::template::{Credentials, Template};
 use crate::{images, labels};
 
@@ -61,13 +63,14 @@ pub struct Docker {
     pub(super) refreshing: tokio::sync::Mutex<()>,
     /// Locked while files are written or removed, because the copies of a service share some.
     disk: Arc<Mutex<()>>,
+    pub(super) meter: Arc<Mutex<Meter>>,
 }
 
 impl Docker {
     /// Connects at the first call that needs the Engine, and again after the Engine has restarted.
     pub fn new(options: DockerOptions) -> Self {
-        let (wake, connecting, refreshing, disk) = Default::default();
-        Self { options, cache: Mutex::new(Cache::new()), wake, connecting, refreshing, disk }
+        let (wake, connecting, refreshing, disk, meter) = Default::default();
+        Self { options, cache: Mutex::new(Cache::new()), wake, connecting, refreshing, disk, meter }
     }
 
     /// `docker commit` passes the labels on to other containers, which have another name and image.
@@ -195,6 +198,10 @@ impl Runtime for Docker {
 
     async fn changed(&self) {
         self.wait_for_news().await;
+    }
+
+    async fn sample(&self, counted: &BTreeSet<String>) -> Result<Option<Sample>> {
+        self.measure(counted).await
     }
 
     async fn has_image(&self, template: &Template) -> Result<bool> {

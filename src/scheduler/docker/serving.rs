@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base::sockets::tcp_listeners;
+use base::sockets::{tcp_clients, tcp_listeners};
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use overlay::kernel::HostPort;
@@ -39,7 +39,7 @@ pub(super) struct Wiring {
     /// Whether it publishes them. No other port counts then.
     is_published: bool,
     /// Whether it is in the network namespace of the host or of another container.
-    is_guest: bool,
+    pub(super) is_guest: bool,
     /// If its health check begins early: when the first one would have run. Until then it has to listen too,
     /// because a check such as `pgrep` passes too soon.
     early_until: Option<Duration>,
@@ -83,6 +83,15 @@ impl Wiring {
             is_guest: mode == "host" || mode.starts_with("container:"),
             early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
         }
+    }
+
+    /// The number of connections that it has accepted. In a shared namespace, only its declared ports count.
+    pub(super) fn clients(&self) -> Option<u32> {
+        if self.is_guest && self.declared.is_empty() {
+            return None;
+        }
+        let counts = |port| !self.is_guest || self.declared.contains(&port);
+        tcp_clients(&self.sockets, counts).map(|count| u32::try_from(count).unwrap_or(u32::MAX))
     }
 
     /// Whether a container that has run for `age` and has these listeners accepts requests.

@@ -76,7 +76,8 @@ impl Usage {
     }
 }
 
-fn ticks() -> Option<(u64, u64)> {
+/// The busy ticks and all ticks of the processors.
+pub(super) fn ticks() -> Option<(u64, u64)> {
     let time = KernelStats::current().ok()?.total;
     let others = [time.irq, time.softirq, time.steal].into_iter().flatten().sum::<u64>();
     let busy = time.user + time.nice + time.system + others;

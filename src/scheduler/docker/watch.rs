@@ -98,6 +98,11 @@ impl Cache {
         }
     }
 
+    /// The Engine, if it has not closed the connection.
+    pub(super) fn connected(&self) -> Option<Arc<Engine>> {
+        self.connection.as_ref().map(|connection| Arc::clone(&connection.engine))
+    }
+
     fn mark(&mut self, id: &str) {
         self.marks += 1;
         self.outdated.insert(id.to_owned(), self.marks);
@@ -155,7 +160,7 @@ impl Docker {
             let mut cache = self.cache.lock();
             cache.receive(&mut Context::from_waker(Waker::noop()));
             self.wake.notify_one(); // this poll has replaced the waker of the waiting task
-            cache.connection.as_ref().map(|connection| Arc::clone(&connection.engine))
+            cache.connected()
         };
         let _connecting = self.connecting.lock().await;
         self.check_that_it_runs()?;

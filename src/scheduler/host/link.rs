@@ -99,6 +99,7 @@ impl HostAgent {
         tokio::select! {
             () = Box::pin(reconciler.run(orders.subscribe(), &findings)) => {}
             () = Box::pin(self.stay_linked(&orders, &findings, &mut has_lease)) => {}
+            never = Box::pin(self.post_samples(&*runtime, orders.subscribe())) => match never {},
             () = shutdown.wait() => {}
         }
         // At a shutdown of the machine, the Engine has stopped first, and no container runs.

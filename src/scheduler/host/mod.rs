@@ -6,11 +6,14 @@
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
+//! `sampling` measures what the host uses.
+//!
 //! Without the store, the containers are left alone. Only a singleton is stopped then.
 
 mod images;
 mod link;
 mod reconcile;
+mod sampling;
 mod steps;
 mod trial;
 mod work;

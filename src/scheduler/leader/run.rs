@@ -17,6 +17,7 @@ use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
+use super::samples::Samples;
 use super::timers::Timers;
 use crate::admin::Admin;
 use crate::api::Action;
@@ -28,6 +29,7 @@ use crate::limits::RETRY_PAUSE;
 use crate::plan::{Plan, judge_hosts, plan};
 use crate::records::keys;
 use crate::summary::Summary;
+use crate::usage::Usage;
 
 /// How often the leader looks again while something depends on the time.
 const TICK: Duration = Duration::from_millis(200);
@@ -98,7 +100,11 @@ impl Leader {
             let record = keys::records(&self.admin.client, keys::LEADER);
             let leadership = record.lead("", &Raw(self.admin.name.clone().into()), lease).await?;
             tracing::info!("this server leads the scheduler");
-            Term::new(self, leadership).run().await
+            let term = Term::new(self, leadership);
+            tokio::select! {
+                never = term.samples.fetch(self.admin.client.clone()) => match never {},
+                ended = term.run() => ended,
+            }
         };
         tokio::select! {
             () = lease::keep(lease, drop) => Err(LeaseError::Ended.into()),
@@ -112,6 +118,7 @@ struct Term<'a> {
     leadership: Leadership<Raw>,
     all: Collection<Raw>,
     mirror: Mirror,
+    samples: Samples,
     chores: Chores,
     addresses: Addresses,
     timers: Timers,
@@ -134,6 +141,7 @@ impl<'a> Term<'a> {
             leadership,
             all: keys::records(&leader.admin.client, ""),
             mirror: Mirror::new(&leader.admin.client),
+            samples: Samples::default(),
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),
@@ -149,6 +157,9 @@ impl<'a> Term<'a> {
             if self.mirror.version(keys::LEADER) != self.leadership.fence() {
                 return Err(End::Replaced);
             }
+            if self.samples.take(&mut self.mirror.state.samples) {
+                self.samples_changed();
+            }
             if self.round().await? {
                 continue;
             }
@@ -156,6 +167,7 @@ impl<'a> Term<'a> {
             next_tick = next_tick.min(time::now() + if is_timed { TICK } else { IDLE_TICK });
             tokio::select! {
                 () = self.mirror.follow() => {}
+                () = self.samples.arrived() => {}
                 project = self.chores.finished() => drop(self.mirror.dirty.insert(project)),
                 () = tokio::time::sleep_until(self.timers.next_look) => {}
                 () = tokio::time::sleep_until(next_tick) => {
@@ -166,10 +178,22 @@ impl<'a> Term<'a> {
         }
     }
 
+    /// Follows a change of `State::samples`, which happens about once a second.
+    fn samples_changed(&mut self) {
+        let usage = Usage::of(&self.mirror.state);
+        self.leader.summary.send_modify(|summary| {
+            if let Some(summary) = summary {
+                summary.usage = usage;
+            }
+        });
+    }
+
     fn tick(&mut self) {
         self.mirror.dirty.append(&mut self.timed);
         if !std::mem::replace(&mut self.is_counted, true) {
-            self.leader.summary.send_replace(Some(Summary::of(&self.mirror.state)));
+            let state = &self.mirror.state;
+            let summary = Summary { usage: Usage::of(state), ..Summary::of(state) };
+            self.leader.summary.send_replace(Some(summary));
         }
     }
 

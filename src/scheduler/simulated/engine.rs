@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::machine::{Machine, Run};
 use super::program::Program;
-use crate::records::{Platform, Resources};
+use crate::records::{Phase, Platform, Resources};
 use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+use crate::sample::{ContainerUse, HostUse, Sample};
 use crate::template::{Credentials, Template};
 
 type Result<T> = std::result::Result<T, RuntimeError>;
@@ -23,12 +24,14 @@ pub struct Engine {
     machine: Arc<Mutex<Machine>>,
     changes: Arc<Notify>,
     latency: Duration,
+    created: Instant,
 }
 
 impl Engine {
     /// An engine without images, containers or volumes. Each call that changes something takes `latency`.
     pub fn new(host: &str, latency: Duration) -> Self {
-        Self { machine: Arc::new(Mutex::new(Machine::new(host))), changes: Arc::default(), latency }
+        let machine = Arc::new(Mutex::new(Machine::new(host)));
+        Self { machine, changes: Arc::default(), latency, created: time::now() }
     }
 
     /// All runs so far, in the order of their starts.
@@ -59,6 +62,16 @@ impl Engine {
     /// Makes the containers of the program with this name exit with 1.
     pub fn crash(&self, program: &str) {
         self.change(|machine, now| machine.crash(program, now));
+    }
+
+    /// Sets what each running container of the program with this name uses. At first, that is nothing.
+    pub fn set_use(&self, program: &str, used: ContainerUse) {
+        self.machine.lock().uses.insert(program.to_owned(), used);
+    }
+
+    /// Sets the host's disks, and what it uses besides its containers.
+    pub fn set_host_use(&self, used: HostUse) {
+        self.machine.lock().own_use = used;
     }
 
     fn settled(&self) -> MutexGuard<'_, Machine> {
@@ -116,6 +129,25 @@ impl Runtime for Engine {
             Some(at) => drop(timeout_at(at, self.changes.notified()).await),
             None => self.changes.notified().await,
         }
+    }
+
+    async fn sample(&self, counted: &BTreeSet<String>) -> Result<Option<Sample>> {
+        let at = u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let sample = self.read(|machine| {
+            let mut sample = Sample { at, host: machine.own_use.clone(), ..Sample::default() };
+            for (it, program) in
+                machine.containers().filter(|it| it.0.report.phase == Phase::Running)
+            {
+                let mut used = machine.uses.get(&program.name).cloned().unwrap_or_default();
+                used.connections =
+                    counted.contains(&it.instance).then_some(used.connections.unwrap_or(0));
+                sample.host.millicpus += used.millicpus;
+                sample.host.memory += used.memory;
+                sample.add(&it.project, &it.instance, used);
+            }
+            sample
+        });
+        Ok(sample.ok())
     }
 
     async fn has_image(&self, template: &Template) -> Result<bool> {

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::program::Program;
 use crate::records::{Health, Phase, Report, Restart};
 use crate::runtime::{Container, Creation, RuntimeError};
+use crate::sample::{ContainerUse, HostUse};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -54,6 +55,9 @@ pub(super) struct Machine {
     /// Each named volume with its project and the text of [`Run::data`].
     pub volumes: BTreeMap<String, (String, String)>,
     pub runs: Vec<Run>,
+    /// What each container of a program uses, and what the host uses besides.
+    pub uses: BTreeMap<String, ContainerUse>,
+    pub own_use: HostUse,
     held: BTreeMap<String, Held>,
     last_id: u64,
 }

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::access::Access;
 use super::age::StateAge;
 use super::autopilot::{self, BootstrapPromise, FailedSince, Health, Leavers};
+use super::board::Board;
 use super::clock::Clock;
 use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
@@ -52,6 +53,7 @@ pub(super) struct Inner {
     pub(super) replaced: Replaced,
     pub(super) clock: Clock,
     pub(super) renewals: Renewals,
+    pub(super) board: Board,
     pub(super) options: Options,
     pub(super) node: NodeId,
     /// The permits for writes.
@@ -86,6 +88,7 @@ impl Replica {
             replaced,
             clock: Clock::default(),
             renewals: Renewals::default(),
+            board: Board::default(),
             options,
             node,
             writes: Semaphore::new(limits::WRITES_IN_FLIGHT_MAX),

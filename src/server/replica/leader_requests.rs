@@ -14,6 +14,7 @@ use std::sync::Arc;
 use base::model::{Command, Renewal, ServerHealth, Session, SessionId, Unavailable, Written};
 use base::{codec, time};
 use bytes::Bytes;
+use client::Posts;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,10 @@ pub(super) enum LeaderRequest {
     /// Asks whether the receiver would form a new cluster with exactly these servers. The request
     /// is sent to each of these servers, because there is no leader yet.
     Bootstrap(BTreeSet<NodeId>),
+    /// Replaces the post of this host on the board.
+    Post(String, Bytes),
+    /// Asks for the posts after this cursor.
+    Posts(u64),
 }
 
 /// The leader's answer.
@@ -49,7 +54,7 @@ pub(super) enum LeaderResponse {
     Written(Written),
     /// The renewed session; `None` if there is no such session.
     Renewed(Option<Arc<Session>>),
-    /// For `RemoveServer`, whether the server was a member; for `Transfer`, always true; for
+    /// For `RemoveServer`, whether the server was a member; for `Transfer` and `Post`, always true; for
     /// `Leave`, whether the server is still a member; for `Bootstrap`, whether the receiver agrees.
     Flag(bool),
     /// This server does not lead, and did nothing.
@@ -58,6 +63,8 @@ pub(super) enum LeaderResponse {
     Unavailable(Unavailable),
     /// The health of all servers, ordered by name.
     Health(Vec<ServerHealth>),
+    /// What is new on the board.
+    Posts(Posts),
 }
 
 impl LeaderResponse {
@@ -85,6 +92,11 @@ impl Inner {
             LeaderRequest::RemoveServer(id) => Box::pin(self.remove_here(&id)).await,
             LeaderRequest::Transfer(to) => Box::pin(self.transfer_here(to)).await,
             LeaderRequest::Health => LeaderResponse::Health(autopilot::server_health(self)),
+            LeaderRequest::Post(host, content) => match self.board.post(host, content) {
+                Ok(()) => LeaderResponse::Flag(true),
+                Err(refusal) => LeaderResponse::Unavailable(refusal),
+            },
+            LeaderRequest::Posts(cursor) => LeaderResponse::Posts(self.board.after(cursor)),
             LeaderRequest::Leave(node) => {
                 self.leavers.ask(node);
                 LeaderResponse::Flag(self.raft.now().peers.contains_key(&node))
@@ -195,6 +207,8 @@ mod tests {
             LeaderRequest::Health,
             LeaderRequest::Leave(1),
             LeaderRequest::Bootstrap(BTreeSet::new()),
+            LeaderRequest::Post(String::new(), Bytes::new()),
+            LeaderRequest::Posts(0),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

@@ -4,7 +4,8 @@
 //! the server's own store (`read`); a linearizable read first waits for a read barrier. Writes are
 //! forwarded to the leader (`write`), so that no client is ever redirected. The leader also has
 //! other duties: it advances the cluster time, expires sessions and lock delays (`leader`), and
-//! keeps Raft's membership and the catalog in line with the cluster members (`autopilot`).
+//! keeps Raft's membership and the catalog in line with the cluster members (`autopilot`). It alone has
+//! what hosts post without the log (`board`).
 //!
 //! Start reading at [`Replica`], then `requests`, `write` and `read`.
 //!
@@ -19,6 +20,7 @@
 mod access;
 mod age;
 mod autopilot;
+mod board;
 mod clock;
 mod gate;
 mod handle;

@@ -10,6 +10,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::handle::Replica;
+use super::leader_requests::{LeaderRequest, LeaderResponse};
 
 /// The text in [`Unavailable::NotApplied`] if this server is shutting down. Another server can
 /// carry out the request.
@@ -45,7 +46,21 @@ impl Replica {
             Request::Enrol(own) => {
                 Response::Enrolled(Box::new(Box::pin(self.inner.enrol_itself(&own)).await?))
             }
+            Request::Post(host, content) => {
+                Box::pin(self.ask_board(LeaderRequest::Post(host, content))).await?
+            }
+            Request::Posts(cursor) => {
+                Box::pin(self.ask_board(LeaderRequest::Posts(cursor))).await?
+            }
         })
+    }
+
+    async fn ask_board(&self, request: LeaderRequest) -> Result<Response, Unavailable> {
+        match self.inner.ask_leader(&request).await? {
+            LeaderResponse::Flag(flag) => Ok(Response::Flag(flag)),
+            LeaderResponse::Posts(posts) => Ok(Response::Posts(posts)),
+            other => Err(other.unexpected()),
+        }
     }
 }
 

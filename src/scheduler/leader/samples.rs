@@ -1,0 +1,98 @@
+//! Brings the hosts' samples from the board into the leader's state.
+//!
+//! They are fetched beside the planning, and wait here until it takes them. So a slow answer never delays
+//! a plan, and a leader that is busy still gets them.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use client::{Client, Post};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::sample::{self, Sample};
+
+/// The time between two reads of the board.
+const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a read may take. After that, its samples would be outdated.
+const FETCH_MAX: Duration = Duration::from_secs(4);
+
+#[derive(Default)]
+struct Inbox {
+    /// The new sample of each host, with the end of its validity.
+    waiting: Mutex<BTreeMap<String, (Sample, Instant)>>,
+    filled: Notify,
+}
+
+/// The planning's end of the way.
+#[derive(Default)]
+pub(super) struct Samples {
+    inbox: Arc<Inbox>,
+    /// Until when the sample of each host in the state is valid.
+    valid_until: BTreeMap<String, Instant>,
+}
+
+impl Samples {
+    /// Reads the board again and again.
+    pub(super) fn fetch(&self, client: Client) -> impl Future<Output = Infallible> + use<> {
+        let (inbox, mut cursor) = (Arc::clone(&self.inbox), 0);
+        async move {
+            loop {
+                let asked = time::now();
+                if let Ok(Ok(answer)) = timeout(FETCH_MAX, client.posts(cursor)).await {
+                    cursor = answer.cursor;
+                    let new = answer.posts.into_iter().filter_map(|post| read(post, asked));
+                    inbox.waiting.lock().extend(new);
+                    inbox.filled.notify_one();
+                }
+                sleep_until(asked + FETCH_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Waits until [`Self::take`] may have something new. Cancel safe.
+    pub(super) async fn arrived(&self) {
+        self.inbox.filled.notified().await;
+    }
+
+    /// Adds the new samples to `all`, and removes the outdated ones. Returns whether that has changed any.
+    pub(super) fn take(&mut self, all: &mut BTreeMap<String, Sample>) -> bool {
+        let new = std::mem::take(&mut *self.inbox.waiting.lock());
+        let (mut has_changed, now) = (!new.is_empty(), time::now());
+        for (host, (sample, until)) in new {
+            self.valid_until.insert(host.clone(), until);
+            all.insert(host, sample);
+        }
+        self.valid_until.retain(|host, until| {
+            has_changed |= *until <= now && all.remove(host).is_some();
+            *until > now
+        });
+        has_changed
+    }
+}
+
+/// The host and the sample of a post, with the end of its validity.
+fn read(post: Post, asked: Instant) -> Option<(String, (Sample, Instant))> {
+    let (measurement, validity) = sample::decode(&post)?;
+    Some((post.host, (measurement.ok()?, asked + validity)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_sample_of_a_silent_host_leaves_the_state() {
+        let (mut samples, mut all) = (Samples::default(), BTreeMap::new());
+        let new = (Sample::default(), time::now() + FETCH_MAX);
+        samples.inbox.waiting.lock().insert("h1".to_owned(), new);
+        assert!(samples.take(&mut all) && all.contains_key("h1"));
+        assert!(!samples.take(&mut all));
+        tokio::time::advance(FETCH_MAX).await;
+        assert!(samples.take(&mut all) && all.is_empty());
+    }
+}
