@@ -60,10 +60,10 @@ burst: build ## 5,000 registrations at once, 10,000 idle reads; the real Consul 
 	PORTOLAN_BURST_SERVICES=5000 PORTOLAN_IDLE_READS=10000 \
 	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --locked --test all load:: -- --nocapture
 
-schedule: setup ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers: SIZE, CONTAINERS, PROJECTS
+schedule: setup ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers, and autoscaling: SIZE, CONTAINERS, PROJECTS
 	PORTOLAN_SCHEDULE_HOSTS=$${SIZE:-1000} PORTOLAN_SCHEDULE_CONTAINERS=$${CONTAINERS:-5000} \
-	PORTOLAN_SCHEDULE_PROJECTS=$${PROJECTS:-10} PORTOLAN_SCHEDULE_IDLE_SECONDS=30 \
-	$(CARGO) test --release --locked --test all secure::scale:: -- --nocapture
+	PORTOLAN_SCHEDULE_PROJECTS=$${PROJECTS:-10} PORTOLAN_SCHEDULE_IDLE_SECONDS=30 PORTOLAN_SCHEDULE_BACK=1 \
+	$(CARGO) test --release --locked --test all secure::scale:: -- --nocapture --test-threads=1
 
 # The process tests of this name, at full length, against the release program.
 AT_LENGTH = PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \

@@ -9,6 +9,7 @@
 //! | `PORTOLAN_SCHEDULE_CONTAINERS` | the number of containers of each project (100) |
 //! | `PORTOLAN_SCHEDULE_PROJECTS` | the number of projects, which come one after another (2) |
 //! | `PORTOLAN_SCHEDULE_IDLE_SECONDS` | for how long the idle fleet is watched (2) |
+//! | `PORTOLAN_SCHEDULE_BACK` | if set, the test of autoscaling also waits until the copies are removed |
 //!
 //! `make schedule` runs it at full size.
 
@@ -20,7 +21,7 @@ use futures::{StreamExt as _, stream};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scheduler::api::{Change, Deployment, FleetView, ProjectView};
 use scheduler::simulated::{Engine, Program};
-use scheduler::{Attribute, Constraint, Phase, Restart};
+use scheduler::{Attribute, Autoscale, Constraint, ContainerUse, Phase, Restart};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -55,8 +56,8 @@ impl Api {
         self.get(&format!("project/{name}")).await
     }
 
-    async fn up(&self, name: &str, containers: usize) {
-        let body = serde_json::to_vec(&Change::Up(Box::new(deployment(containers)))).unwrap();
+    async fn up(&self, name: &str, deployment: Deployment) {
+        let body = serde_json::to_vec(&Change::Up(Box::new(deployment))).unwrap();
         Self::send(self.0.put(format!("{}/project/{name}", Self::URL)).body(body)).await;
     }
 
@@ -68,13 +69,13 @@ impl Api {
     }
 }
 
-fn deployment(containers: usize) -> Deployment {
+fn deployment(containers: usize, services: usize) -> Deployment {
     let service = |at: usize| {
         let name = format!("s{at}");
         let program =
             Program { name: name.clone(), restart: Restart::Always, ..Program::default() };
         let mut definition = program.definition();
-        definition.service.replicas = u32::try_from((containers + at) / SERVICES).unwrap();
+        definition.service.replicas = u32::try_from((containers + at) / services).unwrap();
         // The servers may have a real Docker Engine.
         let (attribute, value) = (Attribute::Role, "worker".to_owned());
         definition.service.placement.constraints.push(Constraint {
@@ -84,7 +85,43 @@ fn deployment(containers: usize) -> Deployment {
         });
         (name, definition)
     };
-    Deployment { services: (0..SERVICES).map(service).collect(), ..Deployment::default() }
+    Deployment { services: (0..services).map(service).collect(), ..Deployment::default() }
+}
+
+/// Three servers, and the simulated hosts.
+struct Fleet {
+    servers: [Member; 3],
+    api: Api,
+    hosts: Hosts,
+    engines: Vec<Engine>,
+    tasks: Tasks,
+}
+
+impl Fleet {
+    async fn start() -> Self {
+        let most = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
+        let first = Member::create("c1").await;
+        let (line, count) = (first.line().await, number("HOSTS", 20));
+        let (second, third) = tokio::join!(
+            Member::join("c2", &line, &[SERVER]),
+            Member::join("c3", &line, &[SERVER])
+        );
+        let api = Api(base::http_client::builder().unix_socket(first.socket()).build().unwrap());
+        first.wait_for_hosts(&["c1 server voter", "c2 server voter", "c3 server voter"]).await;
+
+        let (began, tasks, servers) = (Instant::now(), Tasks::new(), [first, second, third]);
+        let hosts = Hosts::new(&servers.each_ref(), &line, &tasks);
+        let joins = stream::iter(1..=count).map(|number| hosts.start(number));
+        let engines = joins.buffer_unordered(JOINS_MAX).collect().await;
+        let are_up = || async {
+            let all = api.get::<FleetView>("hosts").await.hosts.into_values();
+            (all.filter(|host| host.is_up && !host.is_server).count() == count).then_some(())
+        };
+        until("all hosts are up", LIMIT, are_up).await;
+        println!("{count} hosts have joined in {:.1?}", began.elapsed());
+        Self { servers, api, hosts, engines, tasks }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,37 +130,64 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
         return;
     }
     let _permit = beside_few().await;
-    let most = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
-    let (count, containers) = (number("HOSTS", 20), number("CONTAINERS", 100));
-    let first = Member::create("c1").await;
-    let line = first.line().await;
-    let (second, third) =
-        tokio::join!(Member::join("c2", &line, &[SERVER]), Member::join("c3", &line, &[SERVER]));
-    let api = Api(base::http_client::builder().unix_socket(first.socket()).build().unwrap());
-    first.wait_for_hosts(&["c1 server voter", "c2 server voter", "c3 server voter"]).await;
-
-    let (began, tasks) = (Instant::now(), Tasks::new());
-    let servers = [&first, &second, &third];
-    let hosts = Hosts::new(&servers, &line, &tasks);
-    let joins = stream::iter(1..=count).map(|number| hosts.start(number));
-    let engines: Vec<_> = joins.buffer_unordered(JOINS_MAX).collect().await;
-    let are_up = || async {
-        let all = api.get::<FleetView>("hosts").await.hosts.into_values();
-        (all.filter(|host| host.is_up && !host.is_server).count() == count).then_some(())
-    };
-    until("all hosts are up", LIMIT, are_up).await;
-    println!("{count} hosts have joined in {:.1?}", began.elapsed());
-
-    let projects = number("PROJECTS", 2);
+    let Fleet { servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
+    let (projects, containers) = (number("PROJECTS", 2), number("CONTAINERS", 100));
     for at in 1..=projects {
-        let before = processor_time(&servers);
+        let before = processor_time(&servers.each_ref());
         deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
-        let used = processor_time(&servers).saturating_sub(before);
+        let used = processor_time(&servers.each_ref()).saturating_sub(before);
         println!("    the three servers have used a processor for {used:?}");
     }
-    stays_idle(&api, &hosts.traffic).await;
+    stays_idle(&api, &hosts.traffic, "p1").await;
     each_has_run_once(&engines, projects * containers);
+    tasks.stop(Duration::ZERO).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_on_many_hosts_follows_its_load() {
+    if is_consul() {
+        return;
+    }
+    let _permit = beside_few().await;
+    let Fleet { servers: _servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
+    let max = number("CONTAINERS", 100);
+    let (min, traffic) = (max * 2 / 5, &hosts.traffic);
+    let mut deployment = deployment(min, 1);
+    let [least, most] = [min, max].map(|it| u32::try_from(it).unwrap());
+    let rule = Autoscale { min: least, max: most, millicpus: Some(100), ..Autoscale::default() };
+    deployment.services.get_mut("s0").unwrap().service.upkeep.autoscale = Some(rule);
+    api.up("p", deployment).await;
+    let reach = async |millicpus, count: usize| {
+        let began = Instant::now();
+        for engine in &engines {
+            engine.set_use("s0", ContainerUse { millicpus, ..ContainerUse::default() });
+        }
+        let limit = LIMIT * 2;
+        let (told, _) = until("the hosts have their orders", limit, || async {
+            (traffic.assigned("p") == count).then(|| began.elapsed())
+        })
+        .await;
+        until("so many copies run", limit, || async {
+            (traffic.running("p") == count).then_some(())
+        })
+        .await;
+        println!(
+            "{count} copies: known to the hosts {told:.1?} after the change of the load, running after {:.1?}",
+            began.elapsed()
+        );
+    };
+    reach(100, min).await;
+    stays_idle(&api, traffic, "p").await;
+    reach(250, max).await;
+    each_has_run_once(&engines, max);
+    if setting("PORTOLAN_SCHEDULE_BACK").is_some() {
+        reach(40, min).await;
+    }
+    let journal = api.project("p").await.journal;
+    assert!(journal.iter().all(|it| it.action.starts_with("scale_")), "{journal:?}");
+    for entry in journal {
+        println!("    {} {}", entry.at % 1000, entry.reason);
+    }
     tasks.stop(Duration::ZERO).await;
 }
 
@@ -139,7 +203,7 @@ fn processor_time(servers: &[&Member]) -> Duration {
 
 async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     let (began, writes) = (Instant::now(), traffic.writes());
-    api.up(name, containers).await;
+    api.up(name, deployment(containers, SERVICES)).await;
     let accepted = began.elapsed();
     let are_told = || async { (traffic.assigned(name) >= containers).then(|| began.elapsed()) };
     let (told, _) = until("all hosts have their orders", LIMIT, are_told).await;
@@ -157,15 +221,16 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     assert_eq!((view.containers.len(), running.count()), (containers, containers));
 }
 
-async fn stays_idle(api: &Api, traffic: &Traffic) {
+async fn stays_idle(api: &Api, traffic: &Traffic, project: &str) {
     let span = Duration::from_secs(number("IDLE_SECONDS", 2) as u64);
-    let first = api.project("p1").await.index;
+    let is_done = || async { Some(api.project(project).await).filter(|it| !it.progress.is_busy) };
+    let first = until("the leader has nothing to do", LIMIT, is_done).await.0.index;
     let (began, writes, renewals) = (Instant::now(), traffic.writes(), traffic.renewals());
     let mut index = first;
     while began.elapsed() < span {
         // The read ends early only if some record of the scheduler changes, so it shows the leader's writes.
         let asked = Instant::now();
-        index = api.get::<ProjectView>(&format!("project/p1?index={first}")).await.index;
+        index = api.get::<ProjectView>(&format!("project/{project}?index={first}")).await.index;
         assert!(asked.elapsed() >= READ_WAIT, "a record of an idle fleet has changed");
     }
     let renewals = traffic.renewals() - renewals;

@@ -71,12 +71,13 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, project: &str, seed: u64, is_rehearsal: bool) -> Self {
-        let plan = Plan { project: project.to_owned(), ..Plan::default() };
+        let mut plan = Plan { project: project.to_owned(), ..Plan::default() };
         let (record, progress) = (state.projects.get(project), state.progress.get(project));
-        let is_over = record
-            .zip(progress)
-            .is_some_and(|(it, last)| last.revision == it.revision && !last.is_busy);
-        let timeout = record.and_then(|record| record.timeout).filter(|_| !is_over);
+        let is_over = record.zip(progress).is_some_and(|(it, last)| {
+            last.revision == it.revision && (!last.is_busy || last.is_past_timeout)
+        });
+        let mut timeout = record.and_then(|record| record.timeout);
+        plan.progress.is_past_timeout = timeout.take_if(|_| is_over).is_some();
         Self { state, plan, is_rehearsal, random: mix(seed, project), timeout }
     }
 

@@ -97,6 +97,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             );
         }
         self.draft.plan.waits_for_time |= placed.standing != Standing::Up;
+        if survey.state.is_drained(placed.host) {
+            self.draft.stuck(placed, "it is the run of a job, so it may finish");
+        }
         let is_hopeless =
             report.error.is_some() && survey.is_outdated(instance) || now >= run.at + LATENESS_MAX;
         let ordered = |wanted| Instance { wanted, ..instance.clone() };

@@ -247,6 +247,8 @@ pub struct Progress {
     pub busy_services: BTreeSet<String>,
     /// What the leader has failed to do, such as to copy an image. It keeps trying.
     pub errors: BTreeSet<String>,
+    /// Whether the last command had a `--timeout` and is carried out. Later stops don't get that.
+    pub is_past_timeout: bool,
     /// Whether the leader still has something to do.
     pub is_busy: bool,
 }

@@ -22,6 +22,10 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
     deploy: {replicas: 4, placement: {constraints: [node.hostname != $VICTIM]}}
 ";
+const TICK: &str = "
+services:
+  job: {image: 'box:1', command: 'true', x-cron: '*/3 * * * * *', deploy: {placement: {constraints: [node.hostname != $VICTIM]}}}
+";
 const SINGLETON: &str = "
 services:
   one: {image: 'box:1', command: sleep 1000, init: true, restart: always, stop_grace_period: 1s, x-singleton: true}
@@ -157,7 +161,9 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
     let prelude = format!("export VICTIM=h{number}");
     let chain =
         Project { prelude: &prelude, ..Project::new(rest[0], hosts.folder(), "chain", CHAIN) };
+    let tick = Project { prelude: &prelude, ..Project::new(rest[0], hosts.folder(), "tick", TICK) };
     let since = rest[0].run("date +%s").stdout;
+    tick.shell("compose up -d");
     std::thread::scope(|scope| {
         let up = scope.spawn(|| chain.shell("compose up -d --wait"));
         wait_until(
@@ -169,13 +175,30 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
         victim.power_off();
         assert!(!up.is_finished());
     });
-    let events = format!(
-        "docker events --since {since} --until $(date +%s.%N) --filter event=start \
-         --filter label=com.docker.compose.project=chain --format '{{{{.Actor.Attributes.name}}}}'"
+    let started = |project: &str| {
+        let events = format!(
+            "docker events --since {since} --until $(date +%s.%N) --filter event=start \
+             --filter label=com.docker.compose.project={project} --format '{{{{.Actor.Attributes.name}}}}'"
+        );
+        let names: Vec<_> = rest.iter().map(|host| host.run(&events).stdout).collect();
+        let names: Vec<_> = names.iter().flat_map(|names| names.lines()).collect();
+        assert_eq!(names.len(), BTreeSet::from_iter(&names).len(), "{names:?}");
+        names.len()
+    };
+    assert_eq!(started("chain"), 5);
+    let before = started("tick");
+    wait_until(
+        "the new leader runs the job",
+        seconds(30),
+        || started("tick"),
+        |count| *count > before,
     );
-    let started: Vec<_> = rest.iter().map(|host| host.run(&events).stdout).collect();
-    let started: Vec<_> = started.iter().flat_map(|names| names.lines()).collect();
-    assert_eq!((started.len(), BTreeSet::from_iter(&started).len()), (5, 5), "{started:?}");
+    let runs = "compose events --since 1h --until 0s | grep -o 'it is due at .*' | sort | uniq -c";
+    let runs = tick.shell(&format!("{runs}; compose down")).stdout;
+    assert!(
+        runs.lines().all(|line| line.trim().starts_with("1 ")),
+        "a time has had two runs: {runs}"
+    );
 
     // Servers that have never seen the third one in gossip can't ask it for its version.
     for host in &rest {

@@ -69,6 +69,15 @@ fn web(replicas: u32) -> Value {
 #[test]
 fn a_new_host_gets_its_share_one_copy_at_a_time_and_then_nothing_moves() {
     let mut watched = Watched::with_new_host(3, &json!({"web": web(9)}));
+    watched.fleet.state.projects.get_mut("p").unwrap().timeout = Some(0);
+    watched.pass(30, 0);
+    watched.look(0);
+    watched.fleet.step();
+    let instances =
+        watched.fleet.state.assignments["p"].values().flat_map(|it| it.instances.values());
+    let timeouts: Vec<_> =
+        instances.filter(|it| it.wanted == Wanted::Remove).map(|it| it.timeout).collect();
+    assert_eq!(timeouts, [None], "the --timeout of an earlier command would cut requests off");
     watched.pass(3600, 0);
     let fleet = &watched.fleet;
     assert_eq!(fleet.hosts("web"), "h1 h1 h1 h2 h2 h2 h3 h3 h3");
