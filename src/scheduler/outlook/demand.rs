@@ -67,8 +67,17 @@ struct Track {
     missing_since: Option<Instant>,
     /// Since when each container works, by host and id; `None` if it did when the track began.
     working: Option<BTreeMap<(String, String), Option<Instant>>>,
-    /// Each look with [`Reading::urgent`] and the number of copies to keep, the newest first.
-    looks: VecDeque<(Instant, u32, u32)>,
+    /// The newest first.
+    looks: VecDeque<Look>,
+}
+
+/// What the load has asked for at one time.
+struct Look {
+    at: Instant,
+    /// The number of copies to keep.
+    kept: u32,
+    /// [`Reading::urgent`] with its text, if that was more than the service had.
+    urgent: Option<(u32, String)>,
 }
 
 impl Demands {
@@ -157,14 +166,14 @@ impl Track {
         let is_blind = missing.is_some() || measured.is_empty();
         let kept =
             if is_blind { self.replicas } else { enough.saturating_add(idle).min(self.replicas) };
-        self.looks.push_front((now, urgent, kept.max(urgent)));
-        while self.looks.back().is_some_and(|(at, ..)| now - *at > LONG_QUIET) {
+        let more = (urgent > self.replicas).then_some((urgent, text));
+        self.looks.push_front(Look { at: now, kept: kept.max(urgent), urgent: more });
+        while self.looks.back().is_some_and(|it| now - it.at > LONG_QUIET) {
             self.looks.pop_back();
         }
         self.missing_since = missing.map(|_| self.missing_since.unwrap_or(now));
-        let higher = self.higher(now).map(|to| (to, text));
         let lower = || self.lower(now).filter(|_| !service.is_changing());
-        if let Some((to, reason)) = higher.or_else(lower) {
+        if let Some((to, reason)) = self.higher(now).or_else(lower) {
             self.asked = Some(to);
             return Some(Demand::Copies { from: self.replicas, to, reason });
         }
@@ -220,19 +229,21 @@ impl Track {
         census
     }
 
-    /// The number of copies that all of the latest looks have asked for, if it is higher.
-    fn higher(&self, now: Instant) -> Option<u32> {
-        let last = self.looks.iter().position(|(at, ..)| now - *at >= CONFIRMATION)?;
-        let urgent = self.looks.iter().take(last + 1).map(|(_, urgent, _)| *urgent).min()?;
-        Some(self.rule.bound(urgent)).filter(|to| *to > self.replicas)
+    /// The number of copies that all of the latest looks have asked for, if it is higher, with the reason.
+    fn higher(&self, now: Instant) -> Option<(u32, String)> {
+        let last = self.looks.iter().position(|it| now - it.at >= CONFIRMATION)?;
+        let (urgent, text) =
+            self.looks.iter().take(last + 1).map(|it| it.urgent.as_ref()).min()??;
+        let to = self.rule.bound(*urgent);
+        (to > self.replicas).then(|| (to, text.clone()))
     }
 
     /// The number of copies that a quiet time has needed, if it is lower, with the reason.
     fn lower(&self, now: Instant) -> Option<(u32, String)> {
         let is_wary = self.relapsed_at.is_some_and(|at| now - at < WARINESS);
         let quiet = if is_wary { LONG_QUIET } else { QUIET };
-        let recent = self.looks.iter().take_while(|(at, ..)| now - *at <= quiet);
-        let peak = recent.map(|(.., kept)| *kept).max().filter(|_| now - self.began >= quiet)?;
+        let recent = self.looks.iter().take_while(|it| now - it.at <= quiet);
+        let peak = recent.map(|it| it.kept).max().filter(|_| now - self.began >= quiet)?;
         let to = self.rule.bound(peak);
         // A load that falls slowly must not cause a decision with each sample.
         let is_worth_it = u64::from(to) * 10 <= u64::from(self.replicas) * 9
