@@ -23,7 +23,7 @@ pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
     let rest = key.strip_prefix(SCHEDULER_PREFIX).unwrap_or_default();
     let (kind, name) = rest.split_once('/').unwrap_or_default();
     let is_own = match (kind, wanted) {
-        ("blob", Use::Read) => true,
+        ("blob", Use::Read) | ("images", Use::Read | Use::List) => true,
         ("host" | "live" | "served", Use::Read | Use::Write) => name == host,
         ("status", _) | ("assign" | "call" | "entry", Use::Read | Use::List) => {
             name.split_once('/').is_some_and(|(owner, rest)| owner == host && !rest.contains('/'))
@@ -60,6 +60,7 @@ mod tests {
             ("host/h1", "read write"),
             ("live/h1", "read write"),
             ("blob/shop/0123", "read"),
+            ("images/", "read list"),
             ("entry/h1/", "read list"),
             ("entry/h1/key:shop.example.com", "read list"),
             ("served/h1", "read write"),

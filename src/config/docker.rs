@@ -1,5 +1,7 @@
 //! The section `docker`: how containers register themselves.
 
+use std::time::Duration;
+
 pub use discovery::docker::ContainerNaming;
 
 use super::layer::{ConfigError, Layer};
@@ -15,13 +17,17 @@ pub struct DockerOptions {
     pub dns: bool,
     /// Whether they can be connected to networks that all hosts share.
     pub networks: bool,
+    /// When an image that `compose` has brought and that nothing needs is removed; `None` for never.
+    pub remove_images_after: Option<Duration>,
 }
 
 pub(super) fn read_docker(layer: &Layer) -> Result<DockerOptions, ConfigError> {
     let naming = ContainerNaming::parse(layer.text("docker.naming"))?;
     let (register, dns) = (layer.switch("docker.register"), layer.switch("docker.dns"));
     let networks = layer.switch("docker.networks");
-    Ok(DockerOptions { register, naming, dns, networks })
+    let remove_images_after =
+        Some(layer.duration("docker.remove_images_after")).filter(|it| !it.is_zero());
+    Ok(DockerOptions { register, naming, dns, networks, remove_images_after })
 }
 
 #[cfg(test)]
@@ -35,13 +41,20 @@ mod tests {
             let args: Vec<_> = ["-dev"].iter().chain(args).map(|&arg| arg.to_owned()).collect();
             Config::load(&args)
         };
-        let options =
-            |register, naming| DockerOptions { register, naming, dns: true, networks: true };
+        let options = |register, naming| DockerOptions {
+            register,
+            naming,
+            dns: true,
+            networks: true,
+            remove_images_after: Some(Duration::from_hours(1)),
+        };
         let docker = |args: &[&str]| load(args).unwrap().docker;
         assert_eq!(docker(&[]), options(false, ContainerNaming::Compose));
         assert_eq!(docker(&["-docker"]), options(true, ContainerNaming::Compose));
         let file = r#"docker { register = true naming = "Registrator" }"#;
         assert_eq!(docker(&["-hcl", file]), options(true, ContainerNaming::Registrator));
+        let never = docker(&["-hcl", r#"docker { remove_images_after = "0s" }"#]);
+        assert_eq!(never.remove_images_after, None);
         let error = load(&["-hcl", r#"docker { naming = "swarm" }"#]).unwrap_err().to_string();
         assert!(error.contains("docker.naming must be compose or registrator"), "{error}");
     }

@@ -232,6 +232,8 @@ pub const OPTIONS: &[Setting] = &[
         .help("Resolves the names of services inside the containers of this host, if docker.register is on."),
     used("docker.networks", Switch, "true")
         .help("Connects containers on all hosts to the networks of `portolan network`, if docker.register is on."),
+    used("docker.remove_images_after", Duration, "1h")
+        .help("Removes an image that `compose` has brought to this host when nothing has needed it for so long. 0s keeps all, and so does -dev. Less than 10m can break an `up` that is under way."),
     used("docker.command_checks", Switch, "false")
         .help("Lets a container ask for a check that runs a command in this container: SERVICE_CHECK_CMD."),
     used("discard_check_output", Switch, "false")

@@ -40,6 +40,12 @@ pub(super) async fn change(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change(call.required("Missing project name")?, &change, manner).await?))
 }
 
+/// `GET /v1/internal/compose/use`.
+pub(super) async fn usage(call: Call) -> Outcome {
+    let wanted = call.params.get("project");
+    Ok(call.json(&admin(&call)?.usage(|project| Some(project) == wanted).await?))
+}
+
 /// `GET /v1/internal/compose/hosts`.
 pub(super) async fn hosts(call: Call) -> Outcome {
     Ok(call.json(&admin(&call)?.fleet().await?))

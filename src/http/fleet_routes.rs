@@ -91,6 +91,12 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "the hosts that run containers",
     ),
     fleet(
+        GET,
+        "/v1/internal/compose/use",
+        Async(|call| Box::pin(compose::usage(call))),
+        "what hosts and containers use",
+    ),
+    fleet(
         PUT,
         "/v1/internal/compose/host/",
         Async(|call| Box::pin(compose::change_host(call))),

@@ -61,6 +61,8 @@ pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay
         node_name: name.clone(),
         overlay: overlay.clone(),
         engine_runs: Some(crate::docker::engine_runs),
+        // `agent -dev` doesn't know the projects of its earlier runs, or of another agent on this Engine.
+        image_delay: local.config.docker.remove_images_after.filter(|_| !local.config.dev),
     });
     let entry = EntryHost {
         client: core.client.clone(),

@@ -1,7 +1,9 @@
 //! What the scheduler needs of a host's container engine. Docker and the simulation implement it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use super::images::KeptImages;
 use super::records::{Host, Report};
 use super::sample::Sample;
 use super::template::{Credentials, Template};
@@ -101,6 +103,20 @@ pub trait Runtime: Send + Sync + 'static {
         template: &Template,
         credentials: Option<&Credentials>,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// The time between two calls of [`Self::sweep_images`]; `None` if this engine removes no images.
+    fn sweep_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Removes the images that Portolan has brought, and that were neither kept nor in use in all calls for a
+    /// while. `None` means that the kept ones are unknown.
+    fn sweep_images(
+        &self,
+        _kept: Option<&KeptImages>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Creates a container with its volumes, files and secrets, and returns its id.
     fn create(

@@ -91,7 +91,7 @@ pub struct HostUse {
     pub memory: u64,
     /// The file systems with the Engine's data and with the agent's.
     pub disks: Vec<Disk>,
-    /// The traffic of its physical network devices, or else of those with a default route.
+    /// The traffic of its physical network devices, or else of that of its widest route.
     pub network: Option<Traffic>,
 }
 

@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 15] = [
+pub(crate) const FLEET_ROUTES: [&str; 16] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -39,6 +39,7 @@ pub(crate) const FLEET_ROUTES: [&str; 15] = [
     "/v1/internal/compose/project/",
     "/v1/internal/compose/summary",
     "/v1/internal/compose/hosts",
+    "/v1/internal/compose/use",
     "/v1/internal/compose/host/",
     "/v1/internal/compose/options",
     "/v1/internal/compose/ingress",

@@ -46,6 +46,7 @@ commands! {
     Run(super::run::Run), dry_run: true;
     Scale(super::lifecycle::Scale), dry_run: true;
     Start(super::lifecycle::Start), dry_run: true;
+    Stats(super::stats::Stats), dry_run: false;
     Stop(super::lifecycle::Stop), dry_run: true;
     Up(super::up::Up), dry_run: true;
     Version(super::version::Version), dry_run: false;

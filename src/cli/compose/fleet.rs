@@ -11,7 +11,9 @@ use bollard::Docker;
 use futures::future::BoxFuture;
 use reqwest::Method;
 use scheduler::Engines;
-use scheduler::api::{Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView};
+use scheduler::api::{
+    Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
+};
 use scheduler::images::EngineStreams;
 use scheduler::tunnel::{self, Link, Pings, Socket, Stream};
 
@@ -102,6 +104,13 @@ impl Fleet {
     /// Reads the hosts that can run containers.
     pub(in crate::cli) async fn hosts(&self) -> Result<FleetView> {
         self.api.get_json("internal/compose/hosts", &[]).await
+    }
+
+    /// Reads what the hosts use, and what the containers of a project do.
+    pub(in crate::cli) async fn usage(&self, project: Option<&str>) -> Result<UseView> {
+        self.api
+            .get_json("internal/compose/use", project.map(|it| ("project", it)).as_slice())
+            .await
     }
 
     /// Changes the settings of a host.

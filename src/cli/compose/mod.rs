@@ -29,6 +29,7 @@ mod progress;
 mod ps;
 mod pull;
 mod run;
+mod stats;
 mod terminal;
 mod up;
 mod version;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::list::{Host, Hosts};
 use super::settings::{Capacity, Label, Rebalance, activate, drain};
@@ -23,6 +23,8 @@ const ROLE_MAX: Duration = Duration::from_mins(1);
 /// How long it may be away for that before it counts as down.
 const RESTART_TIME: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long `ls` waits for what the hosts use. Without a leader, nobody has that.
+const USAGE_MAX: Duration = Duration::from_secs(1);
 
 /// Lists, approves, promotes, demotes, labels, drains and removes the hosts of the cluster.
 #[derive(Debug, clap::Subcommand)]
@@ -53,7 +55,9 @@ pub(in crate::cli) enum Node {
     Rm(OfHost),
 }
 
-/// Lists the hosts with their roles and identities.
+/// Lists the hosts with their roles and identities, and with what they use.
+///
+/// The network is in bytes a second, and the disk is the fullest one with data of Docker or of the agent.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Ls {
     #[command(flatten)]
@@ -138,13 +142,24 @@ impl Ls {
         {
             return list_nodes(self.target.clone(), console).await;
         }
-        let hosts: Hosts = answer.expect_ok().context("Error listing the hosts")?.json()?;
+        let mut hosts: Hosts = answer.expect_ok().context("Error listing the hosts")?.json()?;
+        let fleet = Fleet::new(api, false);
+        let usage = timeout(USAGE_MAX, fleet.usage(None))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default();
+        hosts.add_use(&usage);
         if self.json {
             return console.print(serde_json::to_string_pretty(&hosts.nodes)?).map(|()| DONE);
         }
-        console.print(hosts.table())?;
-        let scheduled = Fleet::new(api, false).hosts().await.unwrap_or_default().hosts;
-        for (name, _) in scheduled.iter().filter(|(_, host)| host.settings.is_drained) {
+        let scheduled = fleet.hosts().await.unwrap_or_default();
+        console.print(hosts.table_with(&scheduled))?;
+        for (name, why) in &usage.problems {
+            let note = format!("Figures of {name} are missing: {why}.");
+            console.print_error(printable(&note).collect::<String>())?;
+        }
+        for (name, _) in scheduled.hosts.iter().filter(|(_, host)| host.settings.is_drained) {
             console
                 .print_error(format_args!("{} is drained.", printable(name).collect::<String>()))?;
         }

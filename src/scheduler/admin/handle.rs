@@ -10,7 +10,7 @@ use client::{Client, Raw, Record as _, Stored};
 use overlay::Directory;
 
 use super::change::{AdminError, Changed, Given, apply, is_name, refuse};
-use super::views;
+use super::{history, views};
 use crate::api::{
     Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
 };
@@ -273,8 +273,14 @@ impl Admin {
             let claims = all.save(ingress::CLAIMS, read.get(ingress::CLAIMS), &Raw::default());
             conditions.push(claims.with_new_version());
         }
+        // Hosts remove images by this record, so it must never be older than the project.
+        let stored = |id: &str| Some(&read.get(&format!("{}{name}/{id}", keys::BLOB))?.value);
+        let kept =
+            history::kept_images(&changed.project, |id| changed.blobs.get(id).or(stored(id)));
+        let kept = Raw::of(&kept);
+        conditions.push(all.set(&format!("{}{name}", keys::IMAGES), &kept));
         conditions.push(all.save(&key, read.get(&key), &record));
-        batch.add_together(conditions, record.0.len());
+        batch.add_together(conditions, record.0.len() + kept.0.len());
         for part in batch.parts {
             if !self.client.transact(part).await?.is_applied() {
                 return Ok(false);

@@ -6,6 +6,7 @@ use client::{Raw, Record as _};
 use serde::{Deserialize, Serialize};
 
 use super::change::{AdminError, Given, blob_id, refuse};
+use crate::images::KeptImages;
 use crate::records::{Goal, Image, Project, Service, Version, Volume};
 
 /// Maximum number of versions of a project.
@@ -127,6 +128,25 @@ pub(super) fn record(
         project.kept_blobs.extend(service.blobs().map(str::to_owned));
     }
     Some((blob, raw))
+}
+
+/// The images of the project and of all its versions.
+pub(super) fn kept_images<'a>(
+    project: &Project,
+    blob: impl Fn(&str) -> Option<&'a Raw>,
+) -> KeptImages {
+    let mut kept = KeptImages::default();
+    for service in project.services.values() {
+        kept.add_name(&service.image.name);
+        [service].into_iter().chain(service.previous.as_deref()).for_each(|it| kept.add(&it.image));
+    }
+    for version in &project.history {
+        match blob(&version.blob).and_then(|raw| Edition::decode(&raw.0).ok()) {
+            Some(edition) => edition.services.values().for_each(|it| kept.add(&it.image)),
+            None => kept.is_incomplete = true,
+        }
+    }
+    kept
 }
 
 /// Gives the project the services of an earlier version, and returns its number. Jobs stay as they are,

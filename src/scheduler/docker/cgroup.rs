@@ -15,7 +15,7 @@ pub(super) enum Unreadable {
     #[error("the agent can't see the processes of containers; run it as root, on the host itself")]
     Process,
     #[error(
-        "the agent can't read the {0} controller of the containers' cgroups; is it enabled and mounted?"
+        "the agent can't read the {0} controller of the containers' cgroups; it must be enabled and mounted"
     )]
     Controller(&'static str),
 }
@@ -118,7 +118,9 @@ fn folder(groups: &str, id: &str, mounts: &[Mount], controller: Option<&str>) ->
     let group = group.ancestors().filter(has_id).last()?;
     mounts.iter().filter(|mount| is_it(mount.options.as_deref())).find_map(|mount| {
         let below = group.strip_prefix(&mount.root).ok()?;
-        below.components().all(|it| it != Component::ParentDir).then(|| mount.folder.join(below))
+        let is_inside = below.components().all(|it| it != Component::ParentDir);
+        // A later mount may hide this one.
+        Some(mount.folder.join(below)).filter(|folder| is_inside && folder.exists())
     })
 }
 

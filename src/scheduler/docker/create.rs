@@ -67,7 +67,8 @@ impl Docker {
                 source.clone_from(&file.path);
             }
         }
-        let body = request::build(creation, &findings, &placeholders)?;
+        let mut body = request::build(creation, &findings, &placeholders)?;
+        Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let id = match engine.client.create_container(Some(options), body).await {

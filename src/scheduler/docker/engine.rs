@@ -1,11 +1,13 @@
 //! A connection to the Engine, and its errors.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, SystemInfo};
 use bollard::query_parameters::ListContainersOptions;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::records::{Platform, Resources};
@@ -29,6 +31,9 @@ pub(super) struct Engine {
     pub(super) is_local: bool,
     /// The folders with its data.
     pub(super) folders: Vec<PathBuf>,
+    /// Its default driver for logs, and that one's options once they are known.
+    pub(super) log_driver: String,
+    pub(super) log_options: OnceCell<HashMap<String, String>>,
 }
 
 impl Engine {
@@ -44,6 +49,8 @@ impl Engine {
             client,
             is_local,
             folders,
+            log_driver: info.logging_driver.unwrap_or_default(),
+            log_options: OnceCell::new(),
             api: api.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX),
             platform: Platform {
                 os: version.os.unwrap_or_default(),

@@ -208,11 +208,14 @@ fn transferred(folder: &Path, counts: impl Fn(&str) -> bool) -> Option<[u64; 2]>
 /// Bridges, tunnels and the devices of containers would count the same packets again.
 fn host_network() -> Option<[u64; 2]> {
     let folder = Path::new("/proc/net");
-    let is_physical = |name: &str| Path::new("/sys/class/net").join(name).join("device").exists();
-    transferred(folder, is_physical).or_else(|| {
+    let has = |name: &str, file| Path::new("/sys/class/net").join(name).join(file).exists();
+    transferred(folder, |name| has(name, "device")).or_else(|| {
+        // The host is a container itself. Its widest route leads to the other hosts.
         let routes = procfs::net::route().ok()?;
-        let default: Vec<_> = routes.iter().filter(|it| it.mask.is_unspecified()).collect();
-        transferred(folder, |name| default.iter().any(|route| route.iface == name))
+        let widest = routes
+            .iter()
+            .min_by_key(|it| (!it.mask.is_unspecified() && has(&it.iface, "bridge"), it.mask))?;
+        transferred(folder, |name| name == widest.iface)
     })
 }
 

@@ -5,7 +5,7 @@
 //! from the Engine's descriptions, and `inventory` and `usage` describe the host. `request` completes
 //! a template for one container, `create` sends it, and `files` writes what travels with it.
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
-//! `measure` takes samples, for which `cgroup` reads the containers' control groups.
+//! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -17,6 +17,7 @@ mod files;
 mod hooks;
 mod inventory;
 mod leave;
+mod logs;
 mod measure;
 mod observe;
 mod request;

@@ -22,6 +22,7 @@ use super::hooks;
 use super::measure::Meter;
 use super::observe::{self, Observed, WritableFile, anonymous_volumes, label};
 use super::watch::Cache;
+use crate::images::{KeptImages, Sweeper};
 use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
 use crate::sample::Sample;
 use crate::template::{Credentials, Template};
@@ -35,6 +36,8 @@ const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
 const STOP_SECONDS: u64 = 10;
 /// How long the Engine may take to stop a container, beyond the grace period.
 const KILL_MAX: Duration = Duration::from_mins(1);
+/// How often an image is found to be unneeded before it is removed.
+const SWEEPS_A_DELAY: u32 = 6;
 
 /// What [`Docker`] needs to know of its host.
 #[derive(Clone, Default)]
@@ -51,6 +54,8 @@ pub struct DockerOptions {
     pub overlay: Option<Overlay>,
     /// Says without a request whether the Engine runs. systemd starts a stopped one at any connection.
     pub engine_runs: Option<fn() -> bool>,
+    /// For how long nothing must have needed an image until it is removed. With `None`, none is.
+    pub image_delay: Option<Duration>,
 }
 
 /// The Docker Engine of this host, at `DOCKER_HOST` or at Docker's default socket.
@@ -64,13 +69,23 @@ pub struct Docker {
     /// Locked while files are written or removed, because the copies of a service share some.
     disk: Arc<Mutex<()>>,
     pub(super) meter: Arc<Mutex<Meter>>,
+    sweeper: tokio::sync::Mutex<Sweeper>,
 }
 
 impl Docker {
     /// Connects at the first call that needs the Engine, and again after the Engine has restarted.
     pub fn new(options: DockerOptions) -> Self {
-        let (wake, connecting, refreshing, disk, meter) = Default::default();
-        Self { options, cache: Mutex::new(Cache::new()), wake, connecting, refreshing, disk, meter }
+        let (wake, connecting, refreshing, disk, meter, sweeper) = Default::default();
+        Self {
+            options,
+            cache: Mutex::new(Cache::new()),
+            wake,
+            connecting,
+            refreshing,
+            disk,
+            meter,
+            sweeper,
+        }
     }
 
     /// `docker commit` passes the labels on to other containers, which have another name and image.
@@ -215,6 +230,22 @@ impl Runtime for Docker {
         }
         let pulled = images::pull_pinned(&engine.client, image, credentials).await;
         pulled.map_err(|error| RuntimeError::NoImage(error.to_string()))
+    }
+
+    fn sweep_interval(&self) -> Option<Duration> {
+        self.options.image_delay.map(|delay| delay / SWEEPS_A_DELAY)
+    }
+
+    async fn sweep_images(&self, kept: Option<&KeptImages>) -> Result {
+        let mut sweeper = self.sweeper.lock().await;
+        let engine = self.cache.lock().connected();
+        let (Some(engine), Some(kept), Some(delay)) = (engine, kept, self.options.image_delay)
+        else {
+            *sweeper = Sweeper::default();
+            return Ok(());
+        };
+        let swept = Box::pin(sweeper.sweep(&engine.client, kept, delay)).await;
+        swept.map_err(|error| RuntimeError::Failed(error.to_string()))
     }
 
     async fn create(&self, creation: Creation<'_>) -> Result<String> {

@@ -100,6 +100,7 @@ impl HostAgent {
             () = Box::pin(reconciler.run(orders.subscribe(), &findings)) => {}
             () = Box::pin(self.stay_linked(&orders, &findings, &mut has_lease)) => {}
             never = Box::pin(self.post_samples(&*runtime, orders.subscribe())) => match never {},
+            never = Box::pin(self.sweep_images(&*runtime, orders.subscribe())) => match never {},
             () = shutdown.wait() => {}
         }
         // At a shutdown of the machine, the Engine has stopped first, and no container runs.

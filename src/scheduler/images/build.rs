@@ -19,6 +19,7 @@ use super::build_command::{BuildCommand, Request};
 use super::context::{Context, Worker};
 use super::error::{ImageError, printable};
 use super::job::Job;
+use super::marks::{Arrival, Purpose};
 use super::notice::Notice;
 use super::options::BuildOptions;
 
@@ -75,6 +76,8 @@ pub(super) async fn build(
     // An attestation has a time in it, which would give an unchanged image a new id.
     command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
 
+    let on_host = |error: ImageError| error.on(worker.host);
+    let arrival = Arrival::expect(&worker.docker).await.map_err(on_host)?;
     context.say(job, &format!("building on {}", worker.host));
     let last_lines = parking_lot::Mutex::new(VecDeque::new());
     let report = |line: String| {
@@ -93,6 +96,7 @@ pub(super) async fn build(
         let (name, last_lines) = (job.name.clone(), last_lines.into_inner().into());
         return Err(ImageError::Build { name, last_lines, has_buildkit }.on(worker.host));
     }
+    arrival.mark(&job.name, &job.name, Purpose::Source).await.map_err(on_host)?;
     context.say(job, "built");
     Ok(())
 }

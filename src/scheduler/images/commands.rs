@@ -8,6 +8,7 @@ use super::build::build;
 use super::context::{Context, Worker};
 use super::error::{ImageError, ServiceError};
 use super::job::{JOBS_AT_ONCE, Job, rounds};
+use super::marks::{Arrival, Purpose};
 use super::options::{BuildOptions, PullOptions, PullPolicy};
 use super::pull::{pull, push};
 use super::reference::Reference;
@@ -79,8 +80,12 @@ pub(super) async fn pull_name(
 ) -> Result<Option<String>, ImageError> {
     let credentials = context.credentials(job).await;
     context.say(job, &format!("pulling on {}", worker.host));
-    let digest = pull(&worker.docker, &job.name, job.platform, credentials.as_ref()).await;
-    let digest = digest.map_err(|error| error.on(worker.host))?;
+    let pulled = async {
+        let arrival = Arrival::expect(&worker.docker).await?;
+        let digest = pull(&worker.docker, &job.name, job.platform, credentials.as_ref()).await?;
+        arrival.mark(&job.name, &job.name, Purpose::Source).await.map(|()| digest)
+    };
+    let digest = pulled.await.map_err(|error| error.on(worker.host))?;
     context.say(job, "pulled");
     Ok(digest)
 }

@@ -18,6 +18,7 @@ use super::archive::{Filter, needless_files, shared_layers};
 use super::describe::{parse_platform, platform_of};
 use super::error::ImageError;
 use super::find::{find, inspect, locate, mark_copy};
+use super::marks::{Arrival, Purpose, hold};
 use crate::engines::Engines;
 use crate::records::Image;
 
@@ -44,7 +45,7 @@ pub async fn deliver(
     candidates: &[String],
 ) -> Result<u64, ImageError> {
     let target = engines.connect(to).await?;
-    if find(&target, image).await?.is_some() {
+    if find(&target, image).await?.is_some() && hold(&target, image).await.is_ok() {
         return Ok(0);
     }
     let mut tried = BTreeSet::from([to, ""]);
@@ -78,6 +79,7 @@ pub async fn copy(from: &Docker, to: &Docker, image: &Image) -> Result<u64, Imag
     if parse_platform(&needed).is_some_and(|needed| needed != own) {
         return Err(ImageError::OtherPlatform(own));
     }
+    let arrival = Arrival::expect(to).await?;
     let transfer = Transfer { from, to, original: &original, sent: Arc::default() };
     let omitted = transfer.needless_files(&target).await?;
     let mut loaded = None;
@@ -92,6 +94,7 @@ pub async fn copy(from: &Docker, to: &Docker, image: &Image) -> Result<u64, Imag
         Some(id) => id,
         None => transfer.load(BTreeSet::new()).await?,
     };
+    arrival.mark(&id, &image.name, Purpose::Copy).await?;
     if id != image.id {
         mark_copy(to, &id, image).await?;
     }

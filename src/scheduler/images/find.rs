@@ -11,11 +11,12 @@ use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptions;
 
 use super::error::ImageError;
+use super::marks::add_name;
 use super::reference::{Reference, is_digest};
 use crate::records::Image;
 
 /// The repository of the tags that mark copies. No registry can have this host name.
-const COPIES: &str = "portolan.invalid/copy";
+pub(super) const COPIES: &str = "portolan.invalid/copy";
 
 /// Returns the reference from which to create a container, if this Engine has the image's bytes.
 ///
@@ -31,10 +32,12 @@ pub async fn find(docker: &Docker, image: &Image) -> Result<Option<String>, Imag
     if named.as_ref().is_some_and(|named| is_same(named, image)) {
         return Ok(Some(image.name.clone()));
     }
-    let Some(id) = locate(docker, image).await?.and_then(|found| found.id) else {
-        return Ok(None);
-    };
+    let Some(found) = locate(docker, image).await? else { return Ok(None) };
+    let id = found.id.clone().unwrap_or_default();
     let is_tagged = named.is_none() && tag(docker, &id, &name).await?;
+    if is_tagged {
+        add_name(docker, &found, &image.name).await?;
+    }
     Ok(Some(if is_tagged { image.name.clone() } else { id }))
 }
 

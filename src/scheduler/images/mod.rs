@@ -10,6 +10,9 @@
 //! does Portolan move a tag. Portolan never talks to a registry itself, so the mirrors, proxies and
 //! certificates of the Engines apply. Builds are left to the `docker` client.
 //!
+//! Whoever brings an image to an Engine marks it (`marks`). Its host removes it when no project has kept
+//! it for a while (`kept`, `sweep`).
+//!
 //! Start reading at `resolve`. Its decisions are in `policy`.
 
 mod archive;
@@ -23,6 +26,8 @@ mod describe;
 mod error;
 mod find;
 mod job;
+mod kept;
+mod marks;
 mod notice;
 mod options;
 mod policy;
@@ -30,6 +35,7 @@ mod pull;
 mod reference;
 mod resolve;
 mod survey;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
@@ -39,9 +45,11 @@ pub use copy::{copy, deliver};
 pub use credentials::Keychain;
 pub use error::{ImageError, ServiceError};
 pub use find::find;
+pub use kept::KeptImages;
 pub use notice::Notice;
 pub use options::{BuildOptions, Options, PullOptions, PullPolicy, Rebuild};
 pub(crate) use pull::pull;
 pub use pull::pull_pinned;
 pub(crate) use reference::is_name;
 pub use resolve::{Origin, Resolved, resolve};
+pub(crate) use sweep::Sweeper;

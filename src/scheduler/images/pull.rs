@@ -11,6 +11,7 @@ use hyper::header::HeaderValue;
 
 use super::describe::parse_platform;
 use super::error::ImageError;
+use super::marks::{Arrival, Purpose};
 use super::reference::Reference;
 use crate::records::{Image, Platform};
 use crate::template::Credentials;
@@ -31,7 +32,9 @@ pub async fn pull_pinned(
     credentials: Option<&Credentials>,
 ) -> Result<(), ImageError> {
     let digest = image.digest.as_ref().ok_or_else(|| ImageError::NoRegistry(image.name.clone()))?;
-    pull(docker, digest, "", credentials).await.map(drop)
+    let arrival = Arrival::expect(docker).await?;
+    pull(docker, digest, "", credentials).await?;
+    arrival.mark(digest, &image.name, Purpose::Copy).await
 }
 
 /// Pulls a name, and returns the digest that the registry has for it. `platform` may be empty.

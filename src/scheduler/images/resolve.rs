@@ -1,11 +1,14 @@
 //! Turns the name of each service's image into fixed bytes, before `up` and `run`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
 
 use base::time::wall_seconds;
 use bollard::models::ImageInspect;
 use compose::Project;
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 
 use super::build::build;
 use super::commands::pull_name;
@@ -15,6 +18,7 @@ use super::describe::{platform_of, tagged_at};
 use super::error::{ImageError, ServiceError};
 use super::find::{inspect, is_same, locate, tag};
 use super::job::{JOBS_AT_ONCE, Job, image_name, rounds};
+use super::marks::{add_name, hold};
 use super::options::{BuildOptions, Options, PullPolicy, Rebuild};
 use super::policy::{Rules, Step};
 use super::pull::{pull_pinned, registry_platforms};
@@ -24,6 +28,8 @@ use crate::template::Credentials;
 
 /// How many further hosts get an image that no registry has, so that it outlives a host.
 const SPARE_COPIES: usize = 2;
+/// How often the images that are done are held again while others take longer.
+const HOLD_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The image of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,15 +68,22 @@ pub async fn resolve(
     context: &Context<'_>,
     options: &Options,
 ) -> Result<BTreeMap<String, Resolved>, ServiceError> {
-    let mut images = BTreeMap::new();
+    let (mut images, done) = (BTreeMap::new(), &Mutex::new(Vec::new()));
+    let mut holding = Box::pin(keep_holding(context, done));
     for round in rounds(project)? {
         let tasks = stream::iter(round).map(|job| async move {
             match Box::pin(resolve_one(&job, context, options)).await {
-                Ok(resolved) => Ok((job, resolved)),
+                Ok(resolved) => {
+                    done.lock().extend((!options.is_dry_run).then(|| resolved.image.clone()));
+                    Ok((job, resolved))
+                }
                 Err(error) => Err(job.error(error)),
             }
         });
-        let results: Vec<_> = tasks.buffer_unordered(JOBS_AT_ONCE).try_collect().await?;
+        let results: Vec<_> = tokio::select! {
+            results = tasks.buffer_unordered(JOBS_AT_ONCE).try_collect() => results?,
+            never = &mut holding => match never {},
+        };
         for (job, resolved) in results {
             for service in job.services.iter().filter(|s| project.services.contains_key(&s.name)) {
                 let mut resolved = resolved.clone();
@@ -80,6 +93,20 @@ pub async fn resolve(
         }
     }
     Ok(images)
+}
+
+/// No project has the new images yet, so their hosts would remove them during a long build of another one.
+async fn keep_holding(context: &Context<'_>, done: &Mutex<Vec<Image>>) -> Infallible {
+    loop {
+        tokio::time::sleep(HOLD_INTERVAL).await;
+        let images = done.lock().clone();
+        for image in images {
+            let held = async { hold(&context.engines.connect(&image.source).await?, &image).await };
+            if let Err(error) = held.await {
+                tracing::debug!(image.name, %error, "cannot hold an image");
+            }
+        }
+    }
 }
 
 async fn resolve_one(
@@ -208,7 +235,14 @@ impl Resolver<'_> {
             self.confirm(&mut image, &digest).await;
         }
         match sighting.location {
-            Location::Host(host) => Ok((Image { source: host.to_owned(), ..image }, Origin::Found)),
+            Location::Host(host) => {
+                if !self.is_dry_run {
+                    let held =
+                        async { hold(&self.context.engines.connect(host).await?, &image).await };
+                    held.await.map_err(|error| error.on(host))?;
+                }
+                Ok((Image { source: host.to_owned(), ..image }, Origin::Found))
+            }
             Location::Local(docker) => Ok((self.upload(docker, image).await?, Origin::Copied)),
         }
     }
@@ -233,8 +267,10 @@ impl Resolver<'_> {
                 let bytes = copy(local, &docker, &image).await?;
                 context.say(job, &format!("copied to {host} ({})", size(bytes)));
             }
-            let id = locate(&docker, &image).await?.and_then(|found| found.id);
-            tag(&docker, &id.ok_or(ImageError::Altered)?, &job.reference).await.map(drop)
+            let found = locate(&docker, &image).await?.ok_or(ImageError::Altered)?;
+            tag(&docker, found.id.as_deref().unwrap_or_default(), &job.reference).await?;
+            add_name(&docker, &found, &job.name).await?;
+            hold(&docker, &image).await
         };
         match transfer.await {
             Ok(()) => Ok(image),

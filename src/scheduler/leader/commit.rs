@@ -74,8 +74,9 @@ impl<'a> Writes<'a> {
             let blobs = self.mirror.keys_under(&blobs).map(|key| self.all.remove(key));
             let record = self.all.remove(&format!("{}{project}", keys::PROJECT));
             let rest = [self.unchanged(keys::PROJECT, project), record, self.all.remove(&key)];
-            self.batch
-                .add_together(rest.into_iter().chain([self.all.remove(&journal)]).chain(blobs), 0);
+            let others =
+                [journal, format!("{}{project}", keys::IMAGES)].map(|it| self.all.remove(&it));
+            self.batch.add_together(rest.into_iter().chain(others).chain(blobs), 0);
         } else if self.mirror.state.progress.get(project) != Some(&plan.progress) {
             self.put(&key, Some(&plan.progress), None);
         }

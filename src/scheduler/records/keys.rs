@@ -4,6 +4,7 @@ use client::{Client, Collection, Record};
 
 pub(crate) const PROJECT: &str = "project/";
 pub(crate) const BLOB: &str = "blob/";
+pub(crate) const IMAGES: &str = "images/";
 pub(crate) const SETTINGS: &str = "settings/";
 pub(crate) const HOST: &str = "host/";
 pub(crate) const LIVE: &str = "live/";

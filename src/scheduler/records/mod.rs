@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates | |
 //! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
+//! | `images/PROJECT` | [`KeptImages`](crate::images::KeptImages) | an administrator, together with the project | all hosts |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |
 //! | `options/fleet` | [`Options`] | an administrator | |
 //! | `host/HOST` | [`Host`] | the host | the host |

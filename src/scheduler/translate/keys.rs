@@ -60,7 +60,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("label_file", "read by the command line"),
     ("labels", "passed to the Engine; those for a proxy keep the service with it"),
     ("links", "a dependency; the alias resolves in this container"),
-    ("logging", "passed to the Engine"),
+    ("logging", "passed to the Engine; `json-file` without a `max-size` is [rotated](#disks)"),
     ("mac_address", "passed to the Engine"),
     ("mem_limit", "passed to the Engine"),
     ("mem_reservation", "passed to the Engine, and counts in the placement"),

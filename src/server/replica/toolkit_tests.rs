@@ -192,6 +192,19 @@ async fn the_answer_to_a_watcher_has_only_what_has_changed() {
     it.server.end().await;
 }
 
+#[tokio::test]
+async fn posts_do_not_reach_the_log() {
+    let it = Fixture::start(Feature::Identities.version()).await;
+    let before = it.server.replica.status().last_log;
+    for number in 0..100_u8 {
+        it.client.post("n1", vec![number].into()).await.unwrap();
+    }
+    assert_eq!(it.client.posts(0).await.unwrap().posts[0].content, [99][..]);
+    // The leader's own duties may write a few entries.
+    assert!(it.server.replica.status().last_log < before + 10);
+    it.server.end().await;
+}
+
 /// Sends each request to the server that is current, as after the data folder was replaced.
 struct Switch(Arc<Mutex<Replica>>);
 

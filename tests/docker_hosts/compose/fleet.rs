@@ -16,12 +16,17 @@ pub(super) const DOCKER_COMPOSE: &str =
 
 /// Makes a secure cluster whose first hosts are servers, and waits until all can run containers.
 pub(super) fn start_cluster(hosts: &[&Host], servers: usize) {
+    start_cluster_with(hosts, servers, "");
+}
+
+/// The same with a line for the configuration of all hosts.
+pub(super) fn start_cluster_with(hosts: &[&Host], servers: usize, setting: &str) {
     let start = |at: usize, words: &str| {
         let (host, role) = (hosts[at], if at < servers { "server = true" } else { "" });
         let (config, data) = (host.file("config"), host.file("agent"));
         let (config, data, address) = (config.display(), data.display(), host.address());
         host.run(&format!(
-            r#"mkdir {config}; printf '%s\n' 'data_dir = "{data}"' '{role}' >{config}/own.hcl
+            r#"mkdir {config}; printf '%s\n' 'data_dir = "{data}"' '{role}' '{setting}' >{config}/own.hcl
                portolan cluster {words} -no-start -config-dir={config} -bind={address}"#
         ));
         host.start_agent(&format!("-config-dir={config}"));

@@ -90,7 +90,7 @@ fn images_secrets_and_files_travel() {
     assert!(!has_secret(h3));
 
     // A new host gets the built image from another one. A reboot erases the secrets.
-    h2.run("docker run -d --name mine box:1 sleep 1000; docker rm -f $(docker ps -q --filter name=built); docker rmi -f app-built || true");
+    h2.run("docker run -d --name mine box:1 sleep 1000; docker rm -f $(docker ps -q --filter name=built); docker rmi -f $(docker images -q app-built) || true");
     h3.power_off();
     h3.power_on_with_agent();
     assert_eq!(app.wait_for(read, seconds(60)).stdout, "second-secret,ahoy!");

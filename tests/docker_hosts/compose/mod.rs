@@ -11,3 +11,4 @@ mod one_host;
 mod shop;
 mod updates;
 mod upkeep;
+mod usage;
