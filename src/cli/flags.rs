@@ -3,7 +3,7 @@
 //!
 //! In Go's form a flag starts with one dash or two, its value follows a blank or `=`, and `=false`
 //! disables a switch. If a flag is repeated, the last one counts. The first argument that is not a
-//! flag ends the flags, except in the commands `network`, `cluster` and `node`, which Consul doesn't have.
+//! flag ends the flags, except in the commands `network`, `cluster`, `node` and `volume`, which Consul doesn't have.
 
 use clap::{Arg, ArgAction, Command};
 
@@ -49,7 +49,10 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
             break;
         }
         if word == "-" || !word.starts_with('-') {
-            if !matches!(args.first().map(String::as_str), Some("network" | "cluster" | "node")) {
+            if !matches!(
+                args.first().map(String::as_str),
+                Some("network" | "cluster" | "node" | "volume")
+            ) {
                 break;
             }
             arguments.push(word.clone());

@@ -55,6 +55,7 @@ mod unknown_command;
 mod unsupported;
 mod validate;
 mod version;
+mod volume;
 mod watch;
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use super::{
     agent, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts, info,
     ingress, keyring, kv, lock, maint, members, membership, monitor, network, operator, remote,
     rtt, services, session, snapshot, status, unknown_command, unsupported, validate, version,
-    watch,
+    volume, watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -115,6 +115,11 @@ enum Command {
     Status(status::Status),
     Validate(validate::Validate),
     Version(version::Version),
+    /// Lists, backs up, restores and moves the named volumes of all hosts.
+    ///
+    /// These commands need the admin socket of a server: run them there with sudo, or with a context.
+    #[command(subcommand)]
+    Volume(Box<volume::Volume>),
     Watch(watch::Watch),
 }
 
@@ -263,6 +268,7 @@ impl Command {
             Self::Status(status) => status.run(console).await,
             Self::Validate(validate) => validate.run(console),
             Self::Version(version) => version.run(console),
+            Self::Volume(volume) => plainly(volume.run(console).await, console),
             Self::Watch(watch) => watch.run(console).await,
         }
     }

@@ -82,6 +82,21 @@ pub(super) async fn change_ingress(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change_ingress(&change).await?))
 }
 
+/// `GET /v1/internal/compose/volumes`.
+pub(super) async fn volumes(call: Call) -> Outcome {
+    if call.params.has("transfers") {
+        return Ok(call.json(&admin(&call)?.transfers().await?));
+    }
+    Ok(call.json(&admin(&call)?.volumes().await?))
+}
+
+/// `PUT /v1/internal/compose/volumes`.
+pub(super) async fn change_volumes(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_volumes(&change).await?))
+}
+
 fn admin(call: &Call) -> Result<&Admin, Failure> {
     call.check_datacenter()?;
     let guards = &call.common.guards;

@@ -127,6 +127,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "changes those settings, or renews a certificate",
     ),
     fleet(
+        GET,
+        "/v1/internal/compose/volumes",
+        Async(|call| Box::pin(compose::volumes(call))),
+        "the named volumes of all hosts",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/volumes",
+        Async(|call| Box::pin(compose::change_volumes(call))),
+        "begins or ends the move, restore or backup of a volume, or forgets its host",
+    ),
+    fleet(
         POST,
         "/v1/internal/compose/engines",
         Immediate(engines::connect),

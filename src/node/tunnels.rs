@@ -1,4 +1,4 @@
-//! Lets a server reach the Docker Engine of every host.
+//! Lets a server reach the Docker Engine and the volumes of every host.
 //!
 //! Hosts have no port for this. The server writes a call into the store, which only the called host can
 //! read. That host connects to the server's port with its certificate, and then connects each stream of
@@ -16,7 +16,8 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use scheduler::Engines;
-use scheduler::tunnel::{Link, Pings, Relay, Socket, engine_client};
+use scheduler::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
+use scheduler::volumes::Keeper;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
@@ -98,6 +99,7 @@ struct Inner {
     client: Client,
     gossip: Gossip,
     tasks: Tasks,
+    keeper: Keeper,
     links: Mutex<BTreeMap<String, Calling>>,
 }
 
@@ -115,6 +117,7 @@ impl Tunnels {
             client: core.client.clone(),
             gossip: core.gossip.clone(),
             tasks: core.tasks.clone(),
+            keeper: Keeper::new(core.tasks.clone()),
             links: Mutex::default(),
         }));
         if config.docker.register {
@@ -134,27 +137,32 @@ impl Tunnels {
     /// What connects the streams of administrators to the hosts that they name.
     pub(super) fn relay(&self) -> Relay {
         let tunnels = self.clone();
-        Relay::new(SERVER_STREAMS_MAX, move |host| tunnels.clone().open(host).boxed())
+        Relay::new(SERVER_STREAMS_MAX, move |host, purpose| {
+            tunnels.clone().open(host, purpose).boxed()
+        })
     }
 
-    async fn open(self, host: String) -> io::Result<Box<dyn Socket>> {
+    async fn open(self, host: String, purpose: Purpose) -> io::Result<Box<dyn Socket>> {
         let Inner { identity, is_dev, name, .. } = &*self.0;
         let is_own = host == *name;
         if identity.stage() != Stage::Secure && !(*is_dev && is_own) {
             return Err(io::Error::other(Unreachable::NotSecure));
         }
         if is_own {
-            return self.open_own().await;
+            return self.open_own(purpose).await;
         }
         let link = self.link(&host).await.map_err(io::Error::other)?;
-        Ok(Box::new(link.open(&host).await?))
+        Ok(Box::new(link.open_for(&host, purpose).await?))
     }
 
-    /// Connects to the Engine of this host.
-    async fn open_own(self) -> io::Result<Box<dyn Socket>> {
+    /// Connects to the Engine or the volumes of this host.
+    async fn open_own(self, purpose: Purpose) -> io::Result<Box<dyn Socket>> {
         let host = self.0.name.clone();
         if !self.0.has_docker {
             return Err(io::Error::other(Unreachable::NoDocker(host)));
+        }
+        if purpose == Purpose::Volumes {
+            return Ok(Box::new(self.0.keeper.open()));
         }
         let address = environment().docker_host;
         let connect = async {
@@ -241,7 +249,8 @@ impl Tunnels {
         let Inner { identity, client, name, .. } = &*self.0;
         super::scheduling::certified(identity).await;
         let this = self.clone();
-        let relay = Relay::new(HOST_STREAMS_MAX, move |_| this.clone().open_own().boxed());
+        let relay =
+            Relay::new(HOST_STREAMS_MAX, move |_, purpose| this.clone().open_own(purpose).boxed());
         let (mut watcher, mut callbacks) = (calls(client, name).watch(), FuturesUnordered::new());
         loop {
             // The read stays pending while connections end, so that it is sent only once.
@@ -279,6 +288,11 @@ impl Engines for Tunnels {
         host: &'a str,
     ) -> BoxFuture<'a, Result<bollard::Docker, bollard::errors::Error>> {
         let (this, host) = (self.clone(), host.to_owned());
-        engine_client(&self.0.tasks, move || this.clone().open(host.clone())).boxed()
+        engine_client(&self.0.tasks, move || this.clone().open(host.clone(), Purpose::Engine))
+            .boxed()
+    }
+
+    fn volumes<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        self.clone().open(host.to_owned(), Purpose::Volumes).boxed()
     }
 }

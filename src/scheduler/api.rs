@@ -12,6 +12,8 @@
 //! | `GET` or `PUT /v1/internal/compose/options` | [`Options`](crate::Options) | the same |
 //! | `GET /v1/internal/compose/ingress` | | [`IngressView`](crate::ingress::IngressView) |
 //! | `PUT /v1/internal/compose/ingress` | [`IngressChange`](crate::ingress::IngressChange) | the same |
+//! | `GET /v1/internal/compose/volumes` | | each [`VolumeView`](crate::volumes::VolumeView); with `?transfers`, [`Transfers`](crate::volumes::Transfers) |
+//! | `PUT /v1/internal/compose/volumes` | [`VolumeChange`](crate::volumes::VolumeChange) | its [`Transfer`](crate::volumes::Transfer), or null |
 //!
 //! With `?index=N`, the read of a project waits until its [`ProjectView::index`] is above `N`, but at
 //! most for a few seconds.
@@ -176,6 +178,8 @@ pub enum Action {
     CreateNetwork,
     /// A volume is deleted.
     DeleteVolume,
+    /// The move, the restore or the backup of a volume takes a step.
+    MoveVolume,
 }
 
 impl std::fmt::Display for Action {
@@ -201,6 +205,7 @@ impl std::fmt::Display for Action {
             Self::Stuck => "can't move",
             Self::CreateNetwork => "create network",
             Self::DeleteVolume => "delete volume",
+            Self::MoveVolume => "move volume",
         })
     }
 }

@@ -130,6 +130,11 @@ impl Checker<'_> {
             !purges(new) || may_purge || old.is_some_and(purges),
             "its volumes would be deleted",
         )?;
+        let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
+        let service = self.project.services.get(&new.service).filter(|_| starts);
+        let mut volumes = service.into_iter().flat_map(|it| &it.placement.volumes);
+        let is_held = volumes.any(|name| self.state.transfers.holding(name).is_some());
+        require(!is_held, "it would start while its volume is transferred")?;
         if old.is_some_and(|old| old.incarnation == new.incarnation) {
             return Ok(());
         }
@@ -165,6 +170,8 @@ impl Checker<'_> {
             let stored = self.state.volumes.get(name);
             let recorded = self.plan.volumes.get(name).map_or(stored, Option::as_ref);
             require(recorded.is_some_and(|it| it.host == host), "its volume is on another host")?;
+            let is_old = self.state.transfers.is_leftover(host, name);
+            require(!is_old, "its host has old data of its volume")?;
             let former =
                 stored.filter(|it| it.host != host).and_then(|it| self.state.hosts.get(&it.host));
             let is_left = former.is_some_and(|record| record.volumes.contains_key(name));

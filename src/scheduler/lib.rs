@@ -10,7 +10,7 @@
 //! ([`translate()`]). A server stores it ([`Admin`]). One server leads ([`Leader`]): it compares the
 //! projects with the hosts' reports, and gives each host its orders ([`plan()`]). An independent [`check()`]
 //! stands between a plan and the store. Each host makes its Engine match its orders ([`HostAgent`],
-//! [`Docker`]). Logs, `exec` and images don't pass the store, but a [`tunnel`].
+//! [`Docker`]). Logs, `exec` and images don't pass the store, but a [`tunnel`], and so does the data of [`volumes`].
 //!
 //! Start reading at `records`, then `plan`.
 //!
@@ -54,6 +54,7 @@ mod template;
 mod translate;
 pub mod tunnel;
 mod usage;
+pub mod volumes;
 
 pub use admin::{Admin, AdminError};
 pub use check::{Violation, check};

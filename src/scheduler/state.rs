@@ -42,6 +42,8 @@ pub struct State {
     pub losses: BTreeMap<String, Loss>,
     /// The hosts of named volumes.
     pub volumes: BTreeMap<String, VolumeHost>,
+    /// The moves, restores and backups of volumes.
+    pub transfers: crate::volumes::Transfers,
     /// The records of the ingress.
     pub ingress: crate::ingress::Records,
     /// The keys that a later version has written in a form that this one can't read. Nothing is planned
@@ -82,6 +84,8 @@ pub(crate) enum Concerns {
     Project(String),
     /// This host, and so all projects.
     Host(String),
+    /// All projects.
+    All,
 }
 
 impl State {
@@ -126,6 +130,7 @@ impl State {
             keys::SETTINGS => (put(&mut self.settings, name, raw), of_host(name.to_owned())),
             keys::LOST => (put(&mut self.losses, name, raw), of_host(name.to_owned())),
             keys::VOLUME => (put(&mut self.volumes, name, raw), Concerns::Nothing),
+            _ if key == crate::volumes::KEY => (self.transfers.read(raw), Concerns::All),
             _ => (true, Concerns::Nothing),
         };
         if self.ingress.apply(key, raw) && is_read {
@@ -147,6 +152,12 @@ impl State {
         } else {
             Standing::Down
         }
+    }
+
+    /// Whether a host has a volume of this name that is not known to be out of date.
+    pub(crate) fn has_volume(&self, host: &str, volume: &str) -> bool {
+        self.hosts.get(host).is_some_and(|it| it.volumes.contains_key(volume))
+            && !self.transfers.is_leftover(host, volume)
     }
 
     /// Whether an administrator has drained a host.

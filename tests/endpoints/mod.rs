@@ -34,6 +34,7 @@ pub(crate) const FLEET_ROUTES: [&str; 16] = [
     "/v1/internal/node-demote/",
     "/v1/internal/secure",
     "/v1/internal/join-line",
+    "/v1/internal/compose/volumes",
     "/v1/internal/compose/engines",
     "/v1/internal/compose/projects",
     "/v1/internal/compose/project/",

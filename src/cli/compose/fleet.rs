@@ -15,7 +15,7 @@ use scheduler::api::{
     Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
 };
 use scheduler::images::EngineStreams;
-use scheduler::tunnel::{self, Link, Pings, Socket, Stream};
+use scheduler::tunnel::{self, Link, Pings, Purpose, Socket, Stream};
 
 use crate::cli::api::Api;
 use crate::cli::network::plain_error;
@@ -148,11 +148,15 @@ impl Fleet {
 
     /// Opens a stream to the Engine of a host.
     pub(super) async fn open(self, host: String) -> io::Result<Stream> {
+        self.open_for(&host, Purpose::Engine).await
+    }
+
+    async fn open_for(&self, host: &str, purpose: Purpose) -> io::Result<Stream> {
         let failed = |error| {
             let reason = format!("{:#}", plain_error(error));
             io::Error::new(io::ErrorKind::ConnectionRefused, reason)
         };
-        self.link().await.map_err(failed)?.open(&host).await
+        self.link().await.map_err(failed)?.open_for(host, purpose).await
     }
 }
 
@@ -185,6 +189,10 @@ impl Engines for Fleet {
     ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
         let (fleet, host) = (self.clone(), host.to_owned());
         Box::pin(tunnel::engine_client(&self.tasks, move || fleet.clone().open(host.clone())))
+    }
+
+    fn volumes<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        Box::pin(async { Ok(Box::new(self.open_for(host, Purpose::Volumes).await?) as Box<_>) })
     }
 }
 

@@ -68,6 +68,9 @@ pub(super) fn next_step(
 ) -> Option<Step> {
     let Some(instance) = instance else { return containers.first().map(|it| remove(it, false)) };
     match instance.wanted {
+        Wanted::Stop | Wanted::Keep if instance.vacates => {
+            containers.first().map(|it| remove(it, false))
+        }
         Wanted::Keep | Wanted::Retire => None,
         Wanted::Pull => Some(Step::Pull),
         Wanted::Remove | Wanted::Purge => {
@@ -213,6 +216,7 @@ mod tests {
             (&done, "b:new:exited", "None"),
             (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
             (&order(Wanted::Prepare), "b:new:created", "None"),
+            (&Instance { vacates: true, ..order(Wanted::Keep) }, "a:new:exited", removal),
             (&order(Wanted::Keep), "", "None"),
             (
                 &order(Wanted::Purge),

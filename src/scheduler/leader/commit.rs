@@ -45,6 +45,11 @@ impl<'a> Writes<'a> {
         }
     }
 
+    /// Takes transfers of volumes a step further. A volume's new host is written with the end of its transfer.
+    pub(super) fn add_transfers(&mut self, update: &crate::volumes::Update) {
+        self.batch.add_together(update.operations(self.all, |key| self.mirror.stored(key)), 0);
+    }
+
     pub(super) fn add_plan(&mut self, plan: &Plan) {
         let project = &plan.project;
         if let Some(record) = &plan.record {

@@ -38,6 +38,7 @@ impl Mirror {
             let stored = self.watcher.records().get(&name);
             match self.state.apply(&name, stored.map(|it| (&it.value, it.version().0))) {
                 Concerns::Nothing => {}
+                Concerns::All => concerns_all = true,
                 Concerns::Project(project) => drop(self.dirty.insert(project)),
                 Concerns::Host(host) => {
                     concerns_all = true;

@@ -75,10 +75,14 @@ impl Leader {
 
     async fn campaign(&self, held: &mut Option<Lease>) {
         let mut projects = keys::records::<Raw>(&self.admin.client, keys::PROJECT).watch();
-        while projects.records().is_empty() {
-            projects.next().await;
+        let mut transfers = keys::records::<Raw>(&self.admin.client, keys::TRANSFER).watch();
+        while projects.records().is_empty() && transfers.records().is_empty() {
+            tokio::select! {
+                _ = projects.next() => {}
+                _ = transfers.next() => {}
+            }
         }
-        drop(projects);
+        drop((projects, transfers));
         let mut last_problem = LastProblem::default();
         loop {
             let Err(why) = self.term(held).await;
@@ -123,6 +127,7 @@ struct Term<'a> {
     addresses: Addresses,
     timers: Timers,
     ingress: Lead,
+    volumes: crate::volumes::Lead,
     /// The projects to plan again at the next tick.
     timed: BTreeSet<String>,
     /// Whether the summary has all changes.
@@ -145,6 +150,7 @@ impl<'a> Term<'a> {
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),
+            volumes: crate::volumes::Lead::new(leader.engines.clone()),
             timed: BTreeSet::new(),
             is_counted: false,
         }
@@ -170,6 +176,7 @@ impl<'a> Term<'a> {
                 () = self.samples.arrived() => {}
                 project = self.chores.finished() => drop(self.mirror.dirty.insert(project)),
                 () = tokio::time::sleep_until(self.timers.next_look) => {}
+                () = self.volumes.changed() => {}
                 () = tokio::time::sleep_until(next_tick) => {
                     next_tick = time::now() + IDLE_TICK;
                     self.tick();
@@ -209,8 +216,16 @@ impl<'a> Term<'a> {
         self.mirror.read_clock();
         self.timers.look(&mut self.mirror);
         let losses = judge_hosts(&self.mirror.state);
-        let plans = self.plans();
+        let transfers = self.volumes.review(&self.mirror.state);
+        self.mirror
+            .dirty
+            .extend(transfers.iter().flat_map(|it| &it.decisions).map(|it| it.0.clone()));
+        let mut plans = self.plans();
         let mut writes = Writes::new(&self.all, &self.mirror);
+        if let Some(update) = &transfers {
+            update.explain(&self.mirror.state, &mut plans);
+            writes.add_transfers(update);
+        }
         writes.add_losses(&losses);
         let stored = |key: &str| self.mirror.stored(key).map(|stored| stored.value.clone());
         writes.add_ingress(self.ingress.review(&self.mirror.state, stored));

@@ -25,7 +25,7 @@ pub(super) struct Anchor<'a> {
 /// The volumes that earlier plans of the same round have given a host.
 pub(super) type Claims<'a> = BTreeMap<&'a str, &'a str>;
 
-type Group<'a> = Vec<(&'a str, &'a Service)>;
+pub(super) type Group<'a> = Vec<(&'a str, &'a Service)>;
 /// The containers that the earlier groups will add to each host.
 type Added<'a> = BTreeMap<&'a str, Group<'a>>;
 /// A host that data demands, with the reason.
@@ -68,7 +68,7 @@ pub(super) fn volumes<'a>(
     service.placement.volumes.iter().filter(is_local).map(String::as_str)
 }
 
-fn groups<'a>(survey: &Survey<'a>) -> Vec<Group<'a>> {
+pub(super) fn groups<'a>(survey: &Survey<'a>) -> Vec<Group<'a>> {
     let services = survey.project.services.iter().filter(|(_, service)| !service.is_global);
     let services: BTreeMap<_, _> = services.map(|(name, it)| (name.as_str(), it)).collect();
     let (mut edges, mut first_users) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
@@ -144,8 +144,7 @@ fn volume_host<'a>(
     volume: &str,
 ) -> Result<Option<&'a str>, String> {
     let state = survey.state;
-    let has_it =
-        |host: &str| state.hosts.get(host).is_some_and(|it| it.volumes.contains_key(volume));
+    let has_it = |host: &str| state.has_volume(host, volume);
     let mut lost_with = None;
     if let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) {
         let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
@@ -171,8 +170,8 @@ fn volume_host<'a>(
             "both {one} and {other} have a volume {volume}; delete one, or choose with a constraint"
         )),
         ([], Some(host)) => Err(format!(
-            "volume {volume} was on {host}, which has left the fleet; restore it on any host, or \
-             create an empty one there with \"docker volume create {volume}\""
+            "volume {volume} was on {host}, which has left the fleet; \"portolan volume \
+             restore\" brings a backup, and \"portolan volume forget {volume}\" an empty one"
         )),
         ([], None) if project.volumes.get(volume).is_some_and(|it| it.is_external) => {
             Err(format!("no host has the external volume {volume}"))

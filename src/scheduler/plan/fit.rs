@@ -22,6 +22,8 @@ pub(super) enum Unfit<'a> {
     Platform(&'a Platform),
     #[error("doesn't have the network {0}")]
     Network(&'a str),
+    #[error("has only old data of the volume {0}")]
+    OldData(&'a str),
     #[error("has port {}/{} in use by {}", .0.number, .0.protocol, .1)]
     Port(&'a Port, &'a str),
     #[error("has too few processors left to reserve")]
@@ -136,6 +138,10 @@ pub(super) fn suits<'a>(
         if is_equal != constraint.is_equal {
             return Err(Unfit::Constraint(constraint));
         }
+    }
+    let is_old = |name: &&String| state.transfers.is_leftover(host, name);
+    if let Some(name) = service.placement.volumes.iter().find(is_old) {
+        return Err(Unfit::OldData(name));
     }
     let platforms = &service.image.platforms;
     if !platforms.is_empty() && !platforms.contains(&record.platform) {

@@ -15,6 +15,7 @@
 //! | `pace`, `conclusion` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal` | containers that leave, and the end of a project |
+//! | `volumes` | which services stop while a volume is moved, restored or backed up |
 //! | `losses` | when a host counts as gone |
 //! | `rehearse` | all steps of a change, for `--dry-run` |
 
@@ -38,6 +39,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod update;
+pub(crate) mod volumes;
 
 pub use draft::Plan;
 pub(crate) use losses::{judge_hosts, vanished_together};

@@ -12,6 +12,7 @@ use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
 use super::scaling::follow_demands;
 use super::service::ServicePlanner;
 use super::survey::Survey;
+use super::volumes::{delays_end, hold};
 use crate::records::{Goal, Project, VolumeHost, Wanted};
 use crate::state::{Standing, State};
 
@@ -60,7 +61,7 @@ fn plan_project<'a>(
     remove_unwanted(survey, draft);
     if survey.project.is_ending {
         draft.plan.progress.is_busy |= !gone.is_empty();
-        if survey.staying.is_empty() && survey.leaving.is_empty() {
+        if survey.staying.is_empty() && survey.leaving.is_empty() && !delays_end(survey, draft) {
             end(survey, draft);
         }
         return;
@@ -69,6 +70,9 @@ fn plan_project<'a>(
     let mut services: Vec<_> = survey.project.services.iter().collect();
     services.sort_by_key(|(name, it)| !it.is_global && !anchors.contains_key(name.as_str()));
     for (name, service) in services {
+        if hold(survey, (name, service), draft) {
+            continue;
+        }
         let anchor = anchors.get(name.as_str());
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
         ServicePlanner::new(survey, (name, service), anchor, loads, draft).plan(&gone, round);
@@ -110,7 +114,9 @@ fn claim_volumes<'a>(
         let planned = draft.plan.assignments.get(host);
         let is_there = survey.copies(name).iter().any(|placed| placed.host == host)
             || planned.is_some_and(|it| it.instances.values().any(|it| it.service == *name));
-        for volume in volumes(survey, service).filter(|_| is_there) {
+        // The end of a transfer may give the volume another host in this very round.
+        let is_free = |volume: &&str| survey.state.transfers.holding(volume).is_none();
+        for volume in volumes(survey, service).filter(|it| is_there && is_free(it)) {
             let is_own = survey.project.volumes.get(volume).is_some_and(|it| !it.is_external);
             let stored = survey.state.volumes.get(volume);
             // A project gives a volume up by declaring it external. Of two others, the first one owns it.

@@ -45,6 +45,9 @@ pub(super) fn carry_out(state: &mut State, plan: &Plan) -> bool {
         reports.retain(|name, _| assignment.instances.contains_key(name));
         for (name, instance) in &assignment.instances {
             let report = reports.entry(name.clone()).or_default();
+            if instance.vacates && !report.id.is_empty() {
+                (*report, has_changed) = (Report::default(), true);
+            }
             if report.order != instance.order && instance.wanted != Wanted::Keep {
                 *report = success(instance, report, project.is_job(&instance.service));
                 has_changed = true;

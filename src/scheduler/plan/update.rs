@@ -41,6 +41,7 @@ impl Rollout<'_, '_> {
             stop_seconds: service.stop_seconds,
             counts_connections: service.upkeep.autoscale.is_some_and(|it| it.connections.is_some()),
             ended: None,
+            vacates: false,
             attached_to: self.survey.target(self.name).attached_to,
             revision: self.survey.project.revision,
             follows: self.survey.target(self.name).follows,

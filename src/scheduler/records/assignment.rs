@@ -23,6 +23,7 @@ pub struct Assignment {
 /// One copy of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Instance {
     /// The service.
     pub service: String,
@@ -84,6 +85,10 @@ pub struct Instance {
     /// With `x-cron`: the run that it is. The host starts it at most once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
+    /// For [`Wanted::Stop`] and [`Wanted::Keep`]: whether the container is removed too, because its volume leaves
+    /// the host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub vacates: bool,
     /// Why it is on this host.
     pub reason: String,
 }

@@ -14,6 +14,7 @@ pub(crate) const PROGRESS: &str = "progress/";
 pub(crate) const JOURNAL: &str = "journal/";
 pub(crate) const OPTIONS: &str = "options/fleet";
 pub(crate) const VOLUME: &str = "volume/";
+pub(crate) const TRANSFER: &str = "transfer/";
 pub(crate) const LOST: &str = "lost/";
 pub(crate) const ENTRY: &str = "entry/";
 pub(crate) const SERVED: &str = "served/";

@@ -14,6 +14,7 @@
 //! | `progress/PROJECT` | [`Progress`] | the leader | |
 //! | `journal/PROJECT` | [`Journal`] | the leader | |
 //! | `volume/NAME` | [`VolumeHost`] | the leader | |
+//! | `transfer/all` | [`Transfers`](crate::volumes::Transfers) | an administrator, and the leader | |
 //! | `lost/HOST` | [`Loss`] | the leader | |
 //! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
 //! | `leader` | the leader's name, under its lease | the leader | |

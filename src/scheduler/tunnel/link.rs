@@ -25,6 +25,17 @@ pub const PROTOCOL: &str = "portolan-engines";
 /// The header of a request that names the host, and that of a refusal with its reason.
 const HOST: &str = "portolan-host";
 const REASON: &str = "portolan-reason";
+/// The header of a stream for volumes. The answer repeats it, unless the other end doesn't know it.
+const VOLUMES: &str = "portolan-volumes";
+
+/// To what a stream leads on its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The Docker Engine.
+    Engine,
+    /// The [`Keeper`](crate::volumes::Keeper) of its volumes.
+    Volumes,
+}
 
 /// Maximum number of streams on a connection.
 const STREAMS_MAX: u32 = 1000;
@@ -111,13 +122,29 @@ impl Link {
     /// The connection is lost ([`io::ErrorKind::ConnectionAborted`]), or the other end says why it can't
     /// reach the Engine ([`io::ErrorKind::ConnectionRefused`]).
     pub async fn open(&self, host: &str) -> io::Result<Stream> {
-        let request = Request::post("http://engine/").header(HOST, encode(host));
+        self.open_for(host, Purpose::Engine).await
+    }
+
+    /// Opens a stream of any kind to `host`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::open`]. The other end may also be too old for this purpose.
+    pub async fn open_for(&self, host: &str, purpose: Purpose) -> io::Result<Stream> {
+        let mut request = Request::post("http://engine/").header(HOST, encode(host));
+        if purpose == Purpose::Volumes {
+            request = request.header(VOLUMES, "1");
+        }
         let request = request.body(()).map_err(io::Error::other)?;
         let mut sender = self.sender.clone().ready().await.map_err(lost)?;
         let (response, send) = sender.send_request(request, false).map_err(lost)?;
         let response = response.await.map_err(lost)?;
         if response.status() != StatusCode::OK {
             let reason = decode(response.headers(), REASON);
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason));
+        }
+        if purpose == Purpose::Volumes && !response.headers().contains_key(VOLUMES) {
+            let reason = format!("the agent of {host} or of the server is too old for volumes");
             return Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason));
         }
         Ok(Stream::new(send, response.into_body()))
@@ -134,7 +161,8 @@ fn decode(headers: &hyper::HeaderMap, name: &str) -> String {
     percent_decode(bytes).decode_utf8_lossy().replace(char::is_control, " ")
 }
 
-type Open = dyn Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> + Send + Sync;
+type Open =
+    dyn Fn(String, Purpose) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> + Send + Sync;
 
 /// The end of connections that accepts streams, and connects them to Engines. Cheap to clone.
 #[derive(Clone)]
@@ -151,11 +179,14 @@ impl std::fmt::Debug for Relay {
 }
 
 impl Relay {
-    /// `open` gets the name of a stream's host. More than `streams_max` streams, or than a thousand, are
+    /// `open` gets the host and the purpose of a stream. More than `streams_max` streams, or than a thousand, are
     /// refused with a reason.
     pub fn new(
         streams_max: usize,
-        open: impl Fn(String) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> + Send + Sync + 'static,
+        open: impl Fn(String, Purpose) -> BoxFuture<'static, io::Result<Box<dyn Socket>>>
+        + Send
+        + Sync
+        + 'static,
     ) -> Self {
         let permits = Arc::new(Semaphore::new(streams_max.min(STREAMS_MAX as usize)));
         Self { open: Arc::new(open), permits }
@@ -190,9 +221,14 @@ impl Relay {
         let Ok(_permit) = self.permits.try_acquire() else {
             return refuse(&mut respond, "too many streams to Docker Engines are open");
         };
-        match (self.open)(decode(request.headers(), HOST)).await {
+        let (mut purpose, mut response) = (Purpose::Engine, Response::new(()));
+        if let Some(value) = request.headers().get(VOLUMES) {
+            purpose = Purpose::Volumes;
+            response.headers_mut().insert(VOLUMES, value.clone());
+        }
+        match (self.open)(decode(request.headers(), HOST), purpose).await {
             Ok(engine) => {
-                if let Ok(send) = respond.send_response(Response::new(()), false) {
+                if let Ok(send) = respond.send_response(response, false) {
                     // After an error the stream is dropped, which resets it for the other end.
                     drop(Stream::new(send, request.into_body()).relay(engine).await);
                 }

@@ -26,7 +26,7 @@ struct Ends {
 async fn connect() -> Ends {
     let (tasks, (near, far)) = (Tasks::new(), duplex(1 << 16));
     let ((sender, engines), (power, cut)) = (mpsc::channel(8), oneshot::channel());
-    let relay = Relay::new(2, move |host| {
+    let relay = Relay::new(2, move |host, _| {
         let (socket, engine) = duplex(1 << 16);
         if host != "h 1" {
             return std::future::ready(Err(io::Error::other(format!("no\x1b{host}")))).boxed();

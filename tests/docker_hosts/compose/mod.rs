@@ -12,3 +12,4 @@ mod shop;
 mod updates;
 mod upkeep;
 mod usage;
+mod volumes;

@@ -7,3 +7,4 @@ mod placing;
 mod rebalancing;
 mod scaling;
 mod updates;
+mod volumes;

@@ -1,0 +1,14 @@
+//! `volume`: lists, backs up, restores and moves the named volumes of all hosts.
+//!
+//! [`scheduler::volumes`] explains the steps. `commands` has the table, `client` the requests and the waiting
+//! that the commands share, and `bar` the progress bar.
+
+mod backup;
+mod bar;
+mod client;
+mod commands;
+mod inventory;
+mod relocate;
+mod restore;
+
+pub(super) use commands::Volume;

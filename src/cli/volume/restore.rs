@@ -1,0 +1,118 @@
+//! `volume restore`.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Write};
+use std::os::fd::AsFd as _;
+
+use anyhow::{Context as _, Result, bail};
+use flate2::bufread::MultiGzDecoder;
+use scheduler::volumes::{Intent, Kind, Step, VolumeChange};
+
+use super::bar::{Bar, CHUNK_BYTES, copy, size};
+use super::client::{Client, shown};
+use super::relocate::going_on;
+use crate::cli::console::Console;
+use crate::cli::target::Target;
+
+/// The first bytes of compressed files, each with the program that unpacks them.
+const GZIP: &[u8] = b"\x1f\x8b";
+const OTHERS: [(&[u8], &str); 3] =
+    [(b"\x28\xb5\x2f\xfd", "zstdcat"), (b"\xfd7zXZ\0", "xzcat"), (b"BZh91AY", "bzcat")];
+
+/// Fills a volume from a tar archive, which may be compressed with gzip.
+///
+/// The file "-" is standard input. The volume changes only when the whole archive has arrived and was
+/// accepted. Data that it had stays as the volume NAME.old-TIME.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Restore {
+    #[command(flatten)]
+    target: Target,
+    /// The host for a new volume, or for one whose host is gone; by default the volume's host.
+    #[arg(long, value_name = "name")]
+    host: Option<String>,
+    /// Take the place of the data that the volume has, and stop its users for that moment.
+    #[arg(long)]
+    replace: bool,
+    /// Accept devices, and symbolic links that lead outside the volume. No link is followed.
+    #[arg(long)]
+    trust: bool,
+    /// The volume and the file.
+    #[arg(value_name = "VOLUME FILE")]
+    pub(super) args: Vec<String>,
+}
+
+impl Restore {
+    pub(super) async fn run(
+        &self,
+        name: &str,
+        file: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        let input = match file {
+            "-" => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            _ => File::open(file),
+        };
+        let input = input.with_context(|| format!("{file} can't be read"))?;
+        if input.is_terminal() {
+            bail!("An archive doesn't come from a terminal; name a file, or redirect the input");
+        }
+        let (client, length) = (Client::open(&self.target)?, input.metadata()?.len());
+        let (volumes, host) = ([name.to_owned()].into(), self.host.clone());
+        let intent = Intent { kind: Kind::Restore, volumes, host, replaces: self.replace };
+        let host = client.change(&VolumeChange::Try(intent.clone())).await?.to;
+        let (remote, place) = (client.host(&host), shown(&host));
+        let found = remote.inspect(name, false).await?;
+        if found.has_data && !self.replace {
+            bail!(
+                "{name} on {place} has data; -replace takes its place, and keeps it under another name"
+            );
+        } else if let Some(other) = found.foreign.iter().find(|it| found.running.contains(it)) {
+            bail!("{} runs with {name}, and Portolan did not start it; stop it", shown(other));
+        } else if length > found.free {
+            bail!(
+                "The archive has {}, and {place} has only {} free",
+                size(length),
+                size(found.free)
+            );
+        }
+        let transfer =
+            client.change(&VolumeChange::Begin(Intent { host: Some(host), ..intent })).await?;
+        let (bar, id, incoming) = (Bar::new(length), transfer.id, transfer.incoming(name));
+        let archive = bar.counting(input);
+        let upload = remote.upload(&incoming, self.trust, |to| send(archive, to));
+        let upload = async { bar.during(upload).await.context("Nothing was restored") };
+        let inode = client.attend(id, Box::pin(upload)).await?;
+        let summary = bar.summary();
+        let rest = async {
+            client.change(&VolumeChange::Install(id, inode)).await?;
+            client.reach(id, &[Step::Done]).await?;
+            console.print(format_args!("Restored {name} on {place}: {summary}."))?;
+            if let Some(from) =
+                transfer.from.as_ref().filter(|it| found.has_data || **it != transfer.to)
+            {
+                let from = shown(from);
+                console.print(format_args!("The earlier data stays on {from}, as {name}.old-TIME in \"portolan volume ls\"."))?;
+            }
+            client.await_users(&transfer).await
+        };
+        going_on(rest).await
+    }
+}
+
+/// Sends an archive without its compression.
+fn send(mut archive: impl BufRead, to: &mut dyn Write) -> io::Result<()> {
+    // A pipe may give these bytes one by one.
+    let mut first = Vec::new();
+    archive.by_ref().take(8).read_to_end(&mut first)?;
+    if let Some((_, program)) = OTHERS.iter().find(|(magic, _)| first.starts_with(magic)) {
+        return Err(io::Error::other(format!(
+            "pass this archive through {program}, and name the file -"
+        )));
+    }
+    let archive = first.as_slice().chain(archive);
+    if first.starts_with(GZIP) {
+        copy(BufReader::with_capacity(CHUNK_BYTES, MultiGzDecoder::new(archive)), to)
+    } else {
+        copy(archive, to)
+    }
+}
