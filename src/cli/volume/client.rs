@@ -1,6 +1,5 @@
 //! The requests of the commands for volumes, and how they wait.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +18,9 @@ use crate::cli::compose::Fleet;
 use crate::cli::target::Target;
 
 const PATH: &str = "internal/compose/volumes";
-/// The pause between two reads while a command waits.
+/// The pause between two reads while a command waits. It grows with the time that has passed.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long the server may fail to answer meanwhile, as during an election.
 const OUTAGE_MAX: Duration = Duration::from_secs(45);
 /// How long a command waits for the users of a volume to start again. They may have to get their images.
@@ -81,7 +81,7 @@ impl Client {
 
     /// Waits until a transfer has come to one of the `awaited` steps. Its failure is an error.
     pub(super) async fn reach(&self, id: u64, awaited: &[Step]) -> Result<Step> {
-        let mut answered = Instant::now();
+        let (began, mut answered) = (Instant::now(), Instant::now());
         loop {
             match self.transfers().await {
                 Ok(all) => {
@@ -101,7 +101,7 @@ impl Client {
                 }
                 Err(_) => {}
             }
-            sleep(PAUSE).await;
+            sleep((began.elapsed() / 25).clamp(PAUSE, PAUSE_MAX)).await;
         }
     }
 
@@ -116,13 +116,14 @@ impl Client {
             loop {
                 sleep(RENEWAL_INTERVAL).await;
                 // The leader gives the transfer up if several of these fail.
-                drop(self.change(&VolumeChange::Renew(id)).await);
+                if self.change(&VolumeChange::Renew(id)).await.is_err() {
+                    self.reach(id, &[Step::Receiving, Step::Stopping, Step::Working]).await?;
+                }
             }
         };
         let result = tokio::select! {
             result = interruptible(work) => result,
-            Err(error) = self.reach(id, &[]) => Err(error),
-            never = renewals => { let never: Infallible = never; match never {} }
+            failed = renewals => failed,
         };
         if result.is_err() {
             drop(self.change(&VolumeChange::Cancel(id)).await); // otherwise it ends by itself

@@ -72,8 +72,8 @@ fn next(state: &State, transfer: &Transfer, facts: &Facts) -> Result<Step, Strin
     let Transfer { id, kind, from, to, step, .. } = transfer;
     // The data may be replaced already, and then the command must not hear that it is not.
     let is_replacing = *kind == Kind::Restore && *step == Step::Working && !transfer.relocates();
+    let doubt = if is_replacing { ", perhaps after the data was replaced" } else { "" };
     if transfer.is_cancelled {
-        let doubt = if is_replacing { ", perhaps after the data was replaced" } else { "" };
         return Err(format!("it was cancelled{doubt}"));
     }
     let needs_command = *kind == Kind::Backup || *step == Step::Receiving;
@@ -95,7 +95,7 @@ fn next(state: &State, transfer: &Transfer, facts: &Facts) -> Result<Step, Strin
         (Step::Stopping, _) if facts.late.contains(id) => {
             Err("its users don't stop; \"compose ps\" shows why".to_owned())
         }
-        (Step::Working, Some(Err(why))) => Err(why.clone()),
+        (Step::Working, Some(Err(why))) => Err(format!("{why}{doubt}")),
         // If the host's list lacked the volume, the planner would take it for deleted.
         (Step::Working, Some(Ok(()))) if has_arrived(state, transfer) => {
             if transfer.relocates() {

@@ -59,9 +59,14 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
         "export HOME=/run/home XDG_CONFIG_HOME= PORTOLAN_HOST=ssh://admin@{}",
         h1.address()
     );
+    work_without_a_service(&pg, h3);
     back_up_and_restore(&pg, &Project { prelude: &over_ssh, ..pg.on(laptop) });
     if number("PORTOLAN_VOLUME_MB").is_some() {
-        measure(&pg, servers);
+        measure(&pg, [h1, h2, h3], "a link without a limit");
+        for host in servers {
+            host.run("tc qdisc add dev eth0 root tbf rate 1gbit burst 1mb latency 20ms");
+        }
+        measure(&pg, [h1, h3, h2], "1 Gbit/s");
     } else {
         move_to_h3(&pg, servers);
     }
@@ -86,6 +91,23 @@ fn add_row(pg: &Project<'_>) -> String {
 
 fn name(host: &Host) -> String {
     host.run("hostname").stdout
+}
+
+fn work_without_a_service(pg: &Project<'_>, h3: &Host) {
+    let restored = pg.shell(
+        "tar -c compose.yaml | portolan volume restore -host h3 loose - >&2
+         portolan volume backup loose loose.tgz; tar -xzOf loose.tgz ./compose.yaml",
+    );
+    assert_eq!(restored.stdout, YAML.trim_end());
+    h3.run(
+        "docker create --name other -v loose:/data box:1
+         docker volume create -o type=tmpfs -o device=tmpfs in-memory",
+    );
+    pg.fails("portolan volume move loose h1", &["other has loose, and Portolan did not start it"]);
+    pg.fails("portolan volume backup -host h3 in-memory - >/dev/null", &["has the option"]);
+    pg.fails("portolan volume rm loose", &["no old copy", "-yes"]);
+    h3.run("docker rm other; docker volume rm in-memory");
+    pg.shell("portolan volume rm -yes loose");
 }
 
 fn back_up_and_restore(pg: &Project<'_>, laptop: &Project<'_>) {
@@ -209,17 +231,18 @@ fn lose_the_host(pg: &Project<'_>, servers: &[Host]) {
     }
 }
 
-/// The volume is on h2, and the commands run on h1.
-fn measure(pg: &Project<'_>, servers: &[Host]) {
-    let [h1, h2, h3] = servers else { unreachable!() };
+/// The commands run on the first host. The volume is on the second, and moves to the third.
+fn measure(pg: &Project<'_>, servers: [&Host; 3], link: &str) {
+    let [h1, source, target] = servers;
+    let relocation = format!("move pg_data {}", name(target));
     let before = add_row(pg);
     pg.shell("compose stop");
-    let pack = format!("tar -cC {} .", h2.file("data/volumes/pg_data/_data").display());
+    let pack = format!("tar -cC {} .", source.file("data/volumes/pg_data/_data").display());
     let unpack = "(mkdir plain; tar -xC plain; sync -f plain)";
     for (command, (from, sender), (to, receiver)) in [
-        ("backup pg_data pg.tar", (h2, pack.as_str()), (h1, "(cat >plain; sync plain)")),
-        ("restore -replace -trust pg_data pg.tar", (h1, "cat pg.tar"), (h2, unpack)),
-        ("move pg_data h3", (h2, &pack), (h3, unpack)),
+        ("backup pg_data pg.tar", (source, pack.as_str()), (h1, "(cat >plain; sync plain)")),
+        ("restore -replace -trust pg_data pg.tar", (h1, "cat pg.tar"), (source, unpack)),
+        (&relocation, (source, &pack), (target, unpack)),
     ] {
         pg.shell("sync -f .");
         let plain = std::thread::scope(|scope| {
@@ -249,12 +272,12 @@ fn measure(pg: &Project<'_>, servers: &[Host]) {
             more.chain([output.stdout.parse().unwrap()]).map(|it| it >> 10).collect();
         let load = h1.run("cut -d' ' -f1 /proc/loadavg").stdout;
         println!(
-            "{}\n  tar | nc: {plain:.1?}; MiB more than idle in h1, h2, h3, and all of the command: {more:?}; load {load}",
+            "{}\n  tar | nc: {plain:.1?} over {link}, load {load}\n  MiB more than idle in the agents, and all of the command: {more:?}",
             output.stderr
         );
         assert!(more.iter().all(|it| *it < 100), "{more:?}");
         remove_old(pg);
     }
     pg.shell("compose start");
-    assert_eq!((rows(pg), pg.field("db", "Host").concat()), (before, "h3".to_owned()));
+    assert_eq!((rows(pg), pg.field("db", "Host").concat()), (before, name(target)));
 }
