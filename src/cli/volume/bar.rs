@@ -7,19 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::cli::amounts::decimal;
+
 const WIDTH: u64 = 30;
 const INTERVAL: Duration = Duration::from_millis(200);
 /// How much of an archive is read at once, in bytes.
 pub(super) const CHUNK_BYTES: usize = 256 << 10;
-
-/// Bytes in decimal units, as Docker prints them.
-pub(super) fn size(bytes: u64) -> String {
-    let units = [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1000, "kB")];
-    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
-        Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit / (unit / 10)),
-        None => format!("{bytes} B"),
-    }
-}
 
 /// Counts the bytes of a transfer. Cheap to clone.
 #[derive(Clone)]
@@ -73,15 +66,15 @@ impl Bar {
         }
     }
 
-    /// Such as `1.2 GB in 3.4s`.
+    /// Such as `1.2GB in 3.4s`.
     pub(super) fn summary(&self) -> String {
-        format!("{} in {:.1?}", size(self.done.load(Ordering::Relaxed)), self.began.elapsed())
+        format!("{} in {:.1?}", decimal(self.done.load(Ordering::Relaxed)), self.began.elapsed())
     }
 }
 
 fn line(done: u64, total: u64, elapsed: Duration) -> String {
     let speed = u64::try_from(u128::from(done) * 1000 / elapsed.as_millis().max(1)).unwrap_or(0);
-    let figures = format!("{}  {}/s", size(done), size(speed));
+    let figures = format!("{}  {}/s", decimal(done), decimal(speed));
     let Some(percent) = done.saturating_mul(100).checked_div(total) else { return figures };
     let percent = percent.min(100);
     let cells: String =
@@ -119,9 +112,9 @@ mod tests {
     #[test]
     fn the_bar_never_passes_its_end_and_needs_no_total() {
         let line = |done, total| line(done, total, Duration::from_secs(2));
-        let half = format!("[{}{}]  50%  1.5 GB  750.0 MB/s", "=".repeat(15), " ".repeat(15));
+        let half = format!("[{}{}]  50%  1.5GB  750MB/s", "=".repeat(15), " ".repeat(15));
         assert_eq!(line(1_500_000_000, 3_000_000_000), half);
-        assert_eq!(line(1990, 1000), format!("[{}] 100%  1.9 kB  995 B/s", "=".repeat(30)));
-        assert_eq!(line(12, 0), "12 B  6 B/s");
+        assert_eq!(line(1990, 1000), format!("[{}] 100%  1.99kB  995B/s", "=".repeat(30)));
+        assert_eq!(line(12, 0), "12B  6B/s");
     }
 }

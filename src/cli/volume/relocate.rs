@@ -4,8 +4,9 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use scheduler::volumes::{Intent, Kind, Step, Transfer, VolumeChange};
 use tokio::time::sleep;
 
-use super::bar::{Bar, size};
+use super::bar::Bar;
 use super::client::{Client, Interrupted, PAUSE, interruptible, shown};
+use crate::cli::amounts::decimal;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 
@@ -52,7 +53,7 @@ impl Move {
             measure(&client, &client.change(&VolumeChange::Try(intent.clone())).await?).await?;
         let transfer = client.change(&VolumeChange::Begin(intent)).await?;
         let (names, from) = (transfer.names(), shown(transfer.from.as_deref().unwrap_or_default()));
-        console.print(format_args!("Moving {names} ({}) from {from} to {to}.", size(bytes)))?;
+        console.print(format_args!("Moving {names} ({}) from {from} to {to}.", decimal(bytes)))?;
         if self.detach {
             return Ok(());
         }
@@ -97,7 +98,12 @@ async fn measure(client: &Client, transfer: &Transfer) -> Result<u64> {
         free = client.host(&transfer.to).inspect(name, false).await?.free;
     }
     if bytes + RESERVE_BYTES > free {
-        bail!("The data takes {}, and {} has only {} free", size(bytes), transfer.to, size(free));
+        bail!(
+            "The data takes {}, and {} has only {} free",
+            decimal(bytes),
+            transfer.to,
+            decimal(free)
+        );
     }
     Ok(bytes)
 }

@@ -8,9 +8,10 @@ use anyhow::{Context as _, Result, bail};
 use flate2::bufread::MultiGzDecoder;
 use scheduler::volumes::{Intent, Kind, Step, VolumeChange};
 
-use super::bar::{Bar, CHUNK_BYTES, copy, size};
+use super::bar::{Bar, CHUNK_BYTES, copy};
 use super::client::{Client, shown};
 use super::relocate::going_on;
+use crate::cli::amounts::decimal;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 
@@ -71,8 +72,8 @@ impl Restore {
         } else if length > found.free {
             bail!(
                 "The archive has {}, and {place} has only {} free",
-                size(length),
-                size(found.free)
+                decimal(length),
+                decimal(found.free)
             );
         }
         let transfer =
