@@ -113,6 +113,13 @@ impl Summary {
                     .take(PROBLEMS_MAX),
             );
         }
+        for (project, journal) in &state.journals {
+            let stalls =
+                journal.schedules.iter().filter_map(|(name, it)| Some((name, it.stall.as_ref()?)));
+            summary
+                .problems
+                .extend(stalls.map(|(name, why)| format!("{name} of {project} has had {why}")));
+        }
         for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up)
         {
             summary.problems.extend(host.port_problems(name).map(|(_, problem)| problem));

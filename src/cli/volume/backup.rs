@@ -1,14 +1,16 @@
 //! `volume backup`.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IsTerminal as _, Read};
+use std::io::{self, IsTerminal as _, Read, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use parking_lot::Mutex;
 use scheduler::volumes::{Intent, Kind, Packed, Step, VolumeChange};
 
 use super::bar::{Bar, copy};
@@ -35,9 +37,40 @@ pub(in crate::cli) struct Backup {
     pub(super) args: Vec<String>,
 }
 
+/// How many of the last bytes are written only when the backup has succeeded. They have the archive's end.
+const HELD_BYTES: usize = 16 * 1024;
+
+/// A file that lacks the last [`HELD_BYTES`]. Cheap to clone.
+#[derive(Clone)]
+struct Lagging {
+    file: Arc<File>,
+    held: Arc<Mutex<Vec<u8>>>,
+}
+
+impl From<File> for Lagging {
+    fn from(file: File) -> Self {
+        Self { file: Arc::new(file), held: Arc::default() }
+    }
+}
+
+impl Write for Lagging {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut held = self.held.lock();
+        held.extend_from_slice(bytes);
+        let due = held.len().saturating_sub(HELD_BYTES);
+        self.file.write_all(&held[..due])?;
+        held.drain(..due);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Where a backup goes. A plain file gets its name only when it is complete.
 struct Destination {
-    file: File,
+    out: Lagging,
     /// Its name until then, and afterwards.
     names: Option<(PathBuf, PathBuf)>,
 }
@@ -46,23 +79,27 @@ impl Destination {
     fn open(name: &str) -> io::Result<Self> {
         if name == "-" {
             return Ok(Self {
-                file: io::stdout().as_fd().try_clone_to_owned()?.into(),
+                out: File::from(io::stdout().as_fd().try_clone_to_owned()?).into(),
                 names: None,
             });
         }
         if std::fs::metadata(name).is_ok_and(|it| !it.is_file()) {
-            return Ok(Self { file: OpenOptions::new().write(true).open(name)?, names: None });
+            return Ok(Self {
+                out: OpenOptions::new().write(true).open(name)?.into(),
+                names: None,
+            });
         }
         let path = std::fs::canonicalize(name).or_else(|_| std::path::absolute(name))?;
         let partial =
             path.with_added_extension(format!("{:08x}.partial", crate::time::random() >> 32));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
-        Ok(Self { file, names: Some((partial, path)) })
+        Ok(Self { out: file.into(), names: Some((partial, path)) })
     }
 
     fn complete(&self) -> io::Result<()> {
+        (&*self.out.file).write_all(&self.out.held.lock())?;
         let Some((partial, path)) = &self.names else { return Ok(()) };
-        self.file.sync_all()?;
+        self.out.file.sync_all()?;
         std::fs::rename(partial, path)?;
         File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all()
     }
@@ -86,7 +123,7 @@ impl Backup {
         let unwritable = || format!("{file} can't be written");
         let (client, destination) = (Client::open(&self.target)?, Destination::open(file));
         let destination = destination.with_context(unwritable)?;
-        if destination.file.is_terminal() {
+        if destination.out.file.is_terminal() {
             bail!("An archive is not for a terminal; name a file, or redirect the output");
         }
         let host = match &self.host {
@@ -97,7 +134,7 @@ impl Backup {
         let found =
             interruptible(async { Ok(remote.inspect(name, Bar::is_visible()).await?) }).await?;
         let is_compressed = Path::new(file).extension().is_some_and(|it| it == "gz" || it == "tgz");
-        let out = destination.file.try_clone()?;
+        let out = destination.out.clone();
         let download = async {
             let bar = Bar::new(found.bytes);
             let counter = bar.clone();
@@ -145,7 +182,7 @@ impl Backup {
     }
 }
 
-fn write(archive: impl io::BufRead, mut out: File, is_compressed: bool) -> io::Result<()> {
+fn write(archive: impl io::BufRead, mut out: Lagging, is_compressed: bool) -> io::Result<()> {
     if !is_compressed {
         return copy(archive, &mut out);
     }
@@ -166,4 +203,20 @@ fn warn(packed: &Packed, running: Option<&String>, console: &mut Console<'_>) ->
     ];
     let mut warnings = warnings.into_iter().flatten();
     warnings.try_for_each(|it| console.print_error(format_args!("Warning: {}.", shown(&it))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_archive_gets_its_end_only_when_the_backup_has_succeeded() {
+        let (file, archive) = (tempfile::tempfile().unwrap(), [7; 3 * HELD_BYTES]);
+        let destination = Destination { out: file.into(), names: None };
+        let length = || usize::try_from(destination.out.file.metadata().unwrap().len()).unwrap();
+        write(&archive[..], destination.out.clone(), false).unwrap();
+        assert_eq!(length(), 2 * HELD_BYTES);
+        destination.complete().unwrap();
+        assert_eq!(length(), archive.len());
+    }
 }

@@ -44,7 +44,10 @@ impl HostAgent {
         let mut before = std::mem::take(known);
         for (project, assignment) in orders.assignments.as_deref()? {
             let templates = keys::records_of::<Template>(&self.client, keys::BLOB, project);
-            for instance in assignment.as_ref()?.instances.values() {
+            // A container that has ended has no template, and keeps its image by itself.
+            for instance in
+                assignment.as_ref()?.instances.values().filter(|it| !it.template.is_empty())
+            {
                 let key = (project.clone(), instance.template.clone());
                 let image = match before.remove(&key) {
                     _ if known.contains_key(&key) => continue,

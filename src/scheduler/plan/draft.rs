@@ -104,7 +104,12 @@ impl<'a> Draft<'a> {
     /// Gives a host a new order.
     pub(super) fn order(&mut self, host: &str, name: &str, instance: Instance) {
         let (order, has_run) = (self.random(), instance.has_run || instance.wanted == Wanted::Run);
-        self.note(host, name, Instance { order, has_run, timeout: self.timeout, ..instance });
+        let resumes = instance.resumes && instance.wanted != Wanted::Run;
+        self.note(
+            host,
+            name,
+            Instance { order, has_run, resumes, timeout: self.timeout, ..instance },
+        );
         self.plan.progress.is_busy = true;
     }
 

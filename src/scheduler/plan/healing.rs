@@ -1,7 +1,7 @@
 //! `x-heal`: replaces the containers that stay unhealthy. Times are in seconds.
 
 use super::draft::Draft;
-use super::order::Gate;
+use super::order::{Gate, gate_of_upkeep};
 use super::survey::Placed;
 use super::update::Rollout;
 use crate::api::Action;
@@ -49,7 +49,7 @@ pub(super) fn heal(rollout: &Rollout<'_, '_>, draft: &mut Draft<'_>) {
     }
     due.sort_by_key(|(healing, _)| healing.since);
     // A new container doesn't help while the one that it depends on is unhealthy.
-    room = if rollout.gate == Gate::Open { room } else { 0 };
+    room = if due.is_empty() || gate_of_upkeep(survey, service) == Gate::Open { room } else { 0 };
     if due.len() > room {
         draft.wake_at(now + PAUSE);
     }

@@ -37,7 +37,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let stored = survey.state.journals.get(survey.name).and_then(|it| it.schedules.get(name));
         let mut mark = stored.cloned().unwrap_or_default();
         match Timetable::of(cron) {
-            _ if service.goal != Goal::Running => mark.cron = None,
+            _ if service.goal != Goal::Running => (mark.cron, mark.stall) = (None, None),
             Ok(table) => self.keep_time((cron, &table), &mut mark, open.first().copied()),
             Err(why) => {
                 self.draft.plan.progress.blocked.insert(name.to_owned(), why.to_string());
@@ -155,13 +155,10 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             (None, None, _) => None,
         };
         if let Some((time, why)) = skipped {
-            mark.until = now;
-            self.draft.tell(
-                Action::Skip,
-                name,
-                (name, ""),
-                &format!("no run at {}: {why}", table.show(time)),
-            );
+            let why = format!("no run at {}: {why}", table.show(time));
+            self.draft.tell(Action::Skip, name, (name, ""), &why);
+            let began = open.and_then(|it| it.instance.run).map_or(0, |run| run.at);
+            (mark.until, mark.stall) = (now, (now >= began + LATENESS_MAX).then_some(why));
         }
         let next = table.after(mark.until.max(now));
         self.draft.wake_at(next.unwrap_or(u64::MAX));
@@ -208,7 +205,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             why.clone_into(&mut instance.reason);
         }
         self.draft.tell(Action::Run, name, (&container.name, &host), why);
-        mark.number = number;
+        (mark.number, mark.stall) = (number, None);
         true
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::survey::{Placed, Survey};
-use crate::records::{Condition, Goal, Health, Phase, Service, Wanted};
+use crate::records::{Condition, Dependency, Goal, Health, Phase, Service, Wanted};
 use crate::state::Standing;
 
 /// Whether a service may start.
@@ -17,12 +17,40 @@ pub(super) enum Gate {
 }
 
 pub(super) fn gate(survey: &Survey<'_>, service: &Service) -> Gate {
+    gate_unless(survey, service, |_, _, _| false)
+}
+
+/// The gate for what the fleet does by itself. One copy of a dependency that works is enough.
+pub(super) fn gate_of_upkeep(survey: &Survey<'_>, service: &Service) -> Gate {
+    gate_unless(survey, service, |name, dependency, _| {
+        let works = |it: &Placed<'_>| {
+            it.standing == Standing::Up
+                && it.is_at_work()
+                && meets(it, dependency.condition) == Ok(true)
+        };
+        !dependency.is_attached && survey.copies(name).iter().any(works)
+    })
+}
+
+/// The gate for containers that only the transfer of a volume has stopped. They wait for a dependency that
+/// is on its way, and not for one that has failed.
+pub(super) fn gate_after_transfer(survey: &Survey<'_>, service: &Service) -> Gate {
+    gate_unless(survey, service, |_, dependency, gate| {
+        !dependency.is_attached && matches!(gate, Gate::Blocked(_))
+    })
+}
+
+fn gate_unless(
+    survey: &Survey<'_>,
+    service: &Service,
+    is_excused: impl Fn(&str, &Dependency, &Gate) -> bool,
+) -> Gate {
     let gates = service.depends_on.iter().filter_map(|(name, dependency)| {
         let is_awaited = dependency.is_attached || !service.skipped.contains(name);
         let other = survey.project.services.get(name).filter(|_| is_awaited)?;
         match of_dependency(survey, name, other, dependency.condition) {
             Gate::Blocked(_) if dependency.is_optional => None,
-            gate => Some(gate),
+            gate => Some(gate).filter(|gate| !is_excused(name, dependency, gate)),
         }
     });
     gates.max().unwrap_or(Gate::Open)

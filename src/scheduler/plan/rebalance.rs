@@ -26,6 +26,8 @@ const RELAXED: u64 = 650;
 /// A host gets its share unless that takes it above this, and [`MARGIN`] above the one that gives.
 const BUSY: u64 = 750;
 const MARGIN: u64 = 200;
+/// The margin for a host that would be overloaded.
+const SMALL_MARGIN: u64 = 50;
 /// A copy that uses less is no relief for its host.
 const NOTICEABLE: u64 = 20;
 /// How long a copy stays after a move, and how long a move may take.
@@ -293,7 +295,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 };
                 // A new container goes to the host that is less used, whatever the number of all of them.
                 let is_for_service = of_zones.is_gt() || copies > its_copies + 1;
-                if is_for_service && burdened < BUSY || burdened <= relieved + MARGIN {
+                let margin = if burdened < OVERLOADED { MARGIN } else { SMALL_MARGIN };
+                if is_for_service && burdened < BUSY || burdened <= relieved + margin {
                     return Some((to, why));
                 }
             }

@@ -7,7 +7,7 @@ use super::choose::Chooser;
 use super::draft::Draft;
 use super::fit::{Loads, Unfit, admits, has_room, suits};
 use super::healing::heal;
-use super::order::{Gate, gate, is_still_needed};
+use super::order::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
 use super::pace::Pace;
 use super::rebalance::Round;
 use super::removal::remove;
@@ -43,6 +43,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         loads: &'p mut Loads<'a>,
         draft: &'p mut Draft<'a>,
     ) -> Self {
+        let leaving = survey.leaving.iter().filter(|it| it.instance.service == name);
+        let resumes =
+            |it: &Placed<'_>| it.instance.resumes && survey.is_current(service, it.instance);
+        let gate = if service.cron.is_some() {
+            gate_of_upkeep
+        } else if survey.copies(name).iter().chain(leaving).any(resumes) {
+            gate_after_transfer
+        } else {
+            gate
+        };
         let rollout = Rollout {
             survey,
             name,
@@ -344,7 +354,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 && service.goal == Goal::Running
                 && survey.is_current(service, instance)
         });
-        let is_free = self.anchor.is_none();
+        // Nor does a copy that the load asks for, beside others of its version that work.
+        let grows = || {
+            let works = |it: &Placed<'_>| it.is_at_work() && !survey.is_outdated(it.instance);
+            service.goal == Goal::Running
+                && !service.is_changing()
+                && survey.copies(self.rollout.name).iter().any(works)
+        };
+        let resumes = goes_on && container.instead_of.is_some_and(|it| it.instance.resumes);
+        let (goes_on, is_free) =
+            (goes_on || service.upkeep.autoscale.is_some() && grows(), self.anchor.is_none());
         let mut wanted =
             if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
         let serving = container.instead_of.filter(|it| {
@@ -365,7 +384,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         self.draft.order(
             host,
             &container.name,
-            Instance { wanted, has_run, trial, moved, ..fresh },
+            Instance { wanted, has_run, trial, moved, resumes, ..fresh },
         );
     }
 

@@ -77,7 +77,9 @@ pub(crate) fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> 
                 concerned(&survey, (name, service), transfer)
                     .filter(|it| it.standing == Standing::Up)
             };
-            let runs = up().any(|it| it.report.phase.is_alive());
+            let is_open_run =
+                |it: &Placed<'_>| it.instance.run.is_some() && it.instance.wanted.is_active();
+            let runs = up().any(|it| it.report.phase.is_alive() || is_open_run(it));
             let is_task = service.one_off_of.is_some()
                 || service.cron.is_some()
                 || survey.project.is_job(name);
@@ -203,7 +205,7 @@ pub(super) fn hold(
                 draft.order(
                     placed.host,
                     placed.name,
-                    Instance { wanted, vacates, ..instance.clone() },
+                    Instance { wanted, vacates, resumes: instance.has_run, ..instance.clone() },
                 );
             } else if transfer.relocates() {
                 vacate(placed, draft);

@@ -89,6 +89,9 @@ pub struct Instance {
     /// the host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub vacates: bool,
+    /// Whether it has run before the transfer of a volume, and has not been started since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resumes: bool,
     /// Why it is on this host.
     pub reason: String,
 }

@@ -146,6 +146,8 @@ pub struct Bookmark {
     pub until: u64,
     /// The number of the last run.
     pub number: u32,
+    /// Why there was no run for an hour or more, although one was due. The next run clears this.
+    pub stall: Option<String>,
 }
 
 impl Journal {

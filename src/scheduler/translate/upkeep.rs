@@ -11,7 +11,7 @@ use crate::cron::Timetable;
 use crate::records::{Autoscale, Cron, Restart};
 
 /// The highest target below a limit, in percent. Above it, no load could show that copies are missing.
-const OF_LIMIT_MAX: u64 = 90;
+const OF_LIMIT_MAX: u64 = 85;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

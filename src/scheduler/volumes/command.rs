@@ -90,6 +90,8 @@ pub(crate) fn apply(
         (VolumeChange::Renew(_), ..) => transfer.renewals += 1,
         (VolumeChange::Cancel(_), ..) => transfer.is_cancelled = true,
         (VolumeChange::Install(_, inode), Step::Receiving, _) => {
+            // The archive may have taken long.
+            check_users(state, transfer)?;
             (transfer.step, transfer.inode) = (Step::Stopping, *inode);
         }
         (VolumeChange::Finish(_), Step::Working, Kind::Backup) => transfer.step = Step::Done,
@@ -151,7 +153,7 @@ fn check_volume(state: &State, name: &str) -> Result {
 }
 
 fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
-    let Intent { kind, volumes, host, .. } = intent.clone();
+    let Intent { kind, volumes, host, replaces } = intent.clone();
     let most = if kind == Kind::Move { VOLUMES_MAX } else { 1 };
     let Some(first) = volumes.first().filter(|_| volumes.len() <= most).cloned() else {
         return refuse(format!("a {kind} takes at least one volume, and at most {most}"));
@@ -161,7 +163,7 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     }
     volumes.iter().try_for_each(|name| check_volume(state, name))?;
     let step = if kind == Kind::Restore { Step::Receiving } else { Step::Stopping };
-    let mut transfer = Transfer { kind, volumes, step, ..Transfer::default() };
+    let mut transfer = Transfer { kind, volumes, step, replaces, ..Transfer::default() };
     let global = users(state, &transfer).into_iter().find(|it| it.is_global);
     transfer.from = match (&global, &host) {
         (Some(user), _) if kind == Kind::Move || host.is_none() => {
@@ -183,12 +185,12 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
         (None, _) => return refuse(format!("no host has a volume {first}; choose one with -host")),
         (Some(to), _) => to,
     };
-    check_hosts(state, &transfer, intent.replaces)?;
-    check_users(state, &transfer, intent.replaces)?;
+    check_hosts(state, &transfer)?;
+    check_users(state, &transfer)?;
     Ok(transfer)
 }
 
-fn check_hosts(state: &State, transfer: &Transfer, replaces: bool) -> Result {
+fn check_hosts(state: &State, transfer: &Transfer) -> Result {
     let (to, names) = (&transfer.to, transfer.names());
     let from = transfer.from.as_ref().unwrap_or(to);
     match state.standing(to) {
@@ -205,7 +207,7 @@ fn check_hosts(state: &State, transfer: &Transfer, replaces: bool) -> Result {
     }
     match transfer.kind {
         Kind::Backup if from != to => refuse(format!("the users of {names} have it on {from}")),
-        Kind::Restore if from != to && !replaces => {
+        Kind::Restore if from != to && !transfer.replaces => {
             refuse(format!("{names} is on {from}; -replace takes the restored one in its place"))
         }
         Kind::Move if from == to => refuse(format!("{names} is on {to} already")),
@@ -229,13 +231,13 @@ fn check_hosts(state: &State, transfer: &Transfer, replaces: bool) -> Result {
     }
 }
 
-fn check_users(state: &State, transfer: &Transfer, replaces: bool) -> Result {
+fn check_users(state: &State, transfer: &Transfer) -> Result {
     for user in users(state, transfer) {
         let (service, names) = (user.service, transfer.names());
         if let Some(why) = user.why_wait {
             return refuse(format!("{service} of {} uses {names}, and {why}", user.project));
         }
-        if transfer.kind == Kind::Restore && user.runs && !replaces {
+        if transfer.kind == Kind::Restore && user.runs && !transfer.replaces {
             return refuse(format!(
                 "{service} runs with {names}; -replace stops it for the restore"
             ));

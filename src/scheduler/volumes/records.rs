@@ -49,6 +49,8 @@ pub struct Transfer {
     pub renewals: u64,
     /// For a restore: the inode of the folder with the new data.
     pub inode: u64,
+    /// Whether a restore may stop the users.
+    pub replaces: bool,
     /// Whether an administrator has given it up.
     pub is_cancelled: bool,
 }

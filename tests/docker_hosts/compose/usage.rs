@@ -21,6 +21,7 @@ services:
     init: true
     logging: {options: {max-size: 1g}}
     deploy: {placement: {constraints: [node.hostname == h1]}}
+  ended: {image: 'box:1', command: 'true', deploy: {mode: global}}
 ";
 
 /// Its containers are only created, so a new version is quick.

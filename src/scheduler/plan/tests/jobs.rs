@@ -51,6 +51,11 @@ fn one_missed_run_is_made_up_within_an_hour_and_none_after_a_stop() {
     fleet.wait(4 * 3600);
     end(&mut fleet, 1, 0);
     fleet.wait(25 * 3600);
+    let problems = Summary::of(&fleet.state).problems;
+    assert!(
+        problems.concat().contains("job of p has had no run at 2026-01-02 03:00:00 UTC"),
+        "{problems:?}"
+    );
     fleet.change(&Change::Stop([].into()));
     fleet.wait(22 * 3600 + 60);
     fleet.change(&Change::Start([].into()));
@@ -87,7 +92,7 @@ fn a_run_on_a_lost_host_is_not_repeated_and_the_next_waits_until_it_has_surely_e
 #[test]
 fn a_run_waits_for_its_dependencies_and_for_the_copies_from_before_the_schedule() {
     let mut fleet = Fleet::new(2);
-    let db = json!({"placement": {"volumes": ["data"]}});
+    let db = json!({"replicas": 2, "placement": {"volumes": ["data"]}});
     fleet.up(&json!({"db": db, "job": {}}));
     let mut backup = job("* * * * *");
     backup["depends_on"] = json!({"db": {"condition": "healthy"}});
@@ -95,14 +100,13 @@ fn a_run_waits_for_its_dependencies_and_for_the_copies_from_before_the_schedule(
     fleet.up(&json!({"db": db, "job": backup}));
     assert_eq!(fleet.hosts("job"), "");
     fleet.report("p-db-1").health = Some(Health::Unhealthy);
+    fleet.report("p-db-2").health = Some(Health::Unhealthy);
     fleet.wait(70);
-    assert_eq!(fleet.progress().waiting["job"], "p-db-1 is unhealthy");
+    assert_eq!(fleet.progress().waiting["job"], "p-db-2 is unhealthy");
     fleet.report("p-db-1").health = Some(Health::Healthy);
     fleet.wait(5);
-    assert_eq!(
-        (fleet.journal()[1].as_str(), fleet.hosts("job")),
-        ("75 run p-job-1", fleet.hosts("db"))
-    );
+    assert_eq!(fleet.journal()[1], "75 run p-job-1");
+    assert!(fleet.hosts("db").starts_with(&fleet.hosts("job")));
     fleet.change(&Change::Down { volumes: false, only: None });
     assert!(fleet.state.projects.is_empty() && fleet.state.journals.is_empty());
 }

@@ -136,6 +136,17 @@ fn neither_missing_samples_nor_a_new_leader_nor_a_command_removes_a_copy() {
 }
 
 #[test]
+fn an_unhealthy_copy_of_a_dependency_holds_no_new_copy_back() {
+    let mut services = web(2, 20, None);
+    services["api"] = json!({"replicas": 3});
+    services["web"]["depends_on"] = json!({"api": {"condition": "healthy"}});
+    let mut loaded = Loaded::new(3, &services);
+    loaded.fleet.report("p-api-1").health = Some(crate::Health::Unhealthy);
+    loaded.bear(3, 4 * TARGET);
+    assert_eq!(loaded.fleet.ordered(crate::Wanted::Run).last().unwrap(), "web-3 web-4");
+}
+
+#[test]
 fn a_load_that_keeps_coming_back_keeps_its_copies() {
     let mut loaded = Loaded::new(3, &web(2, 20, None));
     for _ in 0..12 {

@@ -219,3 +219,33 @@ fn a_service_whose_host_is_gone_is_freed_by_a_restore_or_by_forget() {
         assert!(fleet.runs(&host) && fleet.report("p-setup-1").id.is_empty());
     }
 }
+
+#[test]
+fn the_users_start_again_although_a_dependency_has_failed_meanwhile() {
+    for (kind, host) in [(Kind::Backup, "h2"), (Kind::Move, "h3")] {
+        let needs = json!({"other": {"condition": "healthy"}});
+        let mut fleet = fleet(
+            &json!({"other": {"placement": {"constraints": on("h2")}}, "db": {"placement": {"volumes": ["data"]}, "depends_on": needs}}),
+        );
+        fleet.report("p-other-1").health = Some(crate::Health::Unhealthy);
+        if kind == Kind::Move {
+            fleet.copy();
+        } else {
+            fleet.command(&VolumeChange::Begin(intent(kind, host))).unwrap();
+            fleet.settle();
+            assert_eq!((fleet.lead(&Facts::default()), fleet.runs(host)), (Step::Working, false));
+            fleet.command(&VolumeChange::Finish(7)).unwrap();
+        }
+        fleet.lead(&result(Ok(())));
+        assert!(fleet.runs(host), "{kind}");
+    }
+}
+
+#[test]
+fn a_restore_does_not_stop_a_run_that_has_begun_while_its_archive_arrived() {
+    let cron = json!({"schedule": "* * * * *", "zone": "UTC"});
+    let mut fleet = fleet(&json!({"job": {"cron": cron, "placement": {"volumes": ["data"]}}}));
+    fleet.command(&VolumeChange::Begin(intent(Kind::Restore, "h2"))).unwrap();
+    fleet.wait(60);
+    assert!(fleet.command(&VolumeChange::Install(7, 1)).unwrap_err().contains("has not ended"));
+}

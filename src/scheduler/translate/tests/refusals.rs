@@ -27,7 +27,7 @@ fn what_the_fleet_cannot_do_is_refused_with_file_and_line() {
         ("x-autoscale: {min: 0, max: 3, cpu: 60%}", "", 3, "min must be a whole number from 1"),
         ("x-autoscale: {min: 4, max: 3, cpu: 60%}", "", 3, "more than max"),
         ("x-autoscale: {max: 3, cpu: 60}", "", 3, "a share such as 60%"),
-        ("x-autoscale: {max: 3, cpu: 95%}, cpus: 1", "", 3, "at most 90% of its limit"),
+        ("x-autoscale: {max: 3, cpu: 95%}, cpus: 1", "", 3, "at most 85% of its limit"),
         ("x-autoscale: {max: 3, memory: 60%}", "", 3, "needs a limit or a reservation"),
         ("x-autoscale: {max: 3, memory: 60}", "", 3, "a size such as 300m"),
         ("x-autoscale: {max: 3, cpu: 60%}, container_name: xy", "", 3, "it has a container_name"),
