@@ -5,6 +5,7 @@
 //! Start reading in `run.rs`, which finds the command, and in `api.rs`, which sends its requests.
 
 mod agent;
+mod alert;
 mod amounts;
 mod answer;
 mod api;

@@ -13,10 +13,10 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
-    agent, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts, info,
-    ingress, keyring, kv, lock, maint, members, membership, monitor, network, operator, remote,
-    rtt, services, session, snapshot, status, unknown_command, unsupported, validate, version,
-    volume, watch,
+    agent, alert, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts,
+    info, ingress, keyring, kv, lock, maint, members, membership, monitor, network, operator,
+    remote, rtt, services, session, snapshot, status, unknown_command, unsupported, validate,
+    version, volume, watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -33,6 +33,11 @@ pub(super) struct Cli {
 #[command(disable_help_subcommand = true)]
 enum Command {
     Agent(Agent),
+    /// Sends alerts to webhooks, such as when a host is down or a service lacks copies.
+    ///
+    /// These commands need the admin socket of a server: run them there with sudo, or with a context.
+    #[command(subcommand)]
+    Alert(alert::Alert),
     /// Lists the datacenters, nodes and services of the cluster.
     ///
     /// A node is a host. The service "consul" stands for the servers of the cluster.
@@ -255,6 +260,7 @@ impl Command {
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
+            Self::Alert(alert) => plainly(alert.run(console).await, console),
             Self::Ingress(ingress) => plainly(ingress.run(console).await, console),
             Self::Network(network) => plainly(network.run(console).await, console),
             Self::Node(node) => plainly(node.run(console).await, console),

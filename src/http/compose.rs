@@ -97,6 +97,18 @@ pub(super) async fn change_volumes(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change_volumes(&change).await?))
 }
 
+/// `GET /v1/internal/compose/alerts`.
+pub(super) async fn alerts(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.alerts().await?))
+}
+
+/// `PUT /v1/internal/compose/alerts`. All arguments are in the body, which no log shows.
+pub(super) async fn change_alerts(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_alerts(&change, &call.options.datacenter).await?))
+}
+
 fn admin(call: &Call) -> Result<&Admin, Failure> {
     call.check_datacenter()?;
     let guards = &call.common.guards;

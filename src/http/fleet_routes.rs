@@ -139,6 +139,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "begins or ends the move, restore or backup of a volume, or forgets its host",
     ),
     fleet(
+        GET,
+        "/v1/internal/compose/alerts",
+        Async(|call| Box::pin(compose::alerts(call))),
+        "the webhooks and the open alerts",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/compose/alerts",
+        Async(|call| Box::pin(compose::change_alerts(call))),
+        "adds, tests or removes a webhook",
+    ),
+    fleet(
         POST,
         "/v1/internal/compose/engines",
         Immediate(engines::connect),

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use access::Identity;
+use access::{Identity, Problem};
+use scheduler::alerts::Alerter;
 use scheduler::ingress::EntryHost;
 use scheduler::{Admin, Docker, DockerOptions, HostAgent, Leader, Summary};
 use tokio::sync::watch;
@@ -16,10 +17,11 @@ use super::gauges;
 use super::local::LocalNode;
 use super::start::Core;
 use super::tunnels::Tunnels;
+use crate::client::Rejection;
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::overlay::{Directory, Overlay};
 
-/// On a server, starts the leader and returns what carries out the commands of administrators. `tasks`
+/// On a server, starts the leader and the alerts, and returns what carries out the commands of administrators. `tasks`
 /// must end before the store does.
 pub(super) fn start_server(
     local: &LocalNode,
@@ -40,7 +42,21 @@ pub(super) fn start_server(
     gauges::register_scheduler(&core.metrics, figures);
     let leader = Leader { admin: admin.clone(), engines: Some(Arc::new(tunnels.clone())), summary };
     spawn_with_identity(local, tasks, |shutdown| leader.run(shutdown));
+    let alerter = alerter(local, core, admin.clone())?;
+    spawn_with_identity(local, tasks, |shutdown| alerter.run(shutdown));
     Some(admin)
+}
+
+fn alerter(local: &LocalNode, core: &Core, admin: Admin) -> Option<Alerter> {
+    let replica = core.role.replica()?.clone();
+    let (gossip, identity) = (core.gossip.clone(), local.identity.clone());
+    let members = move || {
+        let mut problems = identity.report().into_iter().flat_map(|report| report.problems);
+        let is_removed = problems.any(|it| matches!(it, Problem::Rejected(Rejection::Removed)));
+        if is_removed { Vec::new() } else { gossip.current_members() }
+    };
+    let (members, hosts) = (Box::new(members), Box::new(move || replica.admitted_hosts()));
+    Some(Alerter { admin, members, hosts, folder: local.data_dir.clone() })
 }
 
 /// Lets this host run the containers of projects. `tasks` must end before the store does.

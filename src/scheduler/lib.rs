@@ -26,6 +26,7 @@
 //! - **An idle fleet writes nothing but the renewals of leases.**
 
 mod admin;
+pub mod alerts;
 pub mod api;
 mod batch;
 mod check;
@@ -35,6 +36,7 @@ mod engines;
 mod host;
 pub mod images;
 pub mod ingress;
+mod internet;
 mod labels;
 mod leader;
 mod lease;

@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 17] = [
+pub(crate) const FLEET_ROUTES: [&str; 18] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -35,6 +35,7 @@ pub(crate) const FLEET_ROUTES: [&str; 17] = [
     "/v1/internal/secure",
     "/v1/internal/join-line",
     "/v1/internal/compose/volumes",
+    "/v1/internal/compose/alerts",
     "/v1/internal/compose/engines",
     "/v1/internal/compose/projects",
     "/v1/internal/compose/project/",

@@ -89,6 +89,7 @@ impl Admin {
         let mut summary = Summary::of(&state);
         let of_ingress = ingress::problems(&state, time::wall_seconds());
         summary.problems.extend(of_ingress.into_iter().take(PROBLEMS_MAX));
+        summary.problems.extend(crate::alerts::problems(&records));
         if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
             summary
                 .problems

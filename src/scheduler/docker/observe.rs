@@ -14,6 +14,8 @@ use crate::runtime::Container;
 /// How long a restarted container must run until it no longer counts as crashing, in seconds. The
 /// Engine resets its pauses after the same time.
 const STEADY_SECONDS: u64 = 10;
+/// For how long a report remembers restarts and a lack of memory, in seconds.
+const MEMORY_SECONDS: u64 = 60;
 /// How long before the Engine's start a container may have ended and still count as stopped by the
 /// shutdown, in seconds.
 const DOWNTIME_SECONDS_MAX: u64 = 600;
@@ -52,6 +54,10 @@ pub(super) struct Observed {
     pub(super) started: u64,
     finished: u64,
     was_out_of_memory: bool,
+    /// When the kernel has last killed one of its processes, if that is recent.
+    killed_at: Option<u64>,
+    /// How often the Engine has restarted it since the last order to start.
+    restart_count: u32,
     /// Whether the Engine has failed to start it.
     pub(super) has_error: bool,
 }
@@ -130,14 +136,41 @@ impl Observed {
             started: started.unwrap_or(0),
             finished: state.finished_at.as_deref().and_then(seconds).unwrap_or(0),
             was_out_of_memory: state.oom_killed == Some(true),
+            killed_at: None,
+            restart_count: found.restart_count.and_then(|it| it.try_into().ok()).unwrap_or(0),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
         }
     }
 
+    /// Adds what the Engine forgets at each start. `was_killed` says that it has reported a lack of memory
+    /// since `before`.
+    pub(super) fn remember(&mut self, before: Option<&Self>, was_killed: bool, now: u64) {
+        let report = &mut self.container.report;
+        report.restarts = match before.map(|it| (it.restart_count, &it.container.report)) {
+            _ if report.phase == Phase::Running && now >= self.started + MEMORY_SECONDS => 0,
+            Some((count, seen)) if !seen.started_at.is_empty() => {
+                // The agent restarts a singleton, and the Engine doesn't count that.
+                let is_new_run = u32::from(seen.started_at != report.started_at);
+                let is_counted = self.restart_count > 0;
+                let new =
+                    if is_counted { self.restart_count.saturating_sub(count) } else { is_new_run };
+                seen.restarts.saturating_add(new)
+            }
+            _ => self.restart_count,
+        };
+        let earlier = before.and_then(|it| it.killed_at).filter(|at| now < at + MEMORY_SECONDS);
+        self.killed_at = if was_killed { Some(now) } else { earlier };
+        report.is_out_of_memory =
+            self.killed_at.is_some() || self.was_out_of_memory && report.phase != Phase::Running;
+    }
+
     /// Whether only the time that has passed changes the report.
     pub(super) fn has_become_steady(&self, now: u64) -> bool {
-        let Report { is_crashing, phase, .. } = self.container.report;
-        is_crashing && phase == Phase::Running && now >= self.started + STEADY_SECONDS
+        let Report { is_crashing, restarts, phase, .. } = self.container.report;
+        let has_run = |seconds| phase == Phase::Running && now >= self.started + seconds;
+        is_crashing && has_run(STEADY_SECONDS)
+            || restarts > 0 && has_run(MEMORY_SECONDS)
+            || self.killed_at.is_some_and(|at| now >= at + MEMORY_SECONDS)
     }
 
     /// Whether the container has exited because of a reboot or the end of the Engine. `before` is what
@@ -241,6 +274,29 @@ mod tests {
         ] {
             let found = observed("exited", code, finished).was_interrupted(before, outage);
             assert_eq!(found, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn restarts_and_a_lack_of_memory_are_remembered_for_a_minute() {
+        let mut before = None;
+        for (started, count, was_killed, now, expected) in [
+            ("00:00", 0, false, 0, (0, false)),
+            ("00:05", 1, true, 5, (1, true)),
+            ("00:09", 3, false, 9, (3, true)),
+            ("00:09", 3, false, 65, (3, false)),
+            ("00:09", 3, false, 69, (0, false)),
+            ("09:00", 4, false, 540, (1, false)),
+            ("09:01", 0, false, 541, (2, false)),
+        ] {
+            let found = json!({ "RestartCount": count,
+                "State": { "Status": "running", "StartedAt": format!("2024-02-29T12:{started}Z") } });
+            let mut seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON + now);
+            seen.remember(before.as_ref(), was_killed, NOON + now);
+            let report = &seen.container.report;
+            assert_eq!((report.restarts, report.is_out_of_memory), expected, "at {now}");
+            assert_eq!(seen.has_become_steady(NOON + now + 60), expected != (0, false));
+            before = Some(seen);
         }
     }
 

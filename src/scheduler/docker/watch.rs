@@ -37,8 +37,8 @@ const COMPARE_INTERVAL: Duration = Duration::from_mins(1);
 pub(super) const INSPECTIONS_MAX: usize = 8;
 /// The events that change a report or the inventory. Those of exec, which each health check causes,
 /// are not among them.
-const EVENTS: [&str; 8] =
-    ["create", "start", "die", "destroy", "rename", "pause", "unpause", "health_status"];
+const EVENTS: [&str; 9] =
+    ["create", "start", "die", "oom", "destroy", "rename", "pause", "unpause", "health_status"];
 
 struct Connection {
     engine: Arc<Engine>,
@@ -62,6 +62,8 @@ pub(super) struct Cache {
     /// The containers to inspect, each with the number of its last mark.
     outdated: BTreeMap<String, u64>,
     marks: u64,
+    /// Those of them of which the kernel has killed a process for lack of memory.
+    killed: BTreeSet<String>,
     /// The last inventory, and the value of `host_changes` before it was read.
     pub(super) inventory: Option<(Inventory, u64)>,
     /// Counts what may have changed the inventory.
@@ -87,6 +89,7 @@ impl Cache {
             closed_ports: PortProblems::new(),
             outdated: BTreeMap::new(),
             marks: 0,
+            killed: BTreeSet::new(),
             inventory: None,
             host_changes: 0,
             usage: Usage::new(),
@@ -121,7 +124,10 @@ impl Cache {
             let is_own = event.typ == Some(EventMessageTypeEnum::CONTAINER)
                 && actor.attributes.is_some_and(|all| all.contains_key(labels::INSTANCE));
             match actor.id {
-                Some(id) if is_own => self.mark(&id),
+                Some(id) if is_own => {
+                    self.mark(&id);
+                    self.killed.extend((event.action.as_deref() == Some("oom")).then_some(id));
+                }
                 _ => self.host_changes += 1,
             }
         }
@@ -306,9 +312,10 @@ impl Docker {
         if cache.outdated.get(&id) == Some(&mark) {
             cache.outdated.remove(&id);
         }
-        let before = cache.containers.remove(&id);
+        let (before, was_killed) = (cache.containers.remove(&id), cache.killed.remove(&id));
         let Some(found) = found else { return Ok(()) };
         let mut observed = Observed::new(&found, time::wall_seconds());
+        observed.remember(before.as_ref(), was_killed, time::wall_seconds());
         let lacks_secrets = observed.container.report.phase == Phase::Exited
             && observed.has_error
             && observed.notes.has_secrets

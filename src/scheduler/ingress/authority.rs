@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use base::http_client;
-use base::proxy::Proxies;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use reqwest::{Certificate, Proxy};
+use reqwest::Certificate;
 use serde_json::Value;
 
 use super::records::Settings;
 use super::x509::Facts;
+use crate::internet;
 
 /// Maximum length of an answer, in bytes.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
@@ -34,18 +33,7 @@ impl Authority {
     /// Trusts the authorities of this host, the usual public ones, and those of the settings.
     pub(super) async fn new(settings: &Settings) -> Result<Self, Error> {
         let own = Certificate::from_pem_bundle(settings.root.as_bytes()).map_err(other)?;
-        let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs);
-        let native = native.await.map_err(other)?.certs;
-        let known = native.iter().chain(webpki_root_certs::TLS_SERVER_ROOT_CERTS);
-        let known = known.filter(|der| webpki::anchor_from_trusted_cert(der).is_ok());
-        let trusted = known.filter_map(|der| Certificate::from_der(der).ok()).chain(own);
-        let proxies = Proxies::from_environment();
-        let builder = http_client::builder()
-            .tls_certs_only(trusted)
-            .proxy(Proxy::custom(move |url| proxies.of(url).cloned()))
-            .https_only(true)
-            .user_agent("portolan")
-            .timeout(ANSWER_MAX);
+        let builder = internet::client(own).await.https_only(true).timeout(ANSWER_MAX);
         builder.build().map(Self).map_err(other)
     }
 

@@ -50,6 +50,6 @@ pub(crate) use records::CLAIMS;
 pub use records::{Bundle, Records, Settings};
 pub use route::{Route, Tls};
 pub(crate) use route::{check_claims, is_host, is_path};
-pub(crate) use view::problems;
 pub use view::{IngressView, RouteView};
+pub(crate) use view::{endings, problems};
 pub(crate) use x509::inspect;

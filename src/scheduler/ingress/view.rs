@@ -92,9 +92,8 @@ pub(crate) fn problems(state: &State, now: u64) -> Vec<String> {
             )
         }));
         problems.extend(record.finding.clone().filter(|_| settings.probes));
-        if let Some((end, _)) = site.own().filter(|(end, _)| *end < now + WARNING_SECONDS) {
-            problems.push(format!("{}; run \"compose up\" with a new one", ending(name, end, now)));
-        } else if site.needs_acme() {
+        problems.extend(ending(name, site, record, now));
+        if site.needs_acme() {
             problems.extend(of_orders(state, &settings, (name, record), now));
         }
     }
@@ -108,11 +107,6 @@ fn of_orders(
     now: u64,
 ) -> Vec<String> {
     let (due_at, mut problems) = (record.due_at(&settings.directory), Vec::new());
-    if let Some(issued) = &record.certificate
-        && issued.not_after < now + (issued.lifetime() / 7).min(WARNING_SECONDS)
-    {
-        problems.push(ending(name, issued.not_after, now));
-    }
     if let Some(error) = &record.error {
         let next = date(due_at.max(now));
         problems
@@ -123,9 +117,26 @@ fn of_orders(
     problems
 }
 
-fn ending(name: &str, end: u64, now: u64) -> String {
+/// The host names whose certificates are near their end, each with a sentence.
+pub(crate) fn endings(state: &State, now: u64) -> Vec<(String, String)> {
+    let none = Name::default();
+    let of = |(name, site): (String, Site)| {
+        let text = ending(&name, &site, state.ingress.names.get(&name).unwrap_or(&none), now)?;
+        Some((name, text))
+    };
+    sites(state).into_iter().filter_map(of).collect()
+}
+
+fn ending(name: &str, site: &Site, record: &Name, now: u64) -> Option<String> {
+    let (end, warning, cure) = if let Some((end, _)) = site.own() {
+        (end, WARNING_SECONDS, "; run \"compose up\" with a new one")
+    } else {
+        let issued = record.certificate.as_ref().filter(|_| site.needs_acme())?;
+        (issued.not_after, (issued.lifetime() / 7).min(WARNING_SECONDS), "")
+    };
     let verb = if end < now { "has ended" } else { "ends" };
-    format!("the certificate of {name} {verb} at {}", date(end))
+    (end < now + warning)
+        .then(|| format!("the certificate of {name} {verb} at {}{cure}", date(end)))
 }
 
 pub(super) fn date(seconds: u64) -> String {

@@ -37,7 +37,7 @@ mod scaling;
 mod service;
 mod survey;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod update;
 pub(crate) mod volumes;
 

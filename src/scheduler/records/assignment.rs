@@ -155,6 +155,7 @@ pub struct Status {
 /// What a host reports of one container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Report {
     /// The last order that the host has carried out in full; 0 if it has not.
     pub order: u64,
@@ -170,6 +171,11 @@ pub struct Report {
     pub started_at: String,
     /// Whether the Engine has restarted it, and it has not run for long since.
     pub is_crashing: bool,
+    /// How often it was started again without running for a minute in between.
+    pub restarts: u32,
+    /// Whether it has ended for lack of memory, or has lost a process to that within the last minute.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_out_of_memory: bool,
     /// The id of its trial, and how far that is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<(u64, Verdict)>,

@@ -19,6 +19,7 @@
 //! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
 //! | `leader` | the leader's name, under its lease | the leader | |
 //! | `ingress/`, `entry/`, `served/` | see [`crate::ingress`] | | |
+//! | `alert/` | see [`crate::alerts`] | | |
 
 mod assignment;
 mod host;

@@ -8,11 +8,16 @@ use serde_json::json;
 use crate::docker_hosts::harness::{Host, seconds};
 use crate::harness::setting;
 
+/// The folder with the programs that `tests/hosts/engines get` has unpacked under a name.
+pub(super) fn unpacked(name: &str) -> PathBuf {
+    let home = || format!("{}/.cache/portolan-peers", setting("HOME").unwrap_or_default());
+    format!("{}/{name}/usr/bin", setting("PEERS").unwrap_or_else(home)).into()
+}
+
 /// The folder with `caddy`, `pebble` and `pebble-challtestsrv`, if this machine has them.
 pub(super) fn programs() -> Option<PathBuf> {
-    let home = || format!("{}/.cache/portolan-peers", setting("HOME").unwrap_or_default());
-    let usual = || format!("{}/ingress/usr/bin", setting("PEERS").unwrap_or_else(home));
-    let folder = PathBuf::from(setting("PORTOLAN_TEST_INGRESS").unwrap_or_else(usual));
+    let folder =
+        setting("PORTOLAN_TEST_INGRESS").map_or_else(|| unpacked("ingress"), PathBuf::from);
     folder.join("pebble").exists().then_some(folder)
 }
 

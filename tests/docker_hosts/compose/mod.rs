@@ -1,6 +1,7 @@
 //! Compose projects on several hosts. Each file is one story, because a cluster takes a while to boot.
 
 mod addresses;
+mod alerts;
 mod authority;
 mod failover;
 mod fleet;
@@ -13,3 +14,4 @@ mod updates;
 mod upkeep;
 mod usage;
 mod volumes;
+mod webhook;

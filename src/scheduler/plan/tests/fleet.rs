@@ -16,7 +16,7 @@ use crate::{State, Template, check};
 pub(super) const MIDNIGHT: u64 = 1_767_225_600;
 
 /// The project `p` on the hosts h1 to hN. h1 is its home.
-pub(super) struct Fleet {
+pub(crate) struct Fleet {
     pub state: State,
     pub seed: u64,
     /// For each plan that changed orders: `WANTED NAME@HOST` of each.
@@ -25,7 +25,7 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    pub(super) fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         let mut state = State { now: MIDNIGHT, ..State::default() };
         for name in (1..=count).map(|number| format!("h{number}")) {
             let capacity = Resources { millicpus: 4000, memory: 8 << 30 };
@@ -39,7 +39,7 @@ impl Fleet {
     }
 
     /// `services` has the records as JSON. `version` stands for all that is in a template.
-    pub(super) fn deployment(services: &Value) -> Change {
+    pub(crate) fn deployment(services: &Value) -> Change {
         let mut deployment = Deployment::default();
         for (name, record) in services.as_object().unwrap() {
             let mut service: Service = serde_json::from_value(record.clone()).unwrap();
@@ -56,7 +56,7 @@ impl Fleet {
         Change::Up(Box::new(deployment))
     }
 
-    pub(super) fn submit(&mut self, change: &Change) {
+    pub(crate) fn submit(&mut self, change: &Change) {
         let first = Project { home: "h1".to_owned(), ..Project::default() };
         let given = Given { first, now: 0, blob: &|id| self.blobs.get(id).cloned() };
         let changed = apply(&self.state, "p", change, &given).unwrap();
@@ -70,12 +70,12 @@ impl Fleet {
         self.settle();
     }
 
-    pub(super) fn up(&mut self, services: &Value) {
+    pub(crate) fn up(&mut self, services: &Value) {
         self.change(&Self::deployment(services));
     }
 
     /// One plan. Returns whether anything has changed.
-    pub(super) fn step(&mut self) -> bool {
+    pub(crate) fn step(&mut self) -> bool {
         self.seed += 1;
         let Some(plan) = plan(&self.state, ["p"], self.seed).pop() else { return false };
         assert_eq!(check(&self.state, &plan), []);
@@ -103,12 +103,12 @@ impl Fleet {
         carry_out(&mut self.state, &plan) || has_changed
     }
 
-    pub(super) fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         assert!((0..200).any(|_| !self.step()), "the plans never end: {:?}", self.steps.last());
     }
 
     /// The hosts go down, and the leader looks so many seconds later.
-    pub(super) fn cut(&mut self, hosts: &[&str], seconds: u64) {
+    pub(crate) fn cut(&mut self, hosts: &[&str], seconds: u64) {
         for host in hosts {
             self.state.live.remove(*host);
             self.state.down_for.insert((*host).to_owned(), Duration::from_secs(seconds));
@@ -127,7 +127,7 @@ impl Fleet {
         self.settle();
     }
 
-    pub(super) fn wait(&mut self, seconds: u64) {
+    pub(crate) fn wait(&mut self, seconds: u64) {
         self.state.now += seconds;
         self.settle();
     }
@@ -138,7 +138,7 @@ impl Fleet {
         entries.map(|it| format!("{} {} {}", it.at - MIDNIGHT, it.action, it.name)).collect()
     }
 
-    pub(super) fn drain(&mut self, host: &str) {
+    pub(crate) fn drain(&mut self, host: &str) {
         self.state.settings.entry(host.to_owned()).or_default().is_drained = true;
         self.cut(&[], 0);
     }
@@ -153,7 +153,7 @@ impl Fleet {
     }
 
     /// The hosts of a service's containers, sorted.
-    pub(super) fn hosts(&self, service: &str) -> String {
+    pub(crate) fn hosts(&self, service: &str) -> String {
         let all = self.state.assignments.get("p").into_iter().flatten();
         let of = |(host, it): (&String, &crate::Assignment)| {
             vec![host.clone(); it.instances.values().filter(|it| it.service == service).count()]
@@ -177,13 +177,13 @@ impl Fleet {
         &self.state.progress["p"]
     }
 
-    pub(super) fn report(&mut self, name: &str) -> &mut Report {
+    pub(crate) fn report(&mut self, name: &str) -> &mut Report {
         let mut statuses = self.state.statuses.get_mut("p").unwrap().values_mut();
         statuses.find_map(|status| status.reports.get_mut(name)).unwrap()
     }
 }
 
-pub(super) fn shop() -> Value {
+pub(crate) fn shop() -> Value {
     json!({
         "db": {"placement": {"volumes": ["data"]}},
         "migrate": {"depends_on": {"db": {"condition": "healthy"}}},

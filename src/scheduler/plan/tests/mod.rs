@@ -1,6 +1,6 @@
 //! Scenarios of the planner.
 
-mod fleet;
+pub(crate) mod fleet;
 mod healing;
 mod jobs;
 mod placing;

@@ -66,6 +66,13 @@ impl Replica {
         self.inner.access.registry.borrow().cluster().is_some()
     }
 
+    /// The names of the hosts that have an identity or may fetch one, as far as this server has applied the log.
+    pub fn admitted_hosts(&self) -> Vec<String> {
+        let registry = self.inner.access.registry.borrow();
+        let admitted = registry.hosts().filter(|(_, host)| host.is_admitted());
+        admitted.map(|(_, host)| host.name.clone()).collect()
+    }
+
     /// The hosts. This works without a leader too, with what this server knows.
     pub async fn nodes(&self) -> NodesReport {
         if self.inner.has_leader() {

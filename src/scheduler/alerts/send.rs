@@ -1,0 +1,77 @@
+//! Sends one message to a webhook.
+
+use std::error::Error;
+use std::time::Duration;
+
+use base::time;
+use reqwest::header::RETRY_AFTER;
+use reqwest::redirect::Policy;
+use reqwest::{StatusCode, Url};
+
+use super::find::one_line;
+use super::forms::{Request, request};
+use super::records::{Message, Webhook};
+use crate::internet;
+
+/// How long a webhook may take to answer.
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Maximum length of the cause of a failure, in bytes.
+const CAUSE_BYTES_MAX: usize = 200;
+
+/// Why a webhook has not taken a message. The text has no part of the URL, and nothing of the answer's
+/// body, which may quote the URL.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum SendError {
+    #[error("it can't be reached: {0}")]
+    Unreachable(String),
+    #[error("it does not answer within {ANSWER_MAX:?}")]
+    Silent,
+    #[error("it answers {0}, and redirects are not followed")]
+    Redirected(StatusCode),
+    /// `pause` is what it asks for with `Retry-After`.
+    #[error("it answers {status}")]
+    Refused { status: StatusCode, pause: Option<Duration> },
+}
+
+pub(super) async fn send(webhook: &Webhook, message: &Message) -> Result<(), SendError> {
+    let failed = |error| failure(error, &webhook.url);
+    // Messages are rare, and a connection that was kept for long may be dead.
+    let builder = internet::client(Vec::new()).await.redirect(Policy::none()).timeout(ANSWER_MAX);
+    let client = builder.build().map_err(failed)?;
+    let Request { headers, body } = request(webhook, message, time::wall_seconds());
+    let post = client.post(&webhook.url).header("idempotency-key", &message.id).body(body);
+    let post = headers.into_iter().fold(post, |post, (name, value)| post.header(name, value));
+    let answer = post.send().await.map_err(failed)?;
+    match answer.status() {
+        status if status.is_success() => Ok(()),
+        status if status.is_redirection() => Err(SendError::Redirected(status)),
+        status => {
+            let asked = answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
+            let pause = asked.and_then(|text| pause(text, time::wall_seconds()));
+            Err(SendError::Refused { status, pause })
+        }
+    }
+}
+
+fn failure(error: reqwest::Error, url: &str) -> SendError {
+    if error.is_timeout() {
+        return SendError::Silent;
+    }
+    let error = error.without_url();
+    let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
+    let mut cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    // An error of TLS names the host.
+    if let Some(host) = Url::parse(url).ok().as_ref().and_then(Url::host_str) {
+        cause = cause.replace(host, "HOST");
+    }
+    SendError::Unreachable(one_line(&cause, CAUSE_BYTES_MAX))
+}
+
+/// Reads `Retry-After`, which has seconds or a date. Source: RFC 9110, section 10.2.3.
+pub(super) fn pause(text: &str, now: u64) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Duration::try_from_secs_f64(seconds).ok();
+    }
+    let date = chrono::DateTime::parse_from_rfc2822(text).ok()?;
+    Some(Duration::from_secs(u64::try_from(date.timestamp()).ok()?.saturating_sub(now)))
+}

@@ -1,0 +1,5 @@
+//! Tests of the pure parts, and of single requests.
+
+mod delivery;
+mod findings;
+mod timing;
