@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -114,6 +114,11 @@ update-speed: build ## an update of ten copies, and the last failed request afte
 	tests/hosts/engines get
 	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all -- compose::updates compose::addresses --nocapture --test-threads=1
+
+volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
+	tests/hosts/engines get
+	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
+	$(CARGO) test --workspace --locked --test all compose::volumes -- --nocapture
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get

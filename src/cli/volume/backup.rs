@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn an_archive_gets_its_end_only_when_the_backup_has_succeeded() {
-        let (file, archive) = (tempfile::tempfile().unwrap(), [7; 3 * HELD_BYTES]);
+        let (file, archive) = (tempfile::tempfile().unwrap(), vec![7; 3 * HELD_BYTES]);
         let destination = Destination { out: file.into(), names: None };
         let length = || usize::try_from(destination.out.file.metadata().unwrap().len()).unwrap();
         write(&archive[..], destination.out.clone(), false).unwrap();

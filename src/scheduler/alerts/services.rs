@@ -163,7 +163,14 @@ impl Review<'_> {
             }
         }
         let subject = self.subject(Kind::JobFailed);
-        if let Some(why) = self.unplaced().filter(|_| is_job) {
+        let mark = self.state.journals.get(self.project).and_then(|it| it.schedules.get(self.name));
+        if let Some(why) = mark.and_then(|it| it.stall.as_ref()) {
+            search.add(
+                subject,
+                BRIEFLY,
+                &format!("{} of {} has had {why}", self.name, self.project),
+            );
+        } else if let Some(why) = self.unplaced().filter(|_| is_job) {
             search.add(subject, COPIES_HOLD, &why);
         } else if is_job && self.copies.iter().any(|it| it.instance.wanted.is_active()) {
             search.keep(Kind::JobFailed, |it| *it == subject);

@@ -248,7 +248,9 @@ impl<R: Runtime> Reconciler<R> {
         }
         // The failures of an earlier order don't count, and a start has not ended before its hooks have.
         self.work.is_free(key, instance.order);
-        let report = current(instance, containers).map(|container| &container.report);
+        // A container that a reboot or the end of the lease has stopped has not failed.
+        let is_halted = |it: &&Container| it.was_interrupted || self.work.was_fenced(key);
+        let report = current(instance, containers).filter(|it| !is_halted(it)).map(|it| &it.report);
         let report = report.filter(|_| !self.work.is_starting(key));
         let evidence = Evidence { instance, report, error: self.work.refusal(key) };
         let (verdict, due) = self.work.judge(key).judge(trial, evidence, time::now());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::records::{Instance, Phase, Report, Trial, Verdict};
+use crate::records::{Instance, Phase, Report, Restart, Trial, Verdict};
 use crate::summary::Trouble;
 
 /// How long a container with neither a health check nor a port runs until it counts as working.
@@ -16,6 +16,9 @@ const MONITOR: Duration = Duration::from_secs(5);
 const LISTENING_MAX: Duration = Duration::from_mins(2);
 /// How long a verdict is [`Verdict::Failing`].
 const LAST_LOOK: Duration = Duration::from_secs(1);
+
+/// The exit code of a program that the signal to stop has ended.
+const TERMINATED: i64 = 143;
 
 /// What a host remembers of one trial. An agent that starts again begins the trial anew.
 #[derive(Debug, Default)]
@@ -51,7 +54,14 @@ impl Judge {
             return (Verdict::Passed, None);
         }
         let is_this_run = |it: &&Report| {
-            it.phase != Phase::Created && instance.stale_start.as_ref() != Some(&it.started_at)
+            // An earlier agent has stopped it for lack of a lease, and this one starts it again.
+            let is_fenced = instance.is_singleton
+                && instance.restart != Restart::Never
+                && self.started.is_none()
+                && (it.phase, it.exit_code) == (Phase::Exited, TERMINATED);
+            it.phase != Phase::Created
+                && instance.stale_start.as_ref() != Some(&it.started_at)
+                && !is_fenced
         };
         let report = report.filter(is_this_run);
         let started =
@@ -135,6 +145,24 @@ mod tests {
             "done" => Report { phase: Phase::Exited, ..running },
             _ => Report { phase: Phase::Exited, exit_code: 3, ..running },
         })
+    }
+
+    #[test]
+    fn a_singleton_that_was_stopped_before_the_agent_began_has_not_failed() {
+        let instance = Instance {
+            wanted: Wanted::Run,
+            is_singleton: true,
+            restart: Restart::Always,
+            ..Instance::default()
+        };
+        let (trial, mut judge) =
+            (Trial { id: 1, is_update: true, ..Trial::default() }, Judge::default());
+        let stopped = Report { exit_code: TERMINATED, ..report("crashed").unwrap() };
+        let verdicts = [&stopped, &report("runs").unwrap(), &stopped].map(|it| {
+            let evidence = Evidence { instance: &instance, report: Some(it), error: None };
+            judge.judge(trial, evidence, base::time::now()).0
+        });
+        assert_eq!(verdicts, [Verdict::Pending, Verdict::Pending, Verdict::Failing]);
     }
 
     #[test]

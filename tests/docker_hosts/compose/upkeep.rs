@@ -132,7 +132,7 @@ fn run_jobs(chores: &Project<'_>, hosts: &[Host]) {
         |it| it.len() == 5,
     );
     assert_eq!(
-        chores.shell("compose logs --no-log-prefix job | head -4 | xargs").stdout,
+        chores.shell("compose logs --no-log-prefix job | sed -n 1,4p | xargs").stdout,
         "begin begin begin begin"
     );
     let count = |line| hosts.iter().map(|it| it.run(line).stdout.lines().count()).sum::<usize>();
