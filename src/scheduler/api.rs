@@ -205,7 +205,7 @@ impl std::fmt::Display for Action {
             Self::Stuck => "can't move",
             Self::CreateNetwork => "create network",
             Self::DeleteVolume => "delete volume",
-            Self::MoveVolume => "move volume",
+            Self::MoveVolume => "transfer",
         })
     }
 }

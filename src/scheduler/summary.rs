@@ -113,6 +113,12 @@ impl Summary {
                     .take(PROBLEMS_MAX),
             );
         }
+        for transfer in state.transfers.open().filter(|it| it.holds()) {
+            let (names, kind) = (transfer.names(), transfer.kind);
+            summary
+                .problems
+                .push(format!("the users of volume {names} are stopped for its {kind}"));
+        }
         for (project, journal) in &state.journals {
             let stalls =
                 journal.schedules.iter().filter_map(|(name, it)| Some((name, it.stall.as_ref()?)));
@@ -154,7 +160,7 @@ impl Summary {
                         self.restarting += 1;
                         format!("{name} on {host} {trouble}")
                     }
-                    Some(trouble) if is_up => {
+                    Some(trouble) if is_up || instance.wanted == Wanted::Keep => {
                         self.failing += 1;
                         format!("{name} on {host} {trouble}")
                     }

@@ -87,7 +87,8 @@ impl Restore {
         let rest = async {
             client.change(&VolumeChange::Install(id, inode)).await?;
             client.reach(id, &[Step::Done]).await?;
-            console.print(format_args!("Restored {name} on {place}: {summary}."))?;
+            console
+                .print(format_args!("Restored {name} on {place} from an archive of {summary}."))?;
             if let Some(from) =
                 transfer.from.as_ref().filter(|it| found.has_data || **it != transfer.to)
             {

@@ -179,7 +179,9 @@ impl Track {
         }
         let host =
             missing.filter(|_| self.missing_since.is_some_and(|at| now - at >= MISSING_MAX))?;
-        Some(Demand::Unknown(format!("{host} sends no measurements of it, so no copy is removed")))
+        Some(Demand::Unknown(format!(
+            "{host} sends no measurements of it, so no copy is removed; \"compose stats\" says why"
+        )))
     }
 
     /// Notes a change of the service.

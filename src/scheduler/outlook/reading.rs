@@ -74,7 +74,8 @@ impl Gauge {
         let total = self.total(copies)?;
         let mut enough = total.div_ceil(target);
         let mut text = format!(
-            "{count} copies use {}, and each should use {}",
+            "{count} {} {}, and each should use {}",
+            if count == 1 { "copy uses" } else { "copies use" },
             (self.show)(total),
             (self.show)(target)
         );

@@ -54,8 +54,11 @@ pub(super) fn heal(rollout: &Rollout<'_, '_>, draft: &mut Draft<'_>) {
         draft.wake_at(now + PAUSE);
     }
     for (Healing { since, count, .. }, placed) in due.into_iter().take(room) {
-        let again =
-            if count > 0 { format!(", after {count} such replacements") } else { String::new() };
+        let again = if count > 0 {
+            format!("; this is replacement {} in a row", u64::from(count) + 1)
+        } else {
+            String::new()
+        };
         let why = format!("it has been unhealthy for {} s{again}", now - since.unwrap_or(now));
         draft.tell(Action::Heal, name, (placed.name, placed.host), &why);
         let Instance { number, reason, moved, .. } = placed.instance;

@@ -74,13 +74,13 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let is_over = placed.is_done()
             && !report.phase.is_alive()
             && matches!(instance.wanted, Wanted::Run | Wanted::Stop);
-        let has_begun = run.has_begun || !report.started_at.is_empty();
+        let has_begun = has_begun(placed);
         let ending = match report.phase {
             Phase::Exited if is_over => {
                 Some((report.exit_code, format!("it has exited with code {}", report.exit_code)))
             }
             _ if is_over && has_begun => Some((VANISHED, "its container was removed".to_owned())),
-            _ if is_over => Some((NOT_STARTED, "it has not started".to_owned())),
+            _ if is_over => Some((NOT_STARTED, instance.reason.clone())),
             _ if survey.may_abandon(placed) => Some((VANISHED, format!("{} is gone", placed.host))),
             _ => None,
         };
@@ -88,12 +88,13 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             if placed.standing != Standing::Up {
                 self.draft.plan.abandoned.insert(placed.host.to_owned());
             }
+            let reason = if code == VANISHED { why.clone() } else { instance.reason.clone() };
             let is_stopped = instance.wanted == Wanted::Stop && service.goal == Goal::Stopped;
             self.draft.tell(Action::Finish, name, (placed.name, placed.host), &why);
             return self.draft.note(
                 placed.host,
                 placed.name,
-                Instance { has_run: !is_stopped, ..kept(instance, code) },
+                Instance { has_run: !is_stopped, reason, ..kept(instance, code) },
             );
         }
         self.draft.plan.waits_for_time |= placed.standing != Standing::Up;
@@ -105,7 +106,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let ordered = |wanted| Instance { wanted, ..instance.clone() };
         if instance.wanted == Wanted::Stop {
             self.draft.plan.progress.is_busy |= placed.standing == Standing::Up;
-        } else if service.goal == Goal::Stopped || !has_begun && is_hopeless {
+        } else if !has_begun && (is_hopeless || service.goal == Goal::Stopped) {
+            self.give_up(placed);
+        } else if service.goal == Goal::Stopped {
             self.draft.order(placed.host, placed.name, ordered(Wanted::Stop));
         } else if has_begun && !run.has_begun {
             let run = Some(JobRun { has_begun, ..run });
@@ -118,6 +121,17 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 self.draft.order(placed.host, placed.name, ordered(Wanted::Run));
             }
         }
+    }
+
+    /// Ends a run that has not begun.
+    fn give_up(&mut self, placed: &Placed<'a>) {
+        let why = placed.report.error.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let reason = format!("it has not started{why}");
+        self.draft.order(
+            placed.host,
+            placed.name,
+            Instance { wanted: Wanted::Stop, reason, ..placed.instance.clone() },
+        );
     }
 
     /// Begins or skips the run that is due.
@@ -142,10 +156,18 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let skipped = match (table.after(mark.until).filter(is_due), due, open) {
             (Some(first), None, _) => Some((first, "it could not begin within an hour".to_owned())),
             // The end of that one is stored first, and the next plan begins this one.
-            (_, Some(_), Some(open)) if self.draft.has_changed(open) => None,
+            (_, Some(_), Some(open))
+                if self.draft.has_changed(open) || open.instance.wanted == Wanted::Stop =>
+            {
+                None
+            }
+            (_, Some(_), Some(open)) if open.report.error.is_some() && !has_begun(open) => {
+                self.give_up(open);
+                None
+            }
             (_, Some(due), Some(open)) => Some((due, format!("{} has not ended", open.name))),
             (_, Some(due), None) => {
-                if self.begin(mark, &format!("it is due at {}", table.show(due))) {
+                if self.begin(mark, &table.show(due)) {
                     mark.until = now;
                 } else {
                     self.draft.wake_at(due + LATENESS_MAX);
@@ -166,7 +188,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     }
 
     /// Returns whether the run has a host.
-    fn begin(&mut self, mark: &mut Bookmark, why: &str) -> bool {
+    fn begin(&mut self, mark: &mut Bookmark, time: &str) -> bool {
         let Rollout { survey, name, service, .. } = self.rollout;
         if let Gate::Waiting(what) | Gate::Blocked(what) = &self.rollout.gate {
             self.draft.plan.progress.waiting.insert(name.to_owned(), what.clone());
@@ -202,12 +224,21 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         if let Some(instance) = self.draft.assignment(&host).instances.get_mut(&container.name) {
             let run = JobRun { at: survey.state.now, has_begun: false };
             (instance.run, instance.is_singleton, instance.trial) = (Some(run), true, None);
-            why.clone_into(&mut instance.reason);
+            instance.reason = format!("the run of {time}");
         }
-        self.draft.tell(Action::Run, name, (&container.name, &host), why);
+        self.draft.tell(
+            Action::Run,
+            name,
+            (&container.name, &host),
+            &format!("it is due at {time}"),
+        );
         (mark.number, mark.stall) = (number, None);
         true
     }
+}
+
+fn has_begun(placed: &Placed<'_>) -> bool {
+    placed.instance.run.is_some_and(|run| run.has_begun) || !placed.report.started_at.is_empty()
 }
 
 /// Forgets the bookmarks of services that no longer have a schedule.

@@ -92,6 +92,8 @@ impl<'a> Round<'a> {
 /// Where the copies of one service are.
 struct Spread<'a> {
     by_host: BTreeMap<&'a str, u32>,
+    /// The most on one host. A move from there may even out both the service and the hosts.
+    most: u32,
     by_zone: BTreeMap<Zone<'a>, u32>,
     /// The hosts that could get one, by zone, the emptiest first.
     takers: BTreeMap<Zone<'a>, Vec<&'a str>>,
@@ -210,11 +212,16 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
     fn spread(&mut self, round: &Round<'a>) -> Spread<'a> {
         let Rollout { survey, name, service, .. } = self.rollout;
-        let mut spread =
-            Spread { by_host: BTreeMap::new(), by_zone: BTreeMap::new(), takers: BTreeMap::new() };
+        let mut spread = Spread {
+            by_host: BTreeMap::new(),
+            most: 0,
+            by_zone: BTreeMap::new(),
+            takers: BTreeMap::new(),
+        };
         for placed in survey.copies(name) {
             spread.count(placed.host, &self.zone(placed.host), 1);
         }
+        spread.most = spread.by_host.values().copied().max().unwrap_or(0);
         let mut hosts: Vec<_> =
             round.free.iter().map(|(host, all)| (spread.copies(host), *all, *host)).collect();
         hosts.sort_unstable();
@@ -288,7 +295,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                     (Ordering::Equal, Ordering::Greater) => {
                         format!("{from} has {copies} copies of {name}, and {to} has {its_copies}")
                     }
-                    (Ordering::Equal, Ordering::Equal) if all > its_all + 1 + its_all / 10 => {
+                    (Ordering::Equal, Ordering::Equal)
+                        if copies >= spread.most && all > its_all + 1 + its_all / 10 =>
+                    {
                         format!("{from} runs {all} containers, and {to} runs {its_all}")
                     }
                     _ => break,

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::deploy::{find_extension, text};
 use super::draft::{Draft, Result};
+use super::keys::KEYS;
 use crate::cron::Timetable;
 use crate::records::{Autoscale, Cron, Restart};
 
@@ -36,6 +37,7 @@ impl Draft<'_> {
         if self.is_one_off() {
             return Ok(());
         }
+        self.warn_of_typos();
         for (name, other) in self.others() {
             if self.service.depends_on.contains_key(name)
                 && find_extension(other, "x-cron").is_some()
@@ -72,6 +74,32 @@ impl Draft<'_> {
                     .refuse("x-rebalance", &format!("x-rebalance can't move it, because {why}")))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Any key may begin with `x-`, so a mistyped one is no error.
+    fn warn_of_typos(&mut self) {
+        let service = self.service;
+        let under_deploy = service.deploy.iter().flat_map(|it| it.extensions.keys());
+        let ours = || KEYS.iter().map(|(key, _)| *key).filter(|key| key.starts_with("x-"));
+        for key in
+            service.extensions.keys().chain(under_deploy).filter(|key| ours().all(|it| it != *key))
+        {
+            let plain = format!(
+                "x-{}",
+                key.to_lowercase().replace(['-', '_'], "").get(1..).unwrap_or_default()
+            );
+            let is_near = |known: &&str| {
+                let same = known
+                    .bytes()
+                    .zip(plain.bytes())
+                    .take_while(|(one, other)| one == other)
+                    .count();
+                same + 1 >= known.len() && plain.len() <= known.len() + 3
+            };
+            if let Some(known) = ours().find(is_near) {
+                self.warn(key, &format!("{key} has no effect; did you mean {known}?"));
+            }
         }
     }
 
@@ -158,7 +186,7 @@ impl Draft<'_> {
             let whole = setting("Memory").or(Some(reserved.memory).filter(|it| *it > 0));
             let size = compose::Bytes::parse(&text(&value)).and_then(|it| u64::try_from(it.0).ok());
             let bytes = match (percent(&value), whole, size) {
-                (Some(percent), Some(whole), _) => (whole / 100).saturating_mul(percent),
+                (Some(percent), Some(whole), _) => whole.saturating_mul(percent) / 100,
                 (Some(_), None, _) => {
                     return Err(
                         "memory in % needs a limit or a reservation; or write a size such as 300m"

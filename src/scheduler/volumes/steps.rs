@@ -74,7 +74,7 @@ fn next(state: &State, transfer: &Transfer, facts: &Facts) -> Result<Step, Strin
     let is_replacing = *kind == Kind::Restore && *step == Step::Working && !transfer.relocates();
     let doubt = if is_replacing { ", perhaps after the data was replaced" } else { "" };
     if transfer.is_cancelled {
-        return Err(format!("it was cancelled{doubt}"));
+        return Err(format!("its command has failed, or it was cancelled{doubt}"));
     }
     let needs_command = *kind == Kind::Backup || *step == Step::Receiving;
     if needs_command && facts.silent.contains(id) {

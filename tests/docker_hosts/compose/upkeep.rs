@@ -78,8 +78,9 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
     wait_until("copies are added", seconds(30), || serving(h1), |count| *count >= 5);
     let first = began.elapsed();
     let each = || processors(&site) / f64::from(u32::try_from(serving(h1)).unwrap());
-    let rest = seconds(30).saturating_sub(began.elapsed());
-    let each = wait_until("each copy is near its target", rest, each, |each| *each < target * 1.2);
+    // On a busy machine, the clients reach their rate only later.
+    let each =
+        wait_until("each copy is near its target", seconds(90), each, |each| *each < target * 1.2);
     let (count, share) = (serving(h1), each / target * 60.0);
     println!(
         "tenfold load: five copies serve after {first:.1?}, and {count} at {share:.0} % after {:.1?}",

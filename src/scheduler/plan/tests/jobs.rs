@@ -45,6 +45,22 @@ fn a_run_is_skipped_while_the_last_one_goes_on_and_five_are_kept() {
 }
 
 #[test]
+fn a_run_that_cannot_start_has_failed_when_the_next_is_due() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"job": job("* * * * *")}));
+    fleet.state.now += 60;
+    fleet.step();
+    let report = fleet.report("p-job-1");
+    (report.order, report.phase, report.error) =
+        (0, Phase::Created, Some("no such file".to_owned()));
+    report.started_at.clear();
+    fleet.wait(60);
+    assert_eq!(fleet.journal()[1..], ["60 run p-job-1", "120 finish p-job-1", "120 run p-job-2"]);
+    assert_eq!(fleet.state.journals["p"].entries[2].reason, "it has not started: no such file");
+    assert_eq!(Summary::of(&fleet.state).failing, 1);
+}
+
+#[test]
 fn one_missed_run_is_made_up_within_an_hour_and_none_after_a_stop() {
     let mut fleet = Fleet::new(1);
     fleet.up(&json!({"job": job("0,10 3 * * *")}));

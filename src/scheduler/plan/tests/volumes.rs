@@ -91,6 +91,10 @@ fn a_move_stops_the_users_and_starts_them_only_after_the_switch() {
     assert_eq!(fleet.ordered(Wanted::Stop), ["db-1"]);
     assert!(fleet.report("p-db-1").id.is_empty() && fleet.report("p-setup-1").id.is_empty());
     assert_eq!(fleet.progress().waiting["db"], "the move of volume data");
+    assert_eq!(
+        crate::Summary::of(&fleet.state).problems,
+        ["the users of volume data are stopped for its move"]
+    );
     fleet.change(&Change::Restart(["db".to_owned()].into()));
     assert_eq!((fleet.steps.len(), fleet.state.volumes["data"].host.as_str()), (0, "h2"));
 

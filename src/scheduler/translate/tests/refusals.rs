@@ -90,6 +90,9 @@ fn what_has_no_effect_or_a_cure_gives_one_warning() {
         ("deploy: {restart_policy: {delay: 1s}}", "", "delay has no effect"),
         ("deploy: {restart_policy: {max_attempts: 1}}", "", "limit for restarts has no effect"),
         ("deploy: {mode: global}, hostname: '{{.Node.Other}}'", "", "placeholder"),
+        ("x-crom: '@daily'", "", "did you mean x-cron?"),
+        ("deploy: {x-Auto-Scaling: {max: 3}}", "", "did you mean x-autoscale?"),
+        ("x-healthcheck: {}, x-own: 1", "", ""),
         ("labels: [caddy=x]", "", "only on its own host"),
         ("", collector, "only the containers of its own host"),
     ] {
