@@ -52,7 +52,8 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     if !Path::new(SHARED).join("peers/images").exists() {
         return skip("updates behind nginx", "there is no image of nginx");
     }
-    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
+    let Some(hosts) = Hosts::boot_alone([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER)
+    else {
         return;
     };
     let all @ [h1, _, h3] = hosts.all();

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::sync::SemaphorePermit;
 
 use super::{Engine, Host, Output};
-use crate::harness::{beside_few, program, skip};
+use crate::harness::{alone, beside_few, program, skip};
 
 /// The script that creates the hosts.
 pub(super) const ENGINES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/engines");
@@ -32,12 +32,25 @@ impl<const N: usize> Hosts<N> {
 
     /// Like [`Hosts::boot`], with options for every `dockerd`.
     pub(crate) fn boot_with(engines: [Engine; N], dockerd_options: &[&str]) -> Option<Self> {
+        Self::boot_after(beside_few(), engines, dockerd_options)
+    }
+
+    /// Like [`Hosts::boot_with`], for a test whose load takes all processors. No other test runs meanwhile.
+    pub(crate) fn boot_alone(engines: [Engine; N], dockerd_options: &[&str]) -> Option<Self> {
+        Self::boot_after(alone(), engines, dockerd_options)
+    }
+
+    fn boot_after(
+        share: impl Future<Output = SemaphorePermit<'static>>,
+        engines: [Engine; N],
+        dockerd_options: &[&str],
+    ) -> Option<Self> {
         if let Some(reason) = reason_to_skip(&engines) {
             skip(std::thread::current().name().unwrap_or("docker_hosts"), &reason);
             return None;
         }
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let share = runtime.block_on(beside_few());
+        let share = runtime.block_on(share);
         let folder = Folder::create();
         let all = std::array::from_fn(|index| Host::new(index + 1, &folder.path));
         let hosts = Self { all, folder, _machine_share: share };
