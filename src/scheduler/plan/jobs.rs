@@ -71,10 +71,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let Rollout { survey, name, service, .. } = self.rollout;
         let Placed { instance, report, .. } = *placed;
         let (run, now) = (instance.run.unwrap_or_default(), survey.state.now);
-        let is_over = placed.is_done()
+        let has_begun = has_begun(placed);
+        // After a hook has failed, the host never reports the order as carried out.
+        let is_over = (placed.is_done() || has_begun && report.error.is_some())
             && !report.phase.is_alive()
             && matches!(instance.wanted, Wanted::Run | Wanted::Stop);
-        let has_begun = has_begun(placed);
         let ending = match report.phase {
             Phase::Exited if is_over => {
                 Some((report.exit_code, format!("it has exited with code {}", report.exit_code)))
@@ -153,34 +154,37 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let earliest = now.saturating_sub(LATENESS_MAX);
         let is_due = |time: &u64| *time <= now && !self.draft.is_rehearsal;
         let due = table.after(mark.until.max(earliest)).filter(is_due);
-        let skipped = match (table.after(mark.until).filter(is_due), due, open) {
-            (Some(first), None, _) => Some((first, "it could not begin within an hour".to_owned())),
+        let expired = table.after(mark.until).filter(|first| is_due(first) && *first <= earliest);
+        let too_late =
+            expired.map(|first| (first, earliest, "it could not begin within an hour".to_owned()));
+        // The first time that is left out, the last one, and why.
+        let skipped = match (due, open) {
+            (None, _) => too_late,
             // The end of that one is stored first, and the next plan begins this one.
-            (_, Some(_), Some(open))
+            (Some(_), Some(open))
                 if self.draft.has_changed(open) || open.instance.wanted == Wanted::Stop =>
             {
                 None
             }
-            (_, Some(_), Some(open)) if open.report.error.is_some() && !has_begun(open) => {
+            (Some(_), Some(open)) if open.report.error.is_some() && !has_begun(open) => {
                 self.give_up(open);
                 None
             }
-            (_, Some(due), Some(open)) => Some((due, format!("{} has not ended", open.name))),
-            (_, Some(due), None) => {
-                if self.begin(mark, &table.show(due)) {
-                    mark.until = now;
-                } else {
-                    self.draft.wake_at(due + LATENESS_MAX);
-                }
+            (Some(due), Some(open)) => Some((due, now, format!("{} has not ended", open.name))),
+            (Some(due), None) if self.begin(mark, &table.show(due)) => {
+                mark.until = now;
                 None
             }
-            (None, None, _) => None,
+            (Some(due), None) => {
+                self.draft.wake_at(due + LATENESS_MAX);
+                too_late
+            }
         };
-        if let Some((time, why)) = skipped {
+        if let Some((time, until, why)) = skipped {
             let why = format!("no run at {}: {why}", table.show(time));
             self.draft.tell(Action::Skip, name, (name, ""), &why);
             let began = open.and_then(|it| it.instance.run).map_or(0, |run| run.at);
-            (mark.until, mark.stall) = (now, (now >= began + LATENESS_MAX).then_some(why));
+            (mark.until, mark.stall) = (until, (now >= began + LATENESS_MAX).then_some(why));
         }
         let next = table.after(mark.until.max(now));
         self.draft.wake_at(next.unwrap_or(u64::MAX));
@@ -237,8 +241,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     }
 }
 
+/// Until the host is through, its report may be of a container that Docker Compose has left with this name.
 fn has_begun(placed: &Placed<'_>) -> bool {
-    placed.instance.run.is_some_and(|run| run.has_begun) || !placed.report.started_at.is_empty()
+    let is_own = placed.is_done() || placed.report.error.is_some();
+    placed.instance.run.is_some_and(|run| run.has_begun)
+        || is_own && !placed.report.started_at.is_empty()
 }
 
 /// Forgets the bookmarks of services that no longer have a schedule.

@@ -72,6 +72,17 @@ fn no_step_of_a_deployment_update_scale_or_drain_is_a_problem() {
 }
 
 #[test]
+fn a_job_that_hangs_is_a_problem_after_an_hour() {
+    let (mut fleet, mut watch) = (Fleet::new(1), Watch::default());
+    fleet.up(&json!({"job": {"cron": {"schedule": "*/30 * * * *", "zone": "UTC"}}}));
+    let looks = [(); 3].map(|()| {
+        fleet.wait(1800);
+        watch.look(&fleet.state)
+    });
+    assert_eq!(looks, ["", "", "job_failed job 2s"]);
+}
+
+#[test]
 fn a_host_is_down_unless_it_is_upgraded_or_drained() {
     let (mut fleet, mut watch) = (Fleet::new(3), Watch::default());
     fleet.up(&json!({ "db": { "placement": { "volumes": ["data"] } }, "web": { "replicas": 3 } }));

@@ -61,6 +61,38 @@ fn a_run_that_cannot_start_has_failed_when_the_next_is_due() {
 }
 
 #[test]
+fn a_run_whose_hook_has_failed_ends_with_its_container() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&json!({"job": job("* * * * *")}));
+    fleet.wait(60);
+    // The host never reports such an order as carried out.
+    let report = fleet.report("p-job-1");
+    (report.order, report.error) = (0, Some("post_start has failed".to_owned()));
+    (report.phase, report.exit_code) = (Phase::Exited, 3);
+    fleet.step();
+    assert_eq!(fleet.journal()[1..], ["60 run p-job-1", "60 finish p-job-1"]);
+}
+
+#[test]
+fn a_frequent_job_that_is_held_up_for_an_hour_is_reported_and_still_runs_at_once() {
+    let mut fleet = Fleet::new(1);
+    let mut backup = job("*/5 * * * *");
+    backup["depends_on"] = json!({"db": {"condition": "healthy"}});
+    fleet.up(&json!({"db": {}, "job": backup}));
+    fleet.report("p-db-1").health = Some(Health::Unhealthy);
+    let is_reported =
+        |fleet: &Fleet| Summary::of(&fleet.state).problems.concat().contains("no run at");
+    fleet.wait(3899);
+    assert!(!is_reported(&fleet));
+    fleet.wait(11);
+    assert!(is_reported(&fleet));
+    fleet.report("p-db-1").health = Some(Health::Healthy);
+    fleet.wait(1);
+    assert_eq!(fleet.journal()[1..], ["3910 skip job", "3911 run p-job-1"]);
+    assert!(!is_reported(&fleet));
+}
+
+#[test]
 fn one_missed_run_is_made_up_within_an_hour_and_none_after_a_stop() {
     let mut fleet = Fleet::new(1);
     fleet.up(&json!({"job": job("0,10 3 * * *")}));
