@@ -306,7 +306,16 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             shown(&format!("{} on {hosts}{}", states.join(", "), waiting.unwrap_or_default())),
         )
     };
-    services.into_iter().map(line).collect()
+    // The runs of a job are no part of a command, and a service without a line counts as removed.
+    let jobs = view.project.services.iter().filter(|(name, it)| {
+        it.cron.is_some() && expectation.concerns(name) && !view.project.is_ending
+    });
+    let jobs = jobs.map(|(name, _)| {
+        let state =
+            if view.progress.scheduled.contains_key(name) { "scheduled" } else { "stopped" };
+        (name.clone(), state.to_owned())
+    });
+    jobs.chain(services.into_iter().map(line)).collect()
 }
 
 /// The lines on standard error. A terminal gets them drawn anew, and a file gets each that has changed.

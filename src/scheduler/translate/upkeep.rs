@@ -53,6 +53,10 @@ impl Draft<'_> {
             let cron =
                 self.cron(value).map_err(|why| self.refuse(&key, &format!("x-cron: {why}")))?;
             (self.record.cron, self.record.replicas) = (Some(cron), 0);
+            let deploy = self.service.deploy.as_ref();
+            if deploy.is_some_and(|it| it.update_config.is_some() || it.rollback_config.is_some()) {
+                self.warn(&key, "with x-cron, update_config and rollback_config have no effect");
+            }
         }
         if let Some((key, value)) = self.extension("x-autoscale") {
             let rule = self

@@ -94,6 +94,7 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
     let chores = Project::new(h1, hosts.folder(), "chores", CHORES);
     run_jobs(&chores, all);
     heal(&chores);
+    assert_eq!(chores.shell("compose run --rm -T job").stdout, "begin");
     chores.shell("compose down");
 
     wait_until(
@@ -125,7 +126,8 @@ fn run_jobs(chores: &Project<'_>, hosts: &[Host]) {
     );
     chores.shell("compose up -d --wait");
     chores.wait_for("compose ps -a | grep 'chores-job-7 .*exited (0)'", seconds(60));
-    chores.shell("compose stop job; portolan status");
+    let stopped = chores.shell("compose stop job; portolan status");
+    assert!(stopped.contains("job  stopped") && !stopped.contains("removed"), "{stopped:?}");
     let names = wait_until(
         "five runs are kept",
         seconds(20),

@@ -90,6 +90,11 @@ fn what_has_no_effect_or_a_cure_gives_one_warning() {
         ("deploy: {restart_policy: {delay: 1s}}", "", "delay has no effect"),
         ("deploy: {restart_policy: {max_attempts: 1}}", "", "limit for restarts has no effect"),
         ("deploy: {mode: global}, hostname: '{{.Node.Other}}'", "", "placeholder"),
+        (
+            "x-cron: '@daily', deploy: {update_config: {delay: 1s}}",
+            "",
+            "update_config and rollback_config have no effect",
+        ),
         ("x-crom: '@daily'", "", "did you mean x-cron?"),
         ("deploy: {x-Auto-Scaling: {max: 3}}", "", "did you mean x-autoscale?"),
         ("x-healthcheck: {}, x-own: 1", "", ""),
