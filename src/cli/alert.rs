@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use scheduler::alerts::{AlertChange, AlertsView, WebhookView};
 
-use super::columns::{printable, row, table};
+use super::columns::{row, shown, table};
 use super::console::{Console, DONE, FAILED};
 use super::input::read_input;
 use super::target::Servers;
@@ -146,10 +146,6 @@ impl Ls {
         }
         console.print(table(&rows)).map(|()| DONE)
     }
-}
-
-fn shown(text: &str) -> String {
-    printable(text).collect()
 }
 
 async fn send(target: &Servers, change: &AlertChange) -> Result<Vec<WebhookView>> {

@@ -27,6 +27,11 @@ pub(super) fn printable(text: &str) -> impl Iterator<Item = char> {
     text.chars().filter(|sign| !sign.is_control())
 }
 
+/// Text from a host, as it may be printed.
+pub(super) fn shown(text: &str) -> String {
+    printable(text).collect()
+}
+
 /// Creates a row from its cells.
 pub(super) fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.iter().map(|&cell| cell.to_owned()).collect()

@@ -11,7 +11,7 @@ use scheduler::{Context, Phase, translate};
 use super::fleet::Fleet;
 use super::images::{Destination, ImageFlags, for_up};
 use super::invocation::Invocation;
-use crate::cli::columns::printable;
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 
 /// What the fleet has before a deployment.
@@ -200,9 +200,4 @@ pub(super) fn parse_count(text: &str) -> Result<(String, u32), &'static str> {
     let pair =
         text.split_once('=').and_then(|(name, it)| Some((name.to_owned(), it.parse().ok()?)));
     pair.ok_or("write a service and its number of containers, such as web=3")
-}
-
-/// Text from a host, as it may be printed.
-pub(super) fn shown(text: &str) -> String {
-    printable(text).collect()
 }

@@ -75,9 +75,9 @@ impl Events {
         }
         let (mut readers, mut code) = (FuturesUnordered::new(), DONE);
         let last = view.as_ref().and_then(|view| view.journal.last()).filter(|_| since.is_none());
-        let mut told = last.map_or(0, |entry| entry.number);
+        let mut printed = last.map_or(0, |entry| entry.number);
         loop {
-            told = watch.print_journal(view.as_ref(), told)?;
+            printed = watch.print_journal(view.as_ref(), printed)?;
             for host in watch.new_hosts(view.as_ref()) {
                 readers.push(watch.read_host(host, since));
             }
@@ -123,12 +123,12 @@ impl Watch<'_, '_> {
         }
     }
 
-    /// Prints the entries after the one with the number `told`, and returns the number of the last one.
-    fn print_journal(&self, view: Option<&ProjectView>, told: u64) -> Result<u64> {
+    /// Prints the entries after the one with the number `printed`, and returns the number of the last one.
+    fn print_journal(&self, view: Option<&ProjectView>, printed: u64) -> Result<u64> {
         let entries = view.map_or(&[][..], |view| &view.journal);
         let Events { since, until, json, .. } = *self.flags;
         for Entry { at, action, service, name, host, reason, .. } in
-            entries.iter().filter(|it| it.number > told)
+            entries.iter().filter(|it| it.number > printed)
         {
             // The journal has whole seconds.
             let at = i64::try_from(*at).unwrap_or_default();

@@ -6,12 +6,11 @@ use scheduler::Version;
 use scheduler::api::{Change, ProjectView};
 use serde_json::json;
 
-use super::deployment::shown;
 use super::fleet::not_deployed;
 use super::invocation::{Invocation, ProgressStyle};
 use super::progress::{Ending, Errand};
 use super::ps::Format;
-use crate::cli::columns::{row, table};
+use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
 
 /// Lists the last ten versions of the project.

@@ -8,10 +8,11 @@ use compose::Project;
 use scheduler::api::Change;
 
 use super::containers::check_services;
-use super::deployment::{parse_count, shown};
+use super::deployment::parse_count;
 use super::fleet::not_deployed;
 use super::invocation::Invocation;
 use super::progress::Errand;
+use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE};
 
 /// Stops and removes the containers and the networks of the project. Its volumes stay.

@@ -9,13 +9,12 @@ use scheduler::{Health, Phase, Trouble, Verdict, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::deployment::shown;
 use super::fleet::Fleet;
 use super::invocation::{Invocation, ProgressStyle};
 use super::log_reader::last_lines;
 use super::outcome::{Expectation, Obstacle};
 use super::terminal;
-use crate::cli::columns::{row, table};
+use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE, FAILED};
 
 /// The exit code after Ctrl-C.

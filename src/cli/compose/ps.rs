@@ -9,10 +9,9 @@ use scheduler::{Phase, Trouble, Wanted};
 use serde_json::{Value, json};
 
 use super::containers::{Selection, check_services};
-use super::deployment::shown;
 use super::invocation::Invocation;
 use super::progress::state;
-use crate::cli::columns::{row, table};
+use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

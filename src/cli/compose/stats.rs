@@ -11,10 +11,9 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services};
-use super::deployment::shown;
 use super::invocation::Invocation;
 use crate::cli::amounts::{binary, decimal, percent};
-use crate::cli::columns::table;
+use crate::cli::columns::{shown, table};
 use crate::cli::console::{Console, DONE};
 
 /// The time between two outputs, which is that between two samples.

@@ -10,7 +10,7 @@ use scheduler::{Context, Phase, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
-use super::deployment::{Ground, orphans, parse_count, select, shown};
+use super::deployment::{Ground, orphans, parse_count, select};
 use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
@@ -19,6 +19,7 @@ use super::log_reader::Range;
 use super::logs::{LogOptions, follow};
 use super::moment;
 use super::progress::{Ending, Errand, GOES_ON, INTERRUPTED};
+use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE, FAILED};
 
 /// Deploys the project, or brings it up to date, and shows its logs.

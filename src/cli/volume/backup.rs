@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use scheduler::volumes::{Intent, Kind, Packed, Step, VolumeChange};
 
 use super::bar::{Bar, copy};
-use super::client::{Client, interruptible, shown};
+use super::client::{Client, interruptible};
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use scheduler::volumes::Counted;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::amounts::decimal;
@@ -80,16 +81,6 @@ fn line(done: u64, total: u64, elapsed: Duration) -> String {
     let cells: String =
         (0..WIDTH).map(|at| if at < percent * WIDTH / 100 { '=' } else { ' ' }).collect();
     format!("[{cells}] {percent:3}%  {figures}")
-}
-
-struct Counted<R>(R, Arc<AtomicU64>);
-
-impl<R: Read> Read for Counted<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(buffer)?;
-        self.1.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
-    }
 }
 
 /// Copies in the pieces in which the bytes come.

@@ -13,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::api::Api;
-use crate::cli::columns::printable;
+use crate::cli::columns::shown;
 use crate::cli::compose::Fleet;
 use crate::cli::target::Target;
 
@@ -25,10 +25,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const OUTAGE_MAX: Duration = Duration::from_secs(45);
 /// How long a command waits for the users of a volume to start again. They may have to get their images.
 const START_MAX: Duration = Duration::from_mins(10);
-
-pub(super) fn shown(text: &str) -> String {
-    printable(text).collect()
-}
 
 /// The connection to a server, and through it to the hosts.
 pub(super) struct Client {

@@ -8,8 +8,8 @@ use bollard::query_parameters::RemoveVolumeOptions;
 use scheduler::Engines as _;
 use scheduler::volumes::{Kind, Role, Step, Transfer, VolumeChange, VolumeView};
 
-use super::client::{Client, shown};
-use crate::cli::columns::{row, table};
+use super::client::Client;
+use crate::cli::columns::{row, shown, table};
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 

@@ -5,8 +5,9 @@ use scheduler::volumes::{Intent, Kind, Step, Transfer, VolumeChange};
 use tokio::time::sleep;
 
 use super::bar::Bar;
-use super::client::{Client, Interrupted, PAUSE, interruptible, shown};
+use super::client::{Client, Interrupted, PAUSE, interruptible};
 use crate::cli::amounts::decimal;
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 

@@ -9,9 +9,10 @@ use flate2::bufread::MultiGzDecoder;
 use scheduler::volumes::{Intent, Kind, Step, VolumeChange};
 
 use super::bar::{Bar, CHUNK_BYTES, copy};
-use super::client::{Client, shown};
+use super::client::Client;
 use super::relocate::going_on;
 use crate::cli::amounts::decimal;
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 

@@ -316,8 +316,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     fn send(&mut self, placed: &Placed<'a>, to: &'a str, why: String) {
         let Rollout { survey, name, service, .. } = self.rollout;
         let now = survey.state.now;
-        let told = format!("it moves from {}: {why}", placed.host);
-        self.draft.tell(Action::Rebalance, name, (placed.name, to), &told);
+        let reason = format!("it moves from {}: {why}", placed.host);
+        self.draft.tell(Action::Rebalance, name, (placed.name, to), &reason);
         let leaving = Instance {
             wanted: Wanted::Retire,
             moved: Some(Move::Leaving(now)),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{Kind, Step, Transfer, Update, incoming_for};
+use super::records::{Kind, Step, Transfer, Update, incoming_for, is_volume_name};
 use crate::admin::AdminError;
 use crate::plan::volumes::{check_host, companions, users};
 use crate::records::VolumeHost;
@@ -125,10 +125,7 @@ fn locate(state: &State, volume: &str) -> Result<Option<String>> {
 
 /// Checks that a command may work on this volume.
 fn check_volume(state: &State, name: &str) -> Result {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let is_name = name.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && (2..=NAME_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(is_plain);
+    let is_name = is_volume_name(name) && (2..=NAME_BYTES_MAX).contains(&name.len());
     let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
     if !is_name || is_anonymous || incoming_for(name).is_some() {
         return refuse(format!("{name:?} can't be the name of a named volume"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read};
+use std::io::{self, BufReader, BufWriter};
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::archive::{Packed, Reading, measure, pack, unpack};
+use super::counted::Counted;
 use super::records::incoming_for;
 use super::shelf::{INCOMING, Shelf};
 use super::wire::{
@@ -43,16 +44,6 @@ struct Inner {
     arriving: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
     /// It is held while volumes change their names.
     renaming: tokio::sync::Mutex<()>,
-}
-
-struct Counted<R>(R, Arc<AtomicU64>);
-
-impl<R: Read> Read for Counted<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(buffer)?;
-        self.1.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
-    }
 }
 
 impl Keeper {

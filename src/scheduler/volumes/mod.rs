@@ -21,6 +21,7 @@
 mod admin;
 mod archive;
 mod command;
+mod counted;
 mod keeper;
 mod lead;
 mod records;
@@ -34,6 +35,7 @@ pub use archive::Packed;
 #[cfg(test)]
 pub(crate) use command::apply;
 pub use command::{Intent, VolumeChange};
+pub use counted::Counted;
 pub use keeper::Keeper;
 pub(crate) use lead::Lead;
 pub(crate) use records::{KEY, Update};

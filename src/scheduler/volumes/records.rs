@@ -122,6 +122,12 @@ impl Transfer {
     }
 }
 
+/// Whether the Engine takes this text as a volume's name. Such a text is no path.
+pub(super) fn is_volume_name(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    text.starts_with(|it: char| it.is_ascii_alphanumeric()) && text.bytes().all(is_plain)
+}
+
 /// The volume and the transfer for which data arrives under this name.
 pub(super) fn incoming_for(name: &str) -> Option<(&str, u64)> {
     let (volume, id) = name.rsplit_once(".incoming-").filter(|(_, id)| id.len() == 16)?;

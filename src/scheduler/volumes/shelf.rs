@@ -15,7 +15,7 @@ use bollard::query_parameters::{ListContainersOptions, RemoveVolumeOptions};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
 
-use super::records::old_name;
+use super::records::{is_volume_name, old_name};
 use super::wire::{Installation, Result, VolumeError, on_thread};
 use crate::docker::found;
 use crate::labels;
@@ -98,8 +98,7 @@ impl Shelf {
 
     /// `None` if the Engine has no such volume.
     pub(super) async fn find(&self, name: &str) -> Result<Option<Volume>> {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-        if !name.starts_with(|it: char| it.is_ascii_alphanumeric()) || !name.bytes().all(is_plain) {
+        if !is_volume_name(name) {
             return Err(VolumeError(format!("{name:?} can't be the name of a volume")));
         }
         let Some(volume) = found(self.engine.inspect_volume(name).await)? else { return Ok(None) };

@@ -33,7 +33,7 @@ pub struct Packed {
     pub digest: Option<[u8; 32]>,
     /// The number of files that have changed or vanished while they were read.
     pub changed: u64,
-    /// The first device, or link that leads outside, in quotes. A restore takes it only if it is told to.
+    /// The first device, or link that leads outside, in quotes. A restore accepts it only with `-trust`.
     pub needs_trust: Option<String>,
     /// The number of files with several names that are in the archive once for each name.
     pub unlinked: u64,
