@@ -10,7 +10,7 @@ pub use base::fuzz;
 pub use base::{codec, lifecycle, limits, model, netns, proxy, seal, telemetry, time};
 pub use discovery::{agent, container_dns, dns, docker};
 pub use server::{replica, store, watch};
-pub use {access, compose, overlay};
+pub use {access, acl, compose, overlay};
 
 /// The crate `client`, with the connections to servers that this program uses.
 pub mod client {

@@ -110,7 +110,7 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
         Request::Read(query, _) | Request::Changed(query, _) => check.query(query),
         Request::Renew(id) => check.session(*id),
         Request::Post(host, _) => allow(check.name()? == host),
-        Request::Posts(_) => Err(Denied::OfServers),
+        Request::Posts(_) | Request::As(..) => Err(Denied::OfServers),
         Request::Status
         | Request::RemoveServer(_)
         | Request::Transfer(_)

@@ -7,6 +7,7 @@ pub mod encoding;
 pub mod environment;
 pub mod go_format;
 pub mod go_json;
+pub mod hcl;
 pub mod http_client;
 pub mod lifecycle;
 pub mod limits;

@@ -12,9 +12,11 @@ use base::model::{
     SessionId, Unavailable, Written,
 };
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 use super::backend::Backend;
-use super::enrolment::{Enrolled, Enrolment};
+use super::credential::{Action, Credential};
+use super::enrolment::{Enrolled, Enrolment, Secret};
 use super::remote::Remote;
 use super::requests::{ClusterStatus, Digest, Posts, Request, Response};
 use super::transport::Transport;
@@ -24,23 +26,74 @@ use super::transport::Transport;
 pub struct Client {
     backend: Arc<dyn Backend>,
     has_identity: Arc<AtomicBool>,
+    acting: Option<Arc<Acting>>,
+}
+
+/// The state of a client that acts on behalf of a token.
+struct Acting {
+    credential: Credential,
+    was_filtered: AtomicBool,
 }
 
 impl Client {
     /// Creates a client of the replica in this process.
     pub fn local(replica: impl Backend) -> Self {
-        Self { backend: Arc::new(replica), has_identity: Arc::default() }
+        Self { backend: Arc::new(replica), has_identity: Arc::default(), acting: None }
     }
 
     /// Creates a client of the servers, for an agent without a replica.
     pub fn remote(remote: Remote<impl Transport>) -> Self {
-        Self { backend: Arc::new(remote), has_identity: Arc::default() }
+        Self { backend: Arc::new(remote), has_identity: Arc::default(), acting: None }
     }
 
     /// The same client for a host that may get an identity. The owner of `flag` sets it then.
     #[must_use]
     pub fn with_identity(self, flag: Arc<AtomicBool>) -> Self {
         Self { has_identity: flag, ..self }
+    }
+
+    /// The same client with the rights of `credential`. Its requests may fail with [`Unavailable::Denied`],
+    /// and its answers lack what the token may not read.
+    #[must_use]
+    pub fn on_behalf_of(&self, credential: Credential) -> Self {
+        let acting = Some(Arc::new(Acting { credential, was_filtered: AtomicBool::new(false) }));
+        Self {
+            backend: Arc::clone(&self.backend),
+            has_identity: Arc::clone(&self.has_identity),
+            acting,
+        }
+    }
+
+    /// Whether a read of this client, or of a clone, lacked something that its token may not read.
+    pub fn was_filtered(&self) -> bool {
+        self.acting.as_ref().is_some_and(|acting| acting.was_filtered.load(Ordering::Relaxed))
+    }
+
+    /// Records that the caller itself has left out such a part.
+    pub fn note_filtered(&self) {
+        if let Some(acting) = &self.acting {
+            acting.was_filtered.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+        self.backend.send(match &self.acting {
+            Some(acting) => request.on_behalf_of(&acting.credential),
+            None => request,
+        })
+    }
+
+    /// Sends [`Action::Ask`] or [`Action::Manage`]. The crate `acl` has the typed form.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::write`].
+    pub async fn acl(&self, action: Action) -> Result<Secret, Unavailable> {
+        let credential = self.acting.as_ref().map_or(Credential::Host, |it| it.credential.clone());
+        match self.send(Request::As(credential, action)).await? {
+            Response::Acl(answer) => Ok(answer),
+            other => Err(other.unexpected()),
+        }
     }
 
     /// Whether this host has an identity in a secure cluster.
@@ -54,7 +107,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no server with a leader answers.
     pub async fn enrol(&self, enrolment: Enrolment) -> Result<Enrolled, Unavailable> {
-        match self.backend.send(Request::Enrol(Box::new(enrolment))).await? {
+        match self.send(Request::Enrol(Box::new(enrolment))).await? {
             Response::Enrolled(enrolled) => Ok(*enrolled),
             other => Err(other.unexpected()),
         }
@@ -76,7 +129,7 @@ impl Client {
     /// [`Unavailable::NoServers`] means that this agent knows no living server.
     pub async fn write(&self, command: Command) -> Result<Written, Unavailable> {
         let command = codec::to_bytes(&command);
-        match self.backend.send(Request::Write(command)).await? {
+        match self.send(Request::Write(command)).await? {
             Response::Written(written) => Ok(written),
             other => Err(other.unexpected()),
         }
@@ -91,8 +144,12 @@ impl Client {
     /// no read barrier has passed on the server since its start. [`Unavailable::NoServers`] means
     /// that this agent knows no living server.
     pub async fn read(&self, query: Query, options: ReadOptions) -> Result<Read, Unavailable> {
-        match self.backend.send(Request::Read(query, options)).await? {
+        match self.send(Request::Read(query, options)).await? {
             Response::Read(read) => Ok(read),
+            Response::Filtered(read) => {
+                self.note_filtered();
+                Ok(read)
+            }
             other => Err(other.unexpected()),
         }
     }
@@ -108,7 +165,7 @@ impl Client {
         query: &Query,
         consistency: Consistency,
     ) -> Result<Index, Unavailable> {
-        match self.backend.send(Request::Changed(query.clone(), consistency)).await? {
+        match self.send(Request::Changed(query.clone(), consistency)).await? {
             Response::Changed(index) => Ok(index),
             other => Err(other.unexpected()),
         }
@@ -130,7 +187,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn renew(&self, id: SessionId) -> Result<Option<Arc<Session>>, Unavailable> {
-        match self.backend.send(Request::Renew(id)).await? {
+        match self.send(Request::Renew(id)).await? {
             Response::Renewed(session) => Ok(session),
             other => Err(other.unexpected()),
         }
@@ -144,7 +201,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no leader answers in time, if the post is too long, or if the board is full.
     pub async fn post(&self, host: &str, content: Bytes) -> Result<(), Unavailable> {
-        match self.backend.send(Request::Post(host.to_owned(), content)).await? {
+        match self.send(Request::Post(host.to_owned(), content)).await? {
             Response::Flag(_) => Ok(()),
             other => Err(other.unexpected()),
         }
@@ -157,7 +214,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no leader answers in time.
     pub async fn posts(&self, cursor: u64) -> Result<Posts, Unavailable> {
-        match self.backend.send(Request::Posts(cursor)).await? {
+        match self.send(Request::Posts(cursor)).await? {
             Response::Posts(posts) => Ok(posts),
             other => Err(other.unexpected()),
         }
@@ -170,7 +227,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no server answers. Never fails on a server.
     pub async fn status(&self) -> Result<ClusterStatus, Unavailable> {
-        match self.backend.send(Request::Status).await? {
+        match self.send(Request::Status).await? {
             Response::Status(status) => Ok(*status),
             other => Err(other.unexpected()),
         }
@@ -190,7 +247,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn remove_server(&self, id: &str) -> Result<bool, Unavailable> {
-        match self.backend.send(Request::RemoveServer(id.to_owned())).await? {
+        match self.send(Request::RemoveServer(id.to_owned())).await? {
             Response::Flag(removed) => Ok(removed),
             other => Err(other.unexpected()),
         }
@@ -203,7 +260,7 @@ impl Client {
     ///
     /// See [`Client::write`].
     pub async fn transfer_leader(&self, to: Option<&str>) -> Result<(), Unavailable> {
-        match self.backend.send(Request::Transfer(to.map(ToOwned::to_owned))).await? {
+        match self.send(Request::Transfer(to.map(ToOwned::to_owned))).await? {
             Response::Flag(_) => Ok(()),
             other => Err(other.unexpected()),
         }
@@ -215,7 +272,7 @@ impl Client {
     ///
     /// [`Unavailable`] if no leader answers in time.
     pub async fn health(&self) -> Result<Vec<ServerHealth>, Unavailable> {
-        match self.backend.send(Request::Health).await? {
+        match self.send(Request::Health).await? {
             Response::Health(servers) => Ok(servers),
             other => Err(other.unexpected()),
         }
@@ -228,7 +285,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn digest(&self) -> Result<Digest, Unavailable> {
-        match self.backend.send(Request::Digest).await? {
+        match self.send(Request::Digest).await? {
             Response::Digest(digest) => Ok(digest),
             other => Err(other.unexpected()),
         }

@@ -27,6 +27,7 @@
 mod backend;
 mod choice;
 mod collection;
+mod credential;
 mod enrolment;
 mod handle;
 mod leadership;
@@ -41,6 +42,7 @@ mod watcher;
 
 pub use backend::Backend;
 pub use collection::{Collection, StoreError, Stored};
+pub use credential::{Action, Credential};
 pub use enrolment::{Enrolled, Enrolment, GossipKey, Grant, Rejection, Role, Secret, Standing};
 pub use handle::Client;
 pub use leadership::Leadership;

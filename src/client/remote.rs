@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::backend::Backend;
 use super::choice::{Choice, Failure, FailureStreak, Target, may_retry, targets};
+use super::credential::Action;
 use super::enrolment::{Enrolled, Enrolment};
 use super::requests::{Request, Response};
 use super::transport::{SendError, ServerClientOptions, Transport};
@@ -195,12 +196,14 @@ impl<T: Transport> Remote<T> {
     /// `Ok(None)` means that the request needs no permit.
     fn admit(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, Unavailable> {
         let (bound, what) = match request {
-            Request::Write(_) => (&self.inner.writes, "writes in flight"),
+            Request::Write(_) | Request::As(_, Action::Write(_)) => {
+                (&self.inner.writes, "writes in flight")
+            }
             request if request.blocks() => (&self.inner.waits, "blocking reads"),
             _ => return Ok(None),
         };
         let permit = bound.try_acquire().map_err(|_full| Unavailable::TooMany(what.to_owned()))?;
-        if let Request::Write(command) = request
+        if let Request::Write(command) | Request::As(_, Action::Write(command)) = request
             && command.len() > limits::COMMAND_BYTES_MAX
         {
             let (is, most) = (command.len(), limits::COMMAND_BYTES_MAX);
@@ -211,12 +214,8 @@ impl<T: Transport> Remote<T> {
 
     /// How long a request may wait for a change.
     fn wait(&self, request: &Request) -> Duration {
-        match request {
-            Request::Read(_, ReadOptions { wait: Some(wait), .. }) if !wait.is_zero() => {
-                (*wait).min(self.inner.options.wait_max)
-            }
-            _ => self.inner.options.wait_default,
-        }
+        let wait = request.read_options().and_then(|it| it.wait).filter(|wait| !wait.is_zero());
+        wait.map_or(self.inner.options.wait_default, |wait| wait.min(self.inner.options.wait_max))
     }
 
     /// Waits until a server joins or comes back.
@@ -270,17 +269,17 @@ impl<T: Transport> Backend for Remote<T> {
 /// The request as it is sent to the next server, and the timeout for its answer. A blocking read
 /// waits on that server only until `deadline`.
 fn attempt(request: &Request, deadline: Instant) -> (Request, Duration) {
-    let Request::Read(query, options) = request else {
-        return (request.clone(), limits::AGENT_CALL_MAX);
-    };
-    if !request.blocks() {
-        return (request.clone(), limits::AGENT_CALL_MAX);
+    let (mut attempt, mut limit) = (request.clone(), limits::AGENT_CALL_MAX);
+    if let Request::Read(_, options)
+    | Request::As(_, Action::Read(_, options) | Action::Ask(_, options)) = &mut attempt
+        && request.blocks()
+    {
+        let left = deadline.saturating_duration_since(time::now());
+        let after = options.after.filter(|_| !left.is_zero());
+        *options = ReadOptions { after, wait: Some(left), ..*options };
+        limit += left + left / limits::WAIT_JITTER_PART;
     }
-    let left = deadline.saturating_duration_since(time::now());
-    let after = options.after.filter(|_| !left.is_zero());
-    let options = ReadOptions { after, wait: Some(left), ..*options };
-    let limit = left + left / limits::WAIT_JITTER_PART + limits::AGENT_CALL_MAX;
-    (Request::Read(query.clone(), options), limit)
+    (attempt, limit)
 }
 
 #[cfg(test)]

@@ -16,7 +16,8 @@ use base::model::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::enrolment::{Enrolled, Enrolment};
+use super::credential::{Action, Credential};
+use super::enrolment::{Enrolled, Enrolment, Secret};
 
 /// A request that every server answers, even if the server does not lead.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,19 +50,39 @@ pub enum Request {
     /// Asks for the posts after this [`Posts::cursor`]. It came with the same feature. Answer:
     /// [`Response::Posts`].
     Posts(u64),
+    /// Acts with the rights of a token. Needs [`Feature::Tokens`](base::model::Feature::Tokens).
+    As(Credential, Action),
 }
 
 impl Request {
     /// Whether this is a blocking read.
     pub fn blocks(&self) -> bool {
-        matches!(self, Self::Read(_, options) if options.after > Some(Index(0)))
+        self.read_options().is_some_and(|options| options.after > Some(Index(0)))
+    }
+
+    /// The options, if this is a read.
+    pub(super) fn read_options(&self) -> Option<&ReadOptions> {
+        match self {
+            Self::Read(_, options)
+            | Self::As(_, Action::Read(_, options) | Action::Ask(_, options)) => Some(options),
+            _ => None,
+        }
     }
 
     /// Whether the request does no harm if it is carried out twice. Such a request may be sent
     /// again after a failure, even if a server has possibly carried it out.
     pub fn is_repeatable(&self) -> bool {
         match self {
-            Self::Write(_) | Self::RemoveServer(_) | Self::Transfer(_) => false,
+            Self::Write(_)
+            | Self::RemoveServer(_)
+            | Self::Transfer(_)
+            | Self::As(
+                _,
+                Action::Write(_)
+                | Action::RemoveServer(_)
+                | Action::Transfer(_)
+                | Action::Manage(_),
+            ) => false,
             // A second renewal only starts the TTL a little later.
             Self::Renew(_)
             | Self::Read(..)
@@ -71,7 +92,10 @@ impl Request {
             | Self::Digest
             | Self::Enrol(_)
             | Self::Post(..)
-            | Self::Posts(_) => true,
+            | Self::Posts(_)
+            | Self::As(_, Action::Read(..) | Action::Renew(_) | Action::Health | Action::Ask(..)) => {
+                true
+            }
         }
     }
 }
@@ -103,6 +127,10 @@ pub enum Response {
     Enrolled(Box<Enrolled>),
     /// What is new on the board.
     Posts(Posts),
+    /// The result of a read, without the parts that the token may not see.
+    Filtered(Read),
+    /// An answer about tokens. The crate `acl` encodes it.
+    Acl(Secret),
 }
 
 impl Response {
@@ -195,6 +223,7 @@ mod tests {
             Request::Enrol(Box::default()),
             Request::Post(String::new(), Bytes::new()),
             Request::Posts(0),
+            Request::As(Credential::Host, Action::Health),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

@@ -2,9 +2,10 @@
 
 use super::build::build;
 use super::definitions::wrap_blocks_in_lists;
+use super::duration;
 use super::load::{Format, parse};
-use super::{duration, hcl};
 use crate::fuzz::{Input, Target};
+use base::hcl;
 
 /// The fuzz targets for text that users and their tools write.
 pub const TARGETS: &[Target] = &[

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base::config_error::Mistake;
+use base::hcl;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
@@ -10,7 +11,6 @@ use super::build::build;
 use super::decode_text;
 use super::definitions::{unregistered_parts, wrap_blocks_in_lists};
 use super::flags::Flags;
-use super::hcl;
 use super::layer::{ConfigError, Layer};
 use super::new_address::follow_host;
 use super::values::Config;

@@ -20,7 +20,6 @@ mod flag_help;
 mod flags;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
-mod hcl;
 mod http;
 mod integer;
 mod interfaces;

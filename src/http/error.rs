@@ -123,6 +123,7 @@ impl From<Unavailable> for Failure {
             Unavailable::NoLeader => Self::internal("No cluster leader"),
             Unavailable::NoServers => Self::internal("No known Consul servers"),
             Unavailable::NotApplied(_) | Unavailable::Unknown(_) => Self::internal(text),
+            Unavailable::Denied(_) => Self::new(StatusCode::FORBIDDEN, text),
             Unavailable::TooMany(_) => Self {
                 advice: Advice::RetryAfter(1),
                 ..Self::new(StatusCode::TOO_MANY_REQUESTS, text)

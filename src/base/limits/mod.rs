@@ -5,6 +5,7 @@
 //! `relations.rs` checks their relation at compile time. Where a limit follows Consul, its comment
 //! names the source.
 
+mod acl;
 mod agent;
 mod cluster;
 mod dns;
@@ -13,6 +14,7 @@ mod http;
 mod relations;
 mod store;
 
+pub use acl::*;
 pub use agent::*;
 pub use cluster::*;
 pub use dns::*;

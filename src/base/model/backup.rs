@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::autopilot::Autopilot;
 use super::catalog::{Check, Node, Service};
 use super::coordinate::NodeCoordinate;
-use super::kv::{ACCESS_PREFIX, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX};
+use super::kv::{ACCESS_PREFIX, ACL_PREFIX, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX};
 use super::prepared::PreparedQuery;
 use super::session::Session;
 
@@ -92,6 +92,11 @@ impl Backup {
     /// Removes the records of the scheduler, which have secrets and start containers.
     pub fn remove_deployments(&mut self) {
         self.kv.retain(|entry| !entry.key.starts_with(SCHEDULER_PREFIX));
+    }
+
+    /// Removes the tokens, policies and roles.
+    pub fn remove_tokens(&mut self) {
+        self.kv.retain(|entry| !entry.key.starts_with(ACL_PREFIX));
     }
 
     /// Whether any key begins with `prefix`.

@@ -16,6 +16,9 @@ pub const ACCESS_PREFIX: &str = "\0access/";
 /// The reserved keys of the scheduler. They have secrets and start containers, so in every cluster only
 /// an administrator's backup has them.
 pub const SCHEDULER_PREFIX: &str = "\0sched/";
+/// The reserved keys with tokens, policies and roles. They leave the servers only in the backup of an
+/// administrator, or of a token that may manage them.
+pub const ACL_PREFIX: &str = "\0acl/";
 /// The key that makes a cluster secure.
 pub const AUTHORITY_KEY: &str = "\0access/cluster";
 

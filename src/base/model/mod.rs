@@ -45,7 +45,9 @@ pub use go_regex::compile_go_regex;
 #[expect(deprecated, reason = "it is a part of a release")]
 pub use go_regex::go_regex;
 pub use ids::{ClusterTime, Index, SessionId};
-pub use kv::{ACCESS_PREFIX, AUTHORITY_KEY, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX};
+pub use kv::{
+    ACCESS_PREFIX, ACL_PREFIX, AUTHORITY_KEY, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX,
+};
 pub use member::{
     AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
     SERVER_SERVICE, Server, host_port, split_host_port,

@@ -156,4 +156,8 @@ pub enum Unavailable {
     /// fails until the agent finds a server.
     #[error("not applied: no server is known")]
     NoServers,
+    /// The caller's token is unknown or lacks a right, and the command was not applied. Only a request with a
+    /// credential gets this.
+    #[error("{0}")]
+    Denied(String),
 }

@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 3;
+pub const SERVER_VERSION: u32 = 4;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -27,6 +27,8 @@ pub enum Feature {
     /// Identities of hosts, with [`Command::RestoreAll`] and
     /// [`SessionId::new_lease`](super::SessionId::new_lease).
     Identities,
+    /// Requests with a token, and those that manage tokens.
+    Tokens,
 }
 
 impl Feature {
@@ -36,6 +38,7 @@ impl Feature {
             Self::ClusterId | Self::ReservedKeys => 1,
             Self::KvChanges => 2,
             Self::Identities => 3,
+            Self::Tokens => 4,
         }
     }
 

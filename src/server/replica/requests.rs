@@ -49,6 +49,7 @@ impl Replica {
             Request::Post(host, content) => {
                 Box::pin(self.ask_board(LeaderRequest::Post(host, content))).await?
             }
+            Request::As(..) => return Err(Unavailable::Denied("ACL support disabled".to_owned())),
             Request::Posts(cursor) => {
                 Box::pin(self.ask_board(LeaderRequest::Posts(cursor))).await?
             }

@@ -1,4 +1,4 @@
-//! A parser for HCL 1, the version of Consul's files.
+//! A parser for HCL 1, the version of Consul's files and rules.
 //!
 //! This parser is written by hand because the crate for HCL 2 refuses files that Consul accepts: a
 //! block such as `service_ttl { "*" = "5s" }`, and two attributes on one line. Interpolation
@@ -12,16 +12,28 @@ const DEPTH_MAX: usize = 32;
 /// Parses a file into an object. A repeated block becomes a list of objects.
 ///
 /// Source: the HCL 1 specification, "Syntax".
-pub(super) fn parse(text: &str) -> Result<Value, String> {
-    let mut reader = Reader { rest: text, line: 1, depth: 0 };
-    let body = reader.body(None)?;
-    Ok(Value::Object(body))
+///
+/// # Errors
+///
+/// What is wrong, and in which line.
+pub fn parse(text: &str) -> Result<Value, String> {
+    Reader { rest: text, line: 1, depth: 0, is_strict: false }.body(None).map(Value::Object)
+}
+
+/// Like [`parse`], but an attribute that is set twice is an error, and not replaced.
+///
+/// # Errors
+///
+/// What is wrong, and in which line.
+pub fn parse_strictly(text: &str) -> Result<Value, String> {
+    Reader { rest: text, line: 1, depth: 0, is_strict: true }.body(None).map(Value::Object)
 }
 
 struct Reader<'a> {
     rest: &'a str,
     line: usize,
     depth: usize,
+    is_strict: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -53,16 +65,14 @@ impl<'a> Reader<'a> {
                 Some('=' | ':') if labels.is_empty() => {
                     self.bump('=');
                     let value = self.value()?;
-                    put(map, first, value);
-                    return Ok(());
+                    return self.add(map, first, value);
                 }
                 Some('{') => {
                     let mut value = self.value()?;
                     for label in labels.into_iter().rev() {
                         value = Value::Object(Map::from_iter([(label, value)]));
                     }
-                    put(map, first, value);
-                    return Ok(());
+                    return self.add(map, first, value);
                 }
                 Some('"') => labels.push(self.string()?),
                 Some(c) if is_word(c) => labels.push(self.key()?),
@@ -72,6 +82,15 @@ impl<'a> Reader<'a> {
                 return Err(self.wrong("too many labels"));
             }
         }
+    }
+
+    fn add(&self, map: &mut Map<String, Value>, key: String, value: Value) -> Result<(), String> {
+        let is_block = |it: &Value| it.is_object() || it.is_array();
+        if self.is_strict && map.get(&key).is_some_and(|old| !is_block(old) || !is_block(&value)) {
+            return Err(self.wrong(&format!("{key:?} is set twice")));
+        }
+        put(map, key, value);
+        Ok(())
     }
 
     fn key(&mut self) -> Result<String, String> {

@@ -1,0 +1,1 @@
+//! Consul's tokens, policies and roles, and what they allow.

@@ -1,0 +1,1 @@
+//! Certificates from files, and the settings of TLS for clients of Portolan.
