@@ -1,6 +1,6 @@
 //! Decides whether a caller on the servers' port may send a request (pure).
 //!
-//! Every caller but a removed one may do what the open HTTP port may: read and write Consul's data. A
+//! Every caller but a removed one may read and write Consul's data, unless the crate `acl` demands a token. A
 //! host with an identity may also read the records of the networks, and write its own ([`KINDS`]), and it
 //! may reach its own records of the scheduler (`scheduled`). Nobody
 //! may reach any other reserved key from outside a server. The matches have no wildcard, so that a new
@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use base::codec;
 use base::model::{
-    ACCESS_PREFIX, Backup, Command, Index, KvEntry, KvOp, KvVerb, Query, RESERVED_PREFIX,
-    SCHEDULER_PREFIX, SessionId, TxnOp,
+    ACCESS_PREFIX, ACL_PREFIX, Backup, Command, Index, KvEntry, KvOp, KvVerb, Query,
+    RESERVED_PREFIX, SCHEDULER_PREFIX, SessionId, TxnOp,
 };
-use client::Request;
+use client::{Action, Request};
 use serde::Deserialize;
 
 use super::registry::Caller;
@@ -99,18 +99,30 @@ type Decision = Result<(), Denied>;
 ///
 /// Why the caller may not send it.
 pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decision {
-    let check = Check { caller, facts };
+    let check = Check { caller, facts, has_token: false };
     match request {
         // Every caller may learn its own standing.
         Request::Enrol(_) => Ok(()),
         _ if matches!(caller, Caller::Removed | Caller::Outdated) => Err(Denied::Removed),
-        Request::Write(command) => {
-            check.command(&codec::decode(command).map_err(|_unknown| Denied::Unreadable)?)
-        }
+        Request::Write(command) => check.encoded(command),
         Request::Read(query, _) | Request::Changed(query, _) => check.query(query),
         Request::Renew(id) => check.session(*id),
         Request::Post(host, _) => allow(check.name()? == host),
-        Request::Posts(_) | Request::As(..) => Err(Denied::OfServers),
+        Request::Posts(_) => Err(Denied::OfServers),
+        // A token leads to no reserved key, whichever host sends it. The crate `acl` decides about the rest.
+        Request::As(_, action) => {
+            let check = Check { caller: Caller::Guest, facts, has_token: true };
+            match action {
+                Action::Write(command) => check.encoded(command),
+                Action::Read(query, _) => check.query(query),
+                Action::Renew(id) => check.session(*id),
+                Action::RemoveServer(_)
+                | Action::Transfer(_)
+                | Action::Health
+                | Action::Ask(..)
+                | Action::Manage(_) => Ok(()),
+            }
+        }
         Request::Status
         | Request::RemoveServer(_)
         | Request::Transfer(_)
@@ -122,16 +134,23 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
 struct Check<'a> {
     caller: Caller<'a>,
     facts: &'a dyn Facts,
+    has_token: bool,
 }
 
 impl Check<'_> {
+    fn encoded(&self, command: &[u8]) -> Decision {
+        self.command(&codec::decode(command).map_err(|_unknown| Denied::Unreadable)?)
+    }
+
     fn command(&self, command: &Command) -> Decision {
         match command {
             Command::Kv(operation) => self.operation(operation),
             Command::Txn(operations) => self.transaction(operations),
             Command::SessionCreate(spec) if spec.id.is_lease() => self.is_host(&spec.node),
             Command::SessionDestroy(id) => self.session(*id),
-            Command::Restore(records) | Command::RestorePart { records, .. } => restore(records),
+            Command::Restore(records) | Command::RestorePart { records, .. } => {
+                restore(records, self.has_token)
+            }
             Command::Tick
             | Command::SessionExpire { .. }
             | Command::TombstoneReap(_)
@@ -216,7 +235,7 @@ impl Check<'_> {
     fn reserved<'k>(&self, key: &'k str) -> Result<Option<(Writers, &'k str)>, Denied> {
         let Some(rest) = key.strip_prefix(RESERVED_PREFIX) else { return Ok(None) };
         let overlaps = |prefix: &str| key.starts_with(prefix) || prefix.starts_with(key);
-        if overlaps(ACCESS_PREFIX) || overlaps(SCHEDULER_PREFIX) {
+        if [ACCESS_PREFIX, ACL_PREFIX, SCHEDULER_PREFIX].into_iter().any(overlaps) {
             return Err(Denied::OfServers);
         }
         if self.caller == Caller::Trusted {
@@ -317,10 +336,14 @@ impl Check<'_> {
 }
 
 /// The store of a secure cluster ignores all reserved keys in such a restore. Another one would take an
-/// authority or a deployment from it.
-fn restore(records: &Backup) -> Decision {
+/// authority, a deployment or a token from it.
+fn restore(records: &Backup, has_token: bool) -> Decision {
     let has_rights = [ACCESS_PREFIX, SCHEDULER_PREFIX].iter().any(|it| records.has_keys_under(it));
-    if has_rights { Err(Denied::OfServers) } else { Ok(()) }
+    if has_rights || (!has_token && records.has_keys_under(ACL_PREFIX)) {
+        Err(Denied::OfServers)
+    } else {
+        Ok(())
+    }
 }
 
 /// The key of the record with which a host takes part in networks.

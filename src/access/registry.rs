@@ -28,13 +28,22 @@ pub struct ClusterRecord {
     pub is_converting: bool,
     /// The gossip key since the last removal of a host.
     pub gossip: GossipKey,
+    /// Whether `portolan secure -acl` has made tokens count. It stands here so that no restore undoes it.
+    #[serde(default)]
+    pub needs_tokens: bool,
 }
 
 impl ClusterRecord {
     /// A new cluster with this authority.
     pub fn new(authority: Secret, join_secret: Option<Secret>) -> Self {
         let join_secret = join_secret.unwrap_or_else(random_secret);
-        Self { authority, join_secret, is_converting: false, gossip: GossipKey::default() }
+        Self {
+            authority,
+            join_secret,
+            is_converting: false,
+            gossip: GossipKey::default(),
+            needs_tokens: false,
+        }
     }
 
     /// The authority.

@@ -96,6 +96,8 @@ struct Report {
     identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
     runs_scripts: bool,
+    /// What the agent finds wrong with access control.
+    of_tokens: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -157,6 +159,8 @@ struct Agent {
     identity: Option<OwnIdentity>,
     #[serde(default)]
     debug_config: serde_json::Value,
+    #[serde(default, rename = "ACLProblems")]
+    acl_problems: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -277,6 +281,7 @@ impl Report {
             join_error: agent.join_error,
             is_key_refused: agent.join_key_refused,
             refused: agent.refused_agents,
+            of_tokens: agent.acl_problems,
             identity: agent.identity,
             runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })
@@ -360,6 +365,9 @@ impl Report {
                 _ => Urgency::Critical,
             };
             add(urgency, check.describe());
+        }
+        for what in &self.of_tokens {
+            add(Urgency::Warning, what.clone());
         }
         for refused in &self.refused {
             add(Urgency::Warning, format!("host {refused}"));

@@ -12,6 +12,7 @@ use base::config_error::Mistake;
 use base::environment::host_name;
 use uuid::Uuid;
 
+use super::acl::read_acl;
 use super::addresses::{read_advertise, read_bind_addr, read_join_addresses, read_recursors};
 use super::autopilot::read_autopilot;
 use super::dns::read_dns;
@@ -74,12 +75,15 @@ pub(super) fn build(
         Some(_) => layer.switch(key),
         None => default,
     };
+    let node_name = parse_node_name(layer.text("node_name"), &mut warnings)?;
+    let datacenter = parse_datacenter(layer.text("datacenter"))?;
     Ok(Config {
-        node_name: parse_node_name(layer.text("node_name"), &mut warnings)?,
+        acl: read_acl(&layer, &node_name, &datacenter)?,
+        node_name,
         node_id: parse_node_id(layer.text("node_id"))?,
         node_meta: layer.map("node_meta"),
         tagged_addresses: layer.map("tagged_addresses"),
-        datacenter: parse_datacenter(layer.text("datacenter"))?,
+        datacenter,
         domain: parse_domain("domain", layer.text("domain"))?
             .unwrap_or_else(|| "consul".to_owned()),
         alt_domain: parse_domain("alt_domain", layer.text("alt_domain"))?,

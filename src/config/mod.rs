@@ -5,6 +5,7 @@
 //! The keys and flags are Consul's; [`unsupported`] handles those without support. Only `node` and `cli`
 //! may use this module. All others define their own options, and don't know where a value came from.
 
+mod acl;
 mod address_functions;
 mod address_template;
 mod addresses;

@@ -77,7 +77,6 @@ mod tests {
     #[test]
     fn missing_protection_prevents_the_start() {
         let table = [
-            ("acl { enabled = true }", "acl.enabled"),
             ("verify_incoming = true", "verify_incoming"),
             ("verify_incoming_rpc = true", "verify_incoming_rpc"),
             ("ca_file = \"/ca.pem\"", "ca_file"),
@@ -91,8 +90,8 @@ mod tests {
                 format!("{key} is not supported yet. Remove it to start without this protection");
             assert_eq!(load(hcl), Err(message), "{hcl}");
         }
-        let both = "acl.enabled, ca_file are not supported yet. Remove them to start without this protection";
-        assert_eq!(load("ca_file = \"a\" acl { enabled = true }"), Err(both.to_owned()));
+        let both = "auto_config, ca_file are not supported yet. Remove them to start without this protection";
+        assert_eq!(load("ca_file = \"a\" auto_config { enabled = true }"), Err(both.to_owned()));
         let off = "acl { enabled = false }\nencrypt = \"\"\nverify_incoming = false\n\
                    tls { defaults { verify_incoming = false } }\nports { https = -1 }";
         assert_eq!(load(off), Ok(Vec::new()));

@@ -103,6 +103,8 @@ pub struct Config {
     /// True if checks from configuration files may run programs; `enable_script_checks` allows this
     /// too.
     pub enable_local_script_checks: bool,
+    /// The section `acl`.
+    pub acl: acl::Settings,
     /// The section `docker`.
     pub docker: DockerOptions,
     /// True if a container may ask for a check that runs a command in this container.

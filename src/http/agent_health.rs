@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use acl::{Level, Resource};
 use axum::http::StatusCode;
 use axum::http::header::ACCEPT;
 use serde::Serialize;
@@ -99,6 +100,7 @@ pub(super) fn by_id(call: &Call) -> Outcome {
         }
         return Ok(answer(call, StatusCode::NOT_FOUND, &reason, &nothing));
     };
+    call.require(Resource::Service, &service.name, Level::Read)?;
     let health = health(&checks, &service.id);
     Ok(answer(call, health.status(), health.name(), &service_health(&checks, service)))
 }
@@ -109,6 +111,7 @@ pub(super) fn by_name(call: &Call) -> Outcome {
     if call.rest.is_empty() {
         return Err(Failure::internal("Bad request: Missing service Name"));
     }
+    call.require(Resource::Service, &call.rest, Level::Read)?;
     let services = call.backends.agent.services();
     let checks = call.backends.agent.checks();
     let found = services.values().filter(|service| service.name == call.rest);

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use acl::{Level, Resource};
 use axum::http::StatusCode;
 use base::go_format::quoted;
 use tokio::sync::oneshot;
@@ -28,11 +29,14 @@ pub(super) fn members(call: &Call) -> Outcome {
     }
     let wan_port = call.options.serf_wan_port;
     let members = call.backends.gossip.current_members();
+    let members = members
+        .iter()
+        .filter(|member| call.sees(|it| it.allows(Resource::Node, &member.name, Level::Read)));
     let shown: Vec<_> = if call.params.has("wan") {
-        let servers = members.iter().filter(|member| member.server_port > 0);
+        let servers = members.filter(|member| member.server_port > 0);
         servers.map(|member| MemberJson::of_wan(member, wan_port)).collect()
     } else {
-        members.iter().map(|member| MemberJson::of(member)).collect()
+        members.map(|member| MemberJson::of(member)).collect()
     };
     Ok(call.json(&shown))
 }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use acl::{Level, Resource};
 use axum::http::StatusCode;
 use base::go_format::{self, quoted};
 use discovery::definitions::{self, DefinitionError};
@@ -33,7 +34,10 @@ pub(super) async fn services(call: Call) -> Outcome {
     let filter = Filter::of(&call, filter::service).await?;
     filter.prepare().await;
     let services = call.backends.agent.services();
-    let kept = services.iter().filter(|(_, service)| filter.keeps(service));
+    let kept = services.iter().filter(|(_, service)| {
+        call.sees(|it| it.allows(Resource::Service, &service.name, Level::Read))
+            && filter.keeps(service)
+    });
     let shown: BTreeMap<_, _> =
         kept.map(|(id, service)| (id, AgentServiceJson::of(service, ""))).collect();
     Ok(call.json(&shown))
@@ -43,7 +47,7 @@ pub(super) async fn services(call: Call) -> Outcome {
 /// parameter.
 pub(super) async fn service(mut call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    let known = call.params.get("hash").unwrap_or_default();
+    let known = call.params.get("hash").unwrap_or_default().to_owned();
     let wait = match call.params.get("wait").filter(|_| !known.is_empty()) {
         Some(text) => parse_wait(text)?,
         None => plan.options.wait.unwrap_or(call.options.wait_default),
@@ -62,6 +66,7 @@ pub(super) async fn service(mut call: Call) -> Outcome {
             let text = format!("unknown service ID: {}", call.rest);
             return Err(Failure::new(StatusCode::NOT_FOUND, text));
         };
+        call.require(Resource::Service, &service.name, Level::Read)?;
         let hash = content_hash(&service);
         let wait_is_over = time::now() >= until || stopping.is_set();
         if known.is_empty() || hash != known || wait_is_over {
@@ -74,6 +79,7 @@ pub(super) async fn service(mut call: Call) -> Outcome {
             () = tokio::time::sleep_until(until) => {}
             () = stopping.wait() => {}
         }
+        call.refresh_rights().await?;
     }
 }
 
@@ -98,7 +104,9 @@ pub(super) async fn checks(call: Call) -> Outcome {
     let filter = Filter::of(&call, filter::check).await?;
     filter.prepare().await;
     let checks = call.backends.agent.checks();
-    let kept = checks.iter().filter(|(_, check)| filter.keeps(check));
+    let kept = checks
+        .iter()
+        .filter(|(_, check)| call.sees(|it| it.sees_own_check(check)) && filter.keeps(check));
     let shown: BTreeMap<_, _> = kept.map(|(id, check)| (id, CheckJson::local(check))).collect();
     Ok(call.json(&shown))
 }
@@ -112,12 +120,40 @@ pub(super) async fn register_service(mut call: Call) -> Outcome {
         Some("" | "true") => ReplaceChecks::Yes,
         _ => ReplaceChecks::No,
     };
+    if call.rights.is_some() {
+        call.require(Resource::Service, &service.name, Level::Write)?;
+        if !service.connect_service.is_empty() {
+            call.require(Resource::Service, &service.connect_service, Level::Write)?;
+        }
+        may_change_service(&call, if service.id.is_empty() { &service.name } else { &service.id })?;
+        checks.iter().try_for_each(|spec| may_change_check(&call, &spec.check.id))?;
+    }
     let with_sidecar = has_sidecar(&value).then(|| service.id.clone());
     call.backends.agent.register_service(service, checks, replace).await?;
     let Some(service) = with_sidecar else { return Ok(Output::empty()) };
     let text = "the sidecar of the service is not registered, because there is no service mesh yet";
     tracing::warn!(service, "{text}");
     Ok(Output::empty().warning(text))
+}
+
+/// Fails unless the caller may write the instance with this id, or there is none.
+fn may_change_service(call: &Call, id: &str) -> Result<(), Failure> {
+    let found = call.rights.as_ref().and_then(|_| call.backends.agent.service(id));
+    found.map_or(Ok(()), |service| call.require(Resource::Service, &service.name, Level::Write))
+}
+
+/// Fails unless the caller may write the check with this id, or there is none.
+fn may_change_check(call: &Call, id: &str) -> Result<(), Failure> {
+    let found = call.rights.as_ref().and_then(|_| call.backends.agent.check_spec(id));
+    found.map_or(Ok(()), |spec| may_own_check(call, &spec.check.service_id))
+}
+
+/// A check belongs to the instance with this id, or to the node if the id is empty.
+fn may_own_check(call: &Call, service: &str) -> Result<(), Failure> {
+    if service.is_empty() {
+        return call.require(Resource::Node, &call.options.node_name, Level::Write);
+    }
+    may_change_service(call, service)
 }
 
 fn has_sidecar(definition: &Value) -> bool {
@@ -137,6 +173,7 @@ pub(super) async fn deregister_service(call: Call) -> Outcome {
     if call.rest.is_empty() {
         return Err(Failure::internal("ServiceID missing"));
     }
+    may_change_service(&call, &call.rest)?;
     call.backends.agent.deregister_service(&call.rest).await?;
     Ok(Output::empty())
 }
@@ -145,6 +182,7 @@ pub(super) async fn deregister_service(call: Call) -> Outcome {
 pub(super) async fn service_maintenance(call: Call) -> Outcome {
     let id = call.required("Missing service ID")?;
     let reason = maintenance_reason(&call, "service")?;
+    may_change_service(&call, id)?;
     match call.backends.agent.maintenance(Some(id), reason).await {
         Ok(()) => Ok(Output::empty()),
         Err(AgentError::UnknownService(_)) => {
@@ -158,6 +196,7 @@ pub(super) async fn service_maintenance(call: Call) -> Outcome {
 /// `PUT /v1/agent/maintenance`.
 pub(super) async fn maintenance(call: Call) -> Outcome {
     let reason = maintenance_reason(&call, "node")?;
+    may_own_check(&call, "")?;
     call.backends.agent.maintenance(None, reason).await?;
     Ok(Output::empty())
 }
@@ -196,6 +235,11 @@ pub(super) async fn register_check(mut call: Call) -> Outcome {
         return Err(Failure::bad("Missing check name"));
     }
     let service = spec.check.service_id.clone();
+    may_own_check(&call, &service)?;
+    may_change_check(
+        &call,
+        if spec.check.id.is_empty() { &spec.check.name } else { &spec.check.id },
+    )?;
     match call.backends.agent.register_check(spec).await {
         Ok(()) => Ok(Output::empty()),
         Err(AgentError::UnknownService(_)) => {
@@ -216,6 +260,7 @@ pub(super) async fn deregister_check(call: Call) -> Outcome {
     if call.rest.is_empty() {
         return Err(Failure::internal("CheckID missing"));
     }
+    may_change_check(&call, &call.rest)?;
     call.backends.agent.deregister_check(&call.rest).await?;
     Ok(Output::empty())
 }
@@ -241,6 +286,7 @@ async fn set_status(call: Call, status: CheckStatus) -> Outcome {
 }
 
 async fn update_ttl_check(call: &Call, status: CheckStatus, output: String) -> Outcome {
+    may_change_check(call, &call.rest)?;
     match call.backends.agent.update_ttl(&call.rest, status, output).await {
         Ok(()) => Ok(Output::empty()),
         Err(AgentError::UnknownCheck(id)) => Err(AgentError::NoTtl(id).into()),

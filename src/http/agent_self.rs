@@ -65,6 +65,9 @@ pub(super) async fn own(call: Call) -> Outcome {
         shown["Identity"] = json!({"Role": report.role, "Key": report.key,
             "Confirmed": report.is_confirmed, "Problems": problems});
     }
+    if let Some(acl) = call.common.guards.acl.as_ref() {
+        super::acl::describe(&call, acl, &mut shown).await;
+    }
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {
         shown["UnappliedOptions"] = unapplied.into();

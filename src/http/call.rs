@@ -8,6 +8,7 @@
 
 use std::io::Write as _;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::header::{AGE, HeaderName};
@@ -52,6 +53,10 @@ pub(super) struct Call {
     pub quota: Arc<Quota>,
     /// The other end of the connection.
     pub peer: Peer,
+    /// The client with the request's token; `None` if the servers need none.
+    pub acting: Option<Client>,
+    /// The rights of the token, on routes that this agent decides about; `None` if nothing limits the caller.
+    pub rights: Option<Arc<acl::Rights>>,
     /// The permit that counts this request against the limit of requests in progress. It is `None`
     /// while the request waits for its body. It is also `None` for blocking reads: they have a
     /// separate limit, because they do nothing most of the time.
@@ -69,9 +74,9 @@ pub(super) struct Call {
 pub(super) type Outcome = Result<Output, Failure>;
 
 impl Call {
-    /// Reads and writes the cluster's data.
+    /// Reads and writes the cluster's data, with the rights of the caller.
     pub(super) fn client(&self) -> &Client {
-        &self.backends.client
+        self.acting.as_ref().unwrap_or(&self.backends.client)
     }
 
     /// The rest of the path. Fails with 400 and the text `missing` if the rest is empty.
@@ -170,12 +175,18 @@ impl Call {
         let now = options.without_wait();
         let read = if options.after.is_some() {
             let mut stopping = self.backends.stopping.clone();
-            tokio::select! {
-                read = self.backends.client.read(query.clone(), options) => read,
-                () = stopping.wait() => self.backends.client.read(query, now).await,
+            let read = tokio::select! {
+                read = self.client().read(query.clone(), options) => Some(read),
+                () = stopping.wait() => None,
+            };
+            // Tokens may have begun to count while the request waited.
+            match (read, self.acting.is_none().then(|| self.acting_client()).flatten()) {
+                (_, Some(acting)) => acting.read(query, now).await,
+                (None, None) => self.client().read(query, now).await,
+                (Some(read), None) => read,
             }
         } else {
-            self.backends.client.read(query, options).await
+            self.client().read(query, options).await
         };
         self.backends.metrics.read(kind, if read.is_ok() { "ok" } else { "unavailable" });
         read
@@ -198,12 +209,29 @@ impl Call {
         let waits = plan.options.after.zip(plan.options.wait);
         let cache = &self.backends.cache;
         let mut stopping = self.backends.stopping.clone();
+        let bearer = self.bearer(None);
+        let revoked = async {
+            match bearer.clone() {
+                Some(bearer) => bearer.revoked().await,
+                None => std::future::pending().await,
+            }
+        };
         let read = tokio::select! {
+            biased;
+            denied = revoked => Err(denied),
             read = cache.read(query.clone(), refresh, plan.wish, waits) => read,
-            () = stopping.wait() => cache.read(query, refresh, plan.wish, None).await,
+            () = stopping.wait() => cache.read(query.clone(), refresh, plan.wish, None).await,
         };
         self.backends.metrics.read(kind, if read.is_ok() { "ok" } else { "unavailable" });
-        let (read, cached) = read?;
+        let (mut read, cached) = read?;
+        // The cache has what this host may read, which is the whole catalog.
+        if let Some(bearer) = bearer
+            && let Some(rights) = bearer.rights().await?
+            && let Some(answer) = acl::filter(&rights, &query, &read.answer)?
+        {
+            self.client().note_filtered();
+            read.answer = Arc::new(answer);
+        }
         let bytes = response::estimate(&read.answer);
         if bytes >= limits::HTTP_LARGE_BYTES {
             self.begin_large_answer(None, bytes).await?;
@@ -215,7 +243,7 @@ impl Call {
     pub(super) async fn write(&self, command: Command) -> Result<Written, Failure> {
         failpoint!("http.write.before");
         let (kind, began) = (command_kind(&command), time::now());
-        let written = self.backends.client.write(command).await;
+        let written = self.client().write(command).await;
         failpoint!("http.write.before_reply");
         let outcome = match &written {
             Ok(Written { reply: Reply::Refused(_), .. }) => "refused",
@@ -351,10 +379,20 @@ impl Output {
     }
 
     /// Adds the headers that describe a read: index, known leader and last contact.
-    pub(super) fn about(mut self, read: &Read) -> Self {
-        self.headers.push((INDEX, number(read.index.shown())));
-        self.headers.push((KNOWN_LEADER, truth(read.known_leader)));
-        let contact = u64::try_from(read.last_contact.as_millis()).unwrap_or(u64::MAX);
+    pub(super) fn about(self, read: &Read) -> Self {
+        self.about_state(read.index, read.known_leader, read.last_contact)
+    }
+
+    /// The same for an answer that is no [`Read`].
+    pub(super) fn about_state(
+        mut self,
+        index: Index,
+        known_leader: bool,
+        last_contact: Duration,
+    ) -> Self {
+        self.headers.push((INDEX, number(index.shown())));
+        self.headers.push((KNOWN_LEADER, truth(known_leader)));
+        let contact = u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX);
         self.headers.push((LAST_CONTACT, number(contact)));
         self
     }

@@ -112,7 +112,8 @@ pub(super) async fn change_alerts(mut call: Call) -> Outcome {
 fn admin(call: &Call) -> Result<&Admin, Failure> {
     call.check_datacenter()?;
     let guards = &call.common.guards;
-    let may_deploy = guards.fleet()?.is_secure() || guards.is_dev;
+    let may_deploy =
+        guards.replica.as_ref().is_some_and(crate::replica::Replica::is_secure) || guards.is_dev;
     let why = "Compose projects need a secure cluster; \"portolan secure\" converts this one";
     let admin = guards.scheduler.as_ref().filter(|_| may_deploy);
     admin.ok_or_else(|| Failure::new(StatusCode::CONFLICT, why))

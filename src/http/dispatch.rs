@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::call::{Call, Outcome, Output};
+use super::caller::{Admitted, Right, admit};
 use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
 use super::head::{self, Browsers, RequestLog, path};
@@ -145,7 +146,8 @@ fn dispatch(
         Target::Route(route, path) => (route, path),
         Target::Response(label, response) => return Dispatched::Response(label, response),
     };
-    let extras = Extras::of_route(&head.headers, &options.response_headers);
+    let denies = shared.guards.acl.as_ref().is_some_and(|acl| acl.mode().denies);
+    let extras = Extras::of_route(&head.headers, &options.response_headers, denies);
     let answered = |outcome| Dispatched::Outcome(route, extras.clone(), outcome);
     // These options limit the clients of Consul's API, and must not lock out an administrator.
     let access = Some(&options.access).filter(|_| !shared.guards.is_admin_socket);
@@ -171,7 +173,6 @@ fn dispatch(
         return answered(Err(failure));
     }
     path.drain(..route.len()); // the path begins with its route
-    let waits = waits(&head.method, &params);
     let call = Call {
         options,
         backends,
@@ -183,11 +184,13 @@ fn dispatch(
         quota: Arc::clone(client),
         peer,
         permit: None,
+        acting: None,
+        rights: None,
         body_memory: None,
         answer_memory: Mutex::new(None),
         body: Mutex::new(body),
     };
-    start(handler, call, extras, waits)
+    start((handler, right), call, extras, &head.method)
 }
 
 /// Refuses what a web page or an image makes a program of this host send.
@@ -258,19 +261,33 @@ fn find_route(head: &Parts, unprintable_paths: bool) -> Target {
 /// Runs a handler that answers at once, or returns the future of a handler that has to wait. A
 /// blocking read needs no permit, because it does nothing most of the time. Blocking reads have a
 /// separate limit.
-fn start(handler: Handler, mut call: Call, extras: Extras, waits: bool) -> Dispatched {
+fn start(
+    (handler, right): (Handler, Right),
+    mut call: Call,
+    mut extras: Extras,
+    method: &Method,
+) -> Dispatched {
     let route = call.route;
-    match handler {
-        Handler::Infallible(run) => Dispatched::Outcome(route, extras, Ok(run(&call))),
-        Handler::Immediate(run) => Dispatched::Outcome(route, extras, run(&call)),
-        Handler::Async(run) if waits => Dispatched::Running(route, extras, run(call)),
-        Handler::Async(run) => match call.find_permit() {
-            Ok(permit) => {
-                call.permit = permit;
-                Dispatched::Running(route, extras, run(call))
-            }
-            Err(failure) => Dispatched::Outcome(route, extras, Err(failure)),
-        },
+    let admitted = admit(&mut call, right, method).and_then(|admitted| {
+        let runs_later =
+            matches!((handler, &admitted), (Handler::Async(_), _) | (_, Admitted::Through(_)));
+        if runs_later && !waits(method, &call.params) {
+            call.permit = call.find_permit()?;
+        }
+        Ok(admitted)
+    });
+    // As in Consul, a caller without a token doesn't learn that there is more.
+    extras.acting = call.acting.as_ref().filter(|_| call.token().is_some()).cloned();
+    match (admitted, handler) {
+        (Err(failure), _) => Dispatched::Outcome(route, extras, Err(failure)),
+        (Ok(Admitted::Through(bearer)), _) => Dispatched::Running(
+            route,
+            extras,
+            Box::pin(bearer.run(handler, call, method == Method::GET)),
+        ),
+        (_, Handler::Infallible(run)) => Dispatched::Outcome(route, extras, Ok(run(&call))),
+        (_, Handler::Immediate(run)) => Dispatched::Outcome(route, extras, run(&call)),
+        (_, Handler::Async(run)) => Dispatched::Running(route, extras, run(call)),
     }
 }
 

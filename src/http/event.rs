@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use acl::{Level, Resource};
 use axum::http::HeaderValue;
 use bytes::Bytes;
 use uuid::Uuid;
@@ -24,6 +25,7 @@ const ENCODING_BYTES: usize = 30;
 pub(super) async fn fire(mut call: Call) -> Outcome {
     let name = call.required("Missing name")?.to_owned();
     call.check_datacenter()?;
+    call.require(Resource::Event, &name, Level::Write)?;
     let text = |name| call.params.get(name).unwrap_or_default().to_owned();
     let event = Event {
         id: Uuid::new_v4(),
@@ -64,29 +66,29 @@ fn too_long(event: Event) -> String {
 ///
 /// The index is computed from the id of the newest event. The index of a newer event can be
 /// smaller, so indexes are only compared for equality.
-pub(super) async fn list(call: Call) -> Outcome {
+pub(super) async fn list(mut call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    let name = call.params.get("name").unwrap_or_default();
+    let name = call.params.get("name").unwrap_or_default().to_owned();
     // Subscribe before reading the events, so that no event is lost in between.
     let mut count = call.backends.agent.event_count();
     let wait = plan.options.wait.unwrap_or(call.options.wait_default);
     let until = time::now() + wait + time::jitter(wait, WAIT_JITTER_PART, time::random());
     let mut stopping = call.backends.stopping.clone();
+    let mut is_over = false;
     loop {
         let mut events = call.backends.agent.events();
         events.retain(|event| name.is_empty() || event.name == name);
+        events.retain(|event| call.sees(|it| it.allows(Resource::Event, &event.name, Level::Read)));
         let index = events.last().map_or(1, |event| event.index().max(1));
-        if plan.options.after.is_none_or(|after| after.0 != index) {
+        if is_over || plan.options.after.is_none_or(|after| after.0 != index) {
             return Ok(shown(&call, &events, index));
         }
-        let woken = tokio::select! {
-            changed = count.changed() => changed.is_ok(),
-            () = tokio::time::sleep_until(until) => false,
-            () = stopping.wait() => false,
+        is_over = tokio::select! {
+            changed = count.changed() => changed.is_err(),
+            () = tokio::time::sleep_until(until) => true,
+            () = stopping.wait() => true,
         };
-        if !woken {
-            return Ok(shown(&call, &events, index));
-        }
+        call.refresh_rights().await?;
     }
 }
 

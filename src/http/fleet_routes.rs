@@ -1,4 +1,5 @@
-//! The rows of the table of routes that only the admin socket of a server answers.
+//! The rows of the table of routes that only the admin socket of a server answers, and some of them a token
+//! with `deploy = "write"`.
 
 use axum::http::Method;
 
@@ -14,6 +15,10 @@ const DELETE: Method = Method::DELETE;
 
 const fn fleet(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
     Route { method, path, run, right: Right::Fleet, text }
+}
+
+const fn deploy(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Deploy, text }
 }
 
 pub(super) static FLEET_ROUTES: &[Route] = &[
@@ -49,6 +54,24 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "makes the cluster secure",
     ),
     fleet(
+        PUT,
+        "/v1/internal/secure-survey",
+        Async(|call| Box::pin(nodes::survey(call))),
+        "asks all hosts for their callers without a token",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/secure-acl",
+        Async(|call| Box::pin(nodes::require_tokens(call, true))),
+        "makes tokens count, and denies by default",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/secure-acl",
+        Async(|call| Box::pin(nodes::require_tokens(call, false))),
+        "undoes that",
+    ),
+    fleet(
         GET,
         "/v1/internal/join-line",
         Async(|call| Box::pin(nodes::join_line(call, false))),
@@ -60,37 +83,37 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(nodes::join_line(call, true))),
         "replaces the join secret",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/projects",
         Async(|call| Box::pin(compose::projects(call))),
         "all Compose projects",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/project/",
         Async(|call| Box::pin(compose::project(call))),
         "a project with its containers",
     ),
-    fleet(
+    deploy(
         PUT,
         "/v1/internal/compose/project/",
         Async(|call| Box::pin(compose::change(call))),
         "deploys, changes or removes a project",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/summary",
         Async(|call| Box::pin(compose::summary(call))),
         "what is wrong in all projects",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/hosts",
         Async(|call| Box::pin(compose::hosts(call))),
         "the hosts that run containers",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/use",
         Async(|call| Box::pin(compose::usage(call))),
@@ -102,7 +125,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::change_host(call))),
         "sets the labels and the capacity of a host, or drains it",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/options",
         Async(|call| Box::pin(compose::options(call))),
@@ -114,7 +137,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::change_options(call))),
         "changes that",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/ingress",
         Async(|call| Box::pin(compose::ingress(call))),
@@ -126,13 +149,13 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::change_ingress(call))),
         "changes those settings, or renews a certificate",
     ),
-    fleet(
+    deploy(
         GET,
         "/v1/internal/compose/volumes",
         Async(|call| Box::pin(compose::volumes(call))),
         "the named volumes of all hosts",
     ),
-    fleet(
+    deploy(
         PUT,
         "/v1/internal/compose/volumes",
         Async(|call| Box::pin(compose::change_volumes(call))),
@@ -150,7 +173,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::change_alerts(call))),
         "adds, tests or removes a webhook",
     ),
-    fleet(
+    deploy(
         POST,
         "/v1/internal/compose/engines",
         Immediate(engines::connect),

@@ -5,6 +5,7 @@
 //! an output or an [`error`], from which [`response`] makes the answer. Start with [`dispatch`].
 //! Handlers use the store only through `client`. The JSON types of answers are in `wire`.
 
+mod acl;
 mod agent_health;
 mod agent_host;
 mod agent_members;

@@ -61,6 +61,30 @@ pub(super) async fn secure(mut call: Call) -> Outcome {
     Ok(call.json(&true))
 }
 
+/// `PUT /v1/internal/secure-survey`: what an administrator should know before tokens are required.
+pub(super) async fn survey(call: Call) -> Outcome {
+    let (replica, members) = (replica(&call)?, call.backends.gossip.members());
+    let hosts = members.iter().filter(|member| member.status != MemberStatus::Left);
+    let alive = hosts.clone().filter(|member| member.status == MemberStatus::Alive);
+    let survey = replica.survey(alive.count()).await?;
+    let silent: Vec<_> =
+        hosts.map(|it| &it.name).filter(|it| !survey.callers.contains_key(*it)).collect();
+    let shown = |token: &acl::Token| json!({"AccessorID": token.accessor, "Description": token.description});
+    let powerful: Vec<_> = survey.powerful.iter().map(shown).collect();
+    Ok(call.json(&json!({
+        "Required": replica.requires_tokens(),
+        "Callers": survey.callers,
+        "Silent": silent,
+        "Powerful": powerful,
+    })))
+}
+
+/// `PUT /v1/internal/secure-acl`, and `DELETE`.
+pub(super) async fn require_tokens(call: Call, is_required: bool) -> Outcome {
+    replica(&call)?.require_tokens(is_required).await?;
+    Ok(call.json(&true))
+}
+
 /// `GET /v1/internal/join-line`, and `PUT`, which first replaces the join secret.
 pub(super) async fn join_line(call: Call, rotate: bool) -> Outcome {
     let invitation = replica(&call)?.invitation(rotate).await?;

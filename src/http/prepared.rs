@@ -6,7 +6,7 @@ use base::go_format;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::cache::Refresh;
+use super::cache::{Cached, Refresh};
 use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::params::ReadPlan;
@@ -154,6 +154,11 @@ async fn read_without_index(call: &Call, query: Query) -> Result<(Read, ReadPlan
 async fn run_or_cached(call: &Call, query: Query) -> Result<(Read, ReadPlan), Failure> {
     if !call.wants_cached() {
         return read_without_index(call, query).await;
+    }
+    // Only a server can apply the token that a query may have.
+    if call.common.guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on) {
+        let (read, plan) = read_without_index(call, query).await?;
+        return Ok((read, ReadPlan { cached: Some(Cached::Miss), ..plan }));
     }
     let plan = call.read_plan(Discovery::No)?;
     let options = plan.options.without_wait();

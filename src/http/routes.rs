@@ -11,8 +11,10 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::LazyLock;
 
+use acl::Resource;
 use axum::http::Method;
 
+use super::acl::ACL_ROUTES;
 use super::call::{Call, Outcome, Output};
 use super::caller::Right;
 use super::fleet_routes::FLEET_ROUTES;
@@ -57,9 +59,39 @@ pub struct RouteText {
     pub text: &'static str,
 }
 
-/// A route that every caller may use. It must never lead to a deployment or a secret.
+/// A route that needs no token. It must never lead to a deployment or a secret.
 const fn open(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
     Route { method, path, run, right: Right::Open, text }
+}
+
+/// A route for the cluster's data. The server decides with the token of the request.
+const fn store(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Store, text }
+}
+
+/// A route whose handler looks at the rights of the token.
+const fn local(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Handler, text }
+}
+
+/// A route that needs the rule `agent` for this node.
+const fn agent(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Rule(Resource::Agent), text }
+}
+
+/// A route that needs the rule `operator`.
+const fn operator(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Rule(Resource::Operator), text }
+}
+
+/// A route that needs the rule `keyring`.
+const fn keyring(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Rule(Resource::Keyring), text }
+}
+
+/// A route that needs `acl = "write"`.
+const fn manager(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Manager, text }
 }
 
 use Handler::{Async, Immediate, Infallible};
@@ -70,72 +102,75 @@ const POST: Method = Method::POST;
 const DELETE: Method = Method::DELETE;
 const OPTIONS: Method = Method::OPTIONS;
 
-/// The handler of all routes for access control.
-const NO_ACL: Handler = Immediate(unsupported::acl_disabled);
 /// The text of a route that does the same as the route before it.
-const LIKEWISE: &str = "likewise";
+pub(super) const LIKEWISE: &str = "likewise";
 
 /// The table. The rows of one path stand together, because the header `Allow` lists its methods in
 /// this order. The most frequent requests come first, because handlers are searched from the top.
 static ROUTES: &[Route] = &[
-    open(GET, "/v1/kv/", Async(|call| Box::pin(kv::get(call))), "a key, or all keys with a prefix"),
-    open(
+    store(
+        GET,
+        "/v1/kv/",
+        Async(|call| Box::pin(kv::get(call))),
+        "a key, or all keys with a prefix",
+    ),
+    store(
         PUT,
         "/v1/kv/",
         Async(|call| Box::pin(kv::put(call))),
         "writes a key, also conditionally or with a lock",
     ),
-    open(
+    store(
         DELETE,
         "/v1/kv/",
         Async(|call| Box::pin(kv::delete(call))),
         "deletes a key, or all keys with a prefix",
     ),
-    open(
+    store(
         PUT,
         "/v1/txn",
         Async(|call| Box::pin(txn::put(call))),
         "operations on keys and the catalog, all or none of them",
     ),
-    open(
+    store(
         GET,
         "/v1/health/service/",
         Async(|call| Box::pin(health::service(call))),
         "instances with checks",
     ),
-    open(
+    store(
         GET,
         "/v1/health/checks/",
         Async(|call| Box::pin(health::service_checks(call))),
         "checks of a service",
     ),
-    open(GET, "/v1/health/node/", Async(|call| Box::pin(health::node(call))), "checks of a node"),
-    open(
+    store(GET, "/v1/health/node/", Async(|call| Box::pin(health::node(call))), "checks of a node"),
+    store(
         GET,
         "/v1/health/state/",
         Async(|call| Box::pin(health::state(call))),
         "checks in a state",
     ),
-    open(
+    store(
         GET,
         "/v1/catalog/service/",
         Async(|call| Box::pin(catalog::service(call))),
         "instances of a service",
     ),
-    open(
+    store(
         GET,
         "/v1/catalog/services",
         Async(|call| Box::pin(catalog::services(call))),
         "all services with their tags",
     ),
-    open(GET, "/v1/catalog/nodes", Async(|call| Box::pin(catalog::nodes(call))), "all nodes"),
-    open(
+    store(GET, "/v1/catalog/nodes", Async(|call| Box::pin(catalog::nodes(call))), "all nodes"),
+    store(
         GET,
         "/v1/catalog/node/",
         Async(|call| Box::pin(catalog::node(call))),
         "a node with its services by id",
     ),
-    open(
+    store(
         GET,
         "/v1/catalog/node-services/",
         Async(|call| Box::pin(catalog::node_services(call))),
@@ -147,85 +182,95 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(catalog::datacenters(call))),
         "the data centers known here",
     ),
-    open(
+    store(
         PUT,
         "/v1/catalog/register",
         Async(|call| Box::pin(catalog::register(call))),
         "a node, with a service and checks",
     ),
-    open(
+    store(
         PUT,
         "/v1/catalog/deregister",
         Async(|call| Box::pin(catalog::deregister(call))),
         "removes a node, a service or a check",
     ),
-    open(PUT, "/v1/session/create", Async(|call| Box::pin(session::create(call))), "a new session"),
-    open(
+    store(
+        PUT,
+        "/v1/session/create",
+        Async(|call| Box::pin(session::create(call))),
+        "a new session",
+    ),
+    store(
         PUT,
         "/v1/session/destroy/",
         Async(|call| Box::pin(session::destroy(call))),
         "ends a session",
     ),
-    open(
+    store(
         PUT,
         "/v1/session/renew/",
         Async(|call| Box::pin(session::renew(call))),
         "renews a session's TTL",
     ),
-    open(GET, "/v1/session/info/", Async(|call| Box::pin(session::info(call))), "one session"),
-    open(
+    store(GET, "/v1/session/info/", Async(|call| Box::pin(session::info(call))), "one session"),
+    store(
         GET,
         "/v1/session/node/",
         Async(|call| Box::pin(session::of_node(call))),
         "a node's sessions",
     ),
-    open(GET, "/v1/session/list", Async(|call| Box::pin(session::list(call))), "all sessions"),
-    open(GET, "/v1/query", Async(|call| Box::pin(prepared::list(call))), "all prepared queries"),
-    open(POST, "/v1/query", Async(|call| Box::pin(prepared::create(call))), "a new prepared query"),
-    open(
+    store(GET, "/v1/session/list", Async(|call| Box::pin(session::list(call))), "all sessions"),
+    store(GET, "/v1/query", Async(|call| Box::pin(prepared::list(call))), "all prepared queries"),
+    store(
+        POST,
+        "/v1/query",
+        Async(|call| Box::pin(prepared::create(call))),
+        "a new prepared query",
+    ),
+    store(
         GET,
         "/v1/query/",
         Async(|call| Box::pin(prepared::get(call))),
         "a prepared query; runs or explains it",
     ),
-    open(
+    store(
         PUT,
         "/v1/query/",
         Async(|call| Box::pin(prepared::update(call))),
         "changes a prepared query",
     ),
-    open(
+    store(
         DELETE,
         "/v1/query/",
         Async(|call| Box::pin(prepared::delete(call))),
         "removes a prepared query",
     ),
     open(OPTIONS, "/v1/query/", Infallible(prepared::options), "the methods, with an empty object"),
-    open(
+    operator(
         GET,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::get(call))),
         "the networks of containers, or one with its hosts",
     ),
-    open(
+    operator(
         PUT,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::put(call))),
         "creates a network of containers",
     ),
-    open(
+    operator(
         DELETE,
         "/v1/internal/network/",
         Async(|call| Box::pin(network::delete(call))),
         "removes a network of containers",
     ),
-    open(
+    operator(
         PUT,
         "/v1/internal/network-check",
         Async(|call| Box::pin(network::check(call))),
         "tests the ways between all hosts with networks",
     ),
-    open(
+    operator(
         GET,
         "/v1/internal/network-problems",
         Async(|call| Box::pin(network::problems(call))),
@@ -243,216 +288,174 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(coordinate::datacenters(call))),
         "the servers' network coordinates",
     ),
-    open(
+    store(
         GET,
         "/v1/coordinate/nodes",
         Async(|call| Box::pin(coordinate::nodes(call))),
         "all nodes' network coordinates",
     ),
-    open(
+    store(
         GET,
         "/v1/coordinate/node/",
         Async(|call| Box::pin(coordinate::node(call))),
         "a node's network coordinates",
     ),
-    open(
+    store(
         PUT,
         "/v1/coordinate/update",
         Async(|call| Box::pin(coordinate::update(call))),
         "a node's network coordinate",
     ),
-    open(
+    agent(
         GET,
         "/v1/agent/self",
         Async(|call| Box::pin(agent_self::own(call))),
         "this agent: settings, member, counters",
     ),
     open(GET, "/v1/agent/version", Infallible(agent_self::version), "this program's version"),
-    open(
+    operator(
         GET,
         "/v1/agent/host",
         Async(|call| Box::pin(agent_host::host(call))),
         "this agent's machine",
     ),
-    open(GET, "/v1/agent/monitor", Immediate(monitor::monitor), "streams the log"),
-    open(
+    agent(GET, "/v1/agent/monitor", Immediate(monitor::monitor), "streams the log"),
+    local(
         GET,
         "/v1/agent/members",
         Immediate(agent_members::members),
         "the members that this agent knows",
     ),
-    open(
+    local(
         GET,
         "/v1/agent/services",
         Async(|call| Box::pin(agent_registrations::services(call))),
         "this agent's services",
     ),
-    open(
+    local(
         GET,
         "/v1/agent/service/",
         Async(|call| Box::pin(agent_registrations::service(call))),
         "one of this agent's services",
     ),
-    open(
+    local(
         GET,
         "/v1/agent/checks",
         Async(|call| Box::pin(agent_registrations::checks(call))),
         "this agent's checks",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/service/register",
         Async(|call| Box::pin(agent_registrations::register_service(call))),
         "adds a service with its checks",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/service/deregister/",
         Async(|call| Box::pin(agent_registrations::deregister_service(call))),
         "removes a service",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/service/maintenance/",
         Async(|call| Box::pin(agent_registrations::service_maintenance(call))),
         "maintenance of a service",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/register",
         Async(|call| Box::pin(agent_registrations::register_check(call))),
         "adds a check",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/deregister/",
         Async(|call| Box::pin(agent_registrations::deregister_check(call))),
         "removes a check",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/pass/",
         Async(|call| Box::pin(agent_registrations::pass(call))),
         "a TTL check passes",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/warn/",
         Async(|call| Box::pin(agent_registrations::warn(call))),
         "a TTL check warns",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/fail/",
         Async(|call| Box::pin(agent_registrations::fail(call))),
         "a TTL check is critical",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/check/update/",
         Async(|call| Box::pin(agent_registrations::update(call))),
         "the status and output of a TTL check",
     ),
-    open(
+    local(
         PUT,
         "/v1/agent/maintenance",
         Async(|call| Box::pin(agent_registrations::maintenance(call))),
         "maintenance of this node",
     ),
-    open(
+    agent(
         PUT,
         "/v1/agent/join/",
         Async(|call| Box::pin(agent_members::join(call))),
         "joins a cluster",
     ),
-    open(
+    agent(
         PUT,
         "/v1/agent/leave",
         Async(|call| Box::pin(agent_members::leave(call))),
         "leaves the cluster and stops",
     ),
-    open(
+    agent(
         PUT,
         "/v1/agent/reload",
         Async(|call| Box::pin(agent_self::reload(call))),
         "reads the configuration anew",
     ),
-    open(PUT, "/v1/acl/bootstrap", NO_ACL, "says that access control is off"),
-    open(POST, "/v1/acl/login", NO_ACL, LIKEWISE),
-    open(POST, "/v1/acl/logout", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/replication", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/tokens", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/token", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/token/self", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    open(DELETE, "/v1/acl/token/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/policies", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/policy", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    open(DELETE, "/v1/acl/policy/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/policy/name/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/roles", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/role", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    open(DELETE, "/v1/acl/role/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/role/name/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/auth-methods", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/auth-method", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    open(DELETE, "/v1/acl/auth-method/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/binding-rules", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/binding-rule", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    open(DELETE, "/v1/acl/binding-rule/", NO_ACL, LIKEWISE),
-    open(POST, "/v1/acl/rules/translate", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/rules/translate/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/create", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/update", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/destroy/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/info/", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/acl/clone/", NO_ACL, LIKEWISE),
-    open(GET, "/v1/acl/list", NO_ACL, LIKEWISE),
-    open(POST, "/v1/internal/acl/authorize", NO_ACL, LIKEWISE),
-    open(PUT, "/v1/agent/token/", NO_ACL, LIKEWISE),
-    open(
+    operator(
         PUT,
         "/v1/agent/force-leave/",
         Immediate(agent_members::force_leave),
         "removes a failed member",
     ),
-    open(
+    agent(
         GET,
         "/v1/agent/metrics",
         Immediate(metrics::metrics),
         "metrics as JSON or for Prometheus",
     ),
-    open(GET, "/v1/agent/metrics/stream", Immediate(metrics::stream), "streams the metrics"),
+    agent(GET, "/v1/agent/metrics/stream", Immediate(metrics::stream), "streams the metrics"),
     open(GET, "/v1/agent/connect/", Immediate(unsupported::refuse), "says that there is no mesh"),
     open(POST, "/v1/agent/connect/", Immediate(unsupported::refuse), LIKEWISE),
-    open(
+    local(
         GET,
         "/v1/agent/health/service/id/",
         Immediate(agent_health::by_id),
         "whether one of this agent's services is healthy",
     ),
-    open(
+    local(
         GET,
         "/v1/agent/health/service/name/",
         Immediate(agent_health::by_name),
         "whether this agent's services with a name are healthy",
     ),
-    open(
+    local(
         PUT,
         "/v1/event/fire/",
         Async(|call| Box::pin(event::fire(call))),
         "sends an event to all members",
     ),
-    open(
+    local(
         GET,
         "/v1/event/list",
         Async(|call| Box::pin(event::list(call))),
@@ -470,85 +473,85 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(status::peers(call))),
         "the servers' addresses",
     ),
-    open(
+    operator(
         GET,
         "/v1/operator/raft/configuration",
         Async(|call| Box::pin(operator::configuration(call))),
         "the servers",
     ),
-    open(
+    operator(
         DELETE,
         "/v1/operator/raft/peer",
         Async(|call| Box::pin(operator::remove_peer(call))),
         "removes a server",
     ),
-    open(
+    operator(
         PUT,
         "/v1/operator/raft/transfer-leader",
         Async(|call| Box::pin(operator::transfer_leader(call))),
         "makes another server the leader",
     ),
-    open(
+    operator(
         POST,
         "/v1/operator/raft/transfer-leader",
         Async(|call| Box::pin(operator::transfer_leader(call))),
         "makes another server the leader",
     ),
-    open(
+    operator(
         GET,
         "/v1/operator/autopilot/configuration",
         Async(|call| Box::pin(autopilot::configuration(call))),
         "autopilot's settings",
     ),
-    open(
+    operator(
         PUT,
         "/v1/operator/autopilot/configuration",
         Async(|call| Box::pin(autopilot::configure(call))),
         "changes autopilot's settings",
     ),
-    open(
+    operator(
         GET,
         "/v1/operator/autopilot/health",
         Async(|call| Box::pin(autopilot::health(call))),
         "whether the servers are healthy",
     ),
-    open(
+    operator(
         GET,
         "/v1/operator/autopilot/state",
         Async(|call| Box::pin(autopilot::state(call))),
         "the health of each server",
     ),
-    open(
+    keyring(
         GET,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::list(call))),
         "the encryption keys of the cluster",
     ),
-    open(
+    keyring(
         POST,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Install))),
         "adds an encryption key at every member",
     ),
-    open(
+    keyring(
         PUT,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Use))),
         "makes every member encrypt with a key",
     ),
-    open(
+    keyring(
         DELETE,
         "/v1/operator/keyring",
         Async(|call| Box::pin(keyring::change(call, KeyringOperation::Remove))),
         "removes a key from every member",
     ),
-    open(
+    store(
         GET,
         "/v1/catalog/connect/",
         Async(|call| Box::pin(catalog::connect(call))),
         "the proxies of a service",
     ),
-    open(
+    store(
         GET,
         "/v1/health/connect/",
         Async(|call| Box::pin(health::connect(call))),
@@ -604,24 +607,24 @@ static ROUTES: &[Route] = &[
         Immediate(unsupported::no_page),
         "says that there is no bundled page",
     ),
-    open(GET, "/v1/snapshot", Async(|call| Box::pin(snapshot::save(call))), "saves everything"),
-    open(
+    manager(GET, "/v1/snapshot", Async(|call| Box::pin(snapshot::save(call))), "saves everything"),
+    manager(
         PUT,
         "/v1/snapshot",
         Async(|call| Box::pin(snapshot::restore(call))),
         "restores everything",
     ),
-    open(
+    operator(
         GET,
         "/v1/internal/state",
         Async(|call| Box::pin(status::state(call))),
         "a hash of this server's state",
     ),
-    open(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
+    agent(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
 ];
 
 fn all() -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().chain(FLEET_ROUTES)
+    ROUTES.iter().chain(ACL_ROUTES).chain(FLEET_ROUTES)
 }
 
 /// Every route in the order of the table, for the documentation.
@@ -727,6 +730,6 @@ mod tests {
             assert_eq!(find(route.path), Found::Path(route.path));
             assert!(!route.text.is_empty());
         }
-        assert_eq!(routes().count(), ROUTES.len() + FLEET_ROUTES.len());
+        assert_eq!(routes().count(), ROUTES.len() + ACL_ROUTES.len() + FLEET_ROUTES.len());
     }
 }

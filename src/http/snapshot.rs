@@ -13,7 +13,10 @@ use super::load::offload;
 use super::params::ReadPlan;
 use crate::gossip::Gossip;
 use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
-use crate::model::{ACCESS_PREFIX, Answer, Query, Read, Unavailable};
+use crate::model::{
+    ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, KvEntry, Query, RESERVED_PREFIX, Read, Unavailable,
+};
+use crate::replica::Replica;
 use crate::snapshot::{self, Peers};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
@@ -21,8 +24,12 @@ use crate::snapshot::{self, Peers};
 const NOT_IMPORTED: &str = "x-portolan-not-imported";
 
 /// The warning for a caller that is no administrator of a secure cluster.
-const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks and the identities \
-    of hosts. For all data, run the command with sudo on a server";
+const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks, the tokens and the \
+    identities of hosts. For all data, run the command with sudo on a server";
+
+/// The warning for a backup with tokens that the caller may not restore.
+const WITHOUT_TOKENS: &str = "The tokens, policies and roles were left out. To take them too, run the \
+    command with sudo on a server";
 
 /// Waits until this request may hold an archive in memory. The number of archives is limited, and
 /// after [`ARCHIVE_WAIT_MAX`] the client gets a 429.
@@ -40,14 +47,20 @@ pub(super) async fn save(call: Call) -> Outcome {
     let options = plan.options.without_wait();
     offload::costly().await; // copies and compresses the whole state
     let plan = ReadPlan { options, ..plan };
-    let replica = call.common.guards.fleet().ok().filter(|replica| replica.is_secure());
+    let replica = admin(&call).filter(|replica| replica.is_secure());
     let read = if let Some(replica) = replica {
         // Any read waits until this server is as fresh as the client wants.
         let fresh = call.read(Query::Autopilot, &plan).await?;
         let (backup, index) = replica.full_backup();
         Read { answer: Arc::new(Answer::Backup(Box::new(backup))), index, ..fresh }
     } else {
-        call.read(Query::Backup, &plan).await?
+        let mut read = call.read(Query::Backup, &plan).await?;
+        if !may_move_tokens(&call)
+            && let Answer::Backup(backup) = Arc::make_mut(&mut read.answer)
+        {
+            backup.remove_tokens();
+        }
+        read
     };
     let status = call.client().status().await?;
     let peers = Peers {
@@ -64,10 +77,32 @@ pub(super) async fn save(call: Call) -> Outcome {
     Ok(if is_limited(&call) { output.warning(ONLY_CONSULS_DATA) } else { output })
 }
 
+/// The replica, if the caller administers the whole cluster.
+fn admin(call: &Call) -> Option<&Replica> {
+    call.common.guards.fleet().ok().filter(|_| call.is_admin())
+}
+
+/// Whether the caller's right to all tokens was checked.
+fn may_move_tokens(call: &Call) -> bool {
+    admin(call).is_some()
+        || (call.common.guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on)
+            && !is_limited(call))
+}
+
+/// Takes the tokens out of a backup that has no other reserved keys, such as a snapshot of Consul. Restoring it
+/// as a whole would remove the projects and networks of a secure cluster.
+fn lone_tokens(backup: &mut Backup) -> Vec<KvEntry> {
+    let mut reserved = backup.kv.iter().filter(|entry| entry.key.starts_with(RESERVED_PREFIX));
+    if !reserved.all(|entry| entry.key.starts_with(ACL_PREFIX)) {
+        return Vec::new();
+    }
+    backup.kv.extract_if(.., |entry| entry.key.starts_with(ACL_PREFIX)).collect()
+}
+
 /// Whether the cluster is secure, and the caller is no administrator of it.
 fn is_limited(call: &Call) -> bool {
     let guards = &call.common.guards;
-    guards.fleet().is_err() && guards.identity.as_ref().is_some_and(|it| it.stage() != Stage::Open)
+    admin(call).is_none() && guards.identity.as_ref().is_some_and(|it| it.stage() != Stage::Open)
 }
 
 /// `PUT /v1/snapshot`: replaces the whole state with the state in an archive that Portolan or
@@ -79,11 +114,18 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     call.check_datacenter()?;
     let body = call.body(ARCHIVE_BYTES_MAX, "limits").await?;
     let _permit = archive_permit(&call.common.archives).await?;
-    let (replica, is_limited) = (call.common.guards.fleet().ok().cloned(), is_limited(&call));
+    let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
+    let may_move_tokens = may_move_tokens(&call);
     let read = offload::run(&call.quota, move || {
         let (mut backup, left_out) = snapshot::unpack(&body, offload::pause)
             .map_err(|why| Failure::internal(why.to_string()))?;
         let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
+        let lacks_tokens = !may_move_tokens && backup.has_keys_under(ACL_PREFIX);
+        if lacks_tokens {
+            backup.remove_tokens();
+        }
+        let is_secure = replica.as_ref().is_some_and(Replica::is_secure);
+        let tokens = if is_secure { lone_tokens(&mut backup) } else { Vec::new() };
         let is_all = replica.as_ref().map(|it| it.prepare_restore(&mut backup)).transpose()?;
         if is_limited || is_cut {
             backup.remove_reserved();
@@ -91,16 +133,28 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
             backup.remove_identities();
             backup.remove_deployments();
         }
-        Ok::<_, Failure>((backup.parts(BACKUP_PART_BYTES), left_out, is_all == Some(true), is_cut))
+        let warning = (is_limited || is_cut)
+            .then_some(ONLY_CONSULS_DATA)
+            .or(lacks_tokens.then_some(WITHOUT_TOKENS));
+        Ok::<_, Failure>((
+            backup.parts(BACKUP_PART_BYTES),
+            tokens,
+            left_out,
+            is_all == Some(true),
+            warning,
+        ))
     });
-    let (parts, left_out, is_all, is_cut) = read.await??;
+    let (parts, tokens, left_out, is_all, warning) = read.await??;
     let sync_agents = SyncAgentsOnDrop(&call.backends.gossip);
     let client = call.client();
     let written =
         if is_all { client.restore_all(parts).await } else { client.restore(parts).await }?;
+    if let Some(replica) = admin(&call).filter(|_| !tokens.is_empty()) {
+        replica.import_tokens(&tokens).await?;
+    }
     drop(sync_agents);
     let output = Output::empty().written(written.index);
-    let output = if is_limited || is_cut { output.warning(ONLY_CONSULS_DATA) } else { output };
+    let output = if let Some(warning) = warning { output.warning(warning) } else { output };
     if left_out.is_empty() {
         return Ok(output);
     }

@@ -1,10 +1,9 @@
-//! Endpoints of Consul's features that Portolan doesn't have: service mesh, access control, bundled
-//! UI.
+//! Endpoints of Consul's features that Portolan doesn't have: service mesh, bundled UI.
 //!
 //! Some clients call these endpoints even if they don't use the feature. So lists are empty, and
 //! everything that would need the feature fails with the text that Consul has when the feature is
 //! disabled.
-//! Source: Consul HTTP API, "Config", "Connect", "Intentions", "ACLs".
+//! Source: Consul HTTP API, "Config", "Connect", "Intentions".
 
 use axum::http::StatusCode;
 use base::go_format::quoted;
@@ -36,6 +35,10 @@ const KINDS: [&str; 18] = [
     "control-plane-request-limit",
 ];
 
+/// The refusal of a token with rules of its own.
+pub(super) const LEGACY: &str =
+    "Legacy ACL tokens are not supported. Put the rules into a policy, and give that to a token";
+
 /// The answer to a request that needs the service mesh.
 fn no_mesh() -> Failure {
     let text = "Connect must be enabled in order to use this endpoint";
@@ -43,7 +46,7 @@ fn no_mesh() -> Failure {
 }
 
 /// Answers with an empty list.
-fn empty_list(call: &Call) -> Outcome {
+pub(super) fn empty_list(call: &Call) -> Outcome {
     call.read_plan(Discovery::No)?;
     call.check_datacenter()?;
     Ok(call.json(&json!([])).with_constant_index())
@@ -143,9 +146,16 @@ pub(super) fn no_page(_: &Call) -> Outcome {
     Err(Failure::new(StatusCode::NOT_FOUND, "the UI's own endpoints are not served"))
 }
 
-/// `/v1/acl/…` and `/v1/agent/token/…`: Consul's answer while access control is disabled.
-pub(super) fn acl_disabled(_: &Call) -> Outcome {
-    Err(Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled"))
+/// The routes of auth methods, binding rules and login.
+pub(super) fn login(_: &Call) -> Outcome {
+    let text =
+        "Auth methods and login are not supported. Make a token with \"portolan acl token create\"";
+    Err(Failure::new(StatusCode::NOT_IMPLEMENTED, text))
+}
+
+/// The routes of the tokens before Consul 1.4. Source of the status: Consul 1.11.
+pub(super) fn legacy_tokens(_: &Call) -> Outcome {
+    Err(Failure::new(StatusCode::GONE, LEGACY))
 }
 
 impl Output {

@@ -165,7 +165,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         ("vsn", "2".to_owned()),
         ("vsn_min", "2".to_owned()),
         ("vsn_max", "3".to_owned()),
-        ("acls", "0".to_owned()),
+        ("acls", u8::from(config.acl.is_enabled).to_string()),
     ]);
     if config.server {
         tags.insert("port", port.to_string());

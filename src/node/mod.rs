@@ -44,6 +44,7 @@ mod serve;
 mod signals;
 mod start;
 mod systemd;
+mod tokens;
 mod tunnels;
 mod unix_socket;
 

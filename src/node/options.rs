@@ -392,6 +392,8 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         is_dev: local.config.dev,
         scheduler: None,
         engines: None,
+        acl: None,
+        is_tls: false,
         replica: replica.cloned(),
         identity: Some(local.identity.clone()),
         allowed_hosts: local.config.http_allowed_hosts.clone(),

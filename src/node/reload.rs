@@ -115,6 +115,7 @@ impl Node {
         level.map_err(|error| NodeError::Config(error.to_string()))?;
         definitions.register(&self.core.agent, &self.data_dir).await?;
         self.dns.reload(options::dns(&config, recursors, self.core.metrics.clone()));
+        self.core.acl.configure(config.acl.tokens.clone());
         self.core.agent.set_node_meta(options::meta(&config));
         self.core.agent.discard_output(config.discard_check_output);
         let connections = config.limits.http_max_conns_per_client;

@@ -20,7 +20,7 @@ use super::role::Role;
 use super::tunnels::Tunnels;
 use super::{
     NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, scheduling,
-    systemd,
+    systemd, tokens,
 };
 use crate::agent::{Agent, Watches, publish_coordinates};
 use crate::client::{Client, Remote};
@@ -43,6 +43,7 @@ use crate::telemetry::{LogMonitor, Metrics};
 pub(super) struct Core {
     pub(super) role: Role,
     pub(super) client: Client,
+    pub(super) acl: acl::Resolver,
     pub(super) gossip: Gossip,
     pub(super) agent: Agent,
     pub(super) metrics: Metrics,
@@ -92,12 +93,13 @@ impl Core {
         });
         let role = if let Some(peers) = peers {
             let options = options::replica(local, expired_sender, metrics.clone());
-            let (own, members) = (Some(identity.clone()), members.clone());
+            let (own, members) = (Some((identity.clone(), config.acl.clone())), members.clone());
             Role::Server(replica::start_as(own, options, peers.into(), members, &tasks).await?)
         } else {
             Role::Client(remote.clone())
         };
         let client = role.client().with_identity(identity.flag());
+        let acl = tokens::start(local, &client, &tasks)?;
 
         let (event_sender, events) = mpsc::channel(EVENTS_WAITING_MAX);
         let options = options::gossip(local, role.replica().cloned(), event_sender);
@@ -128,7 +130,7 @@ impl Core {
         }
         tasks.spawn(relay::events(events, members, agent.clone(), wake, tasks.shutdown()));
         gauges::register(&metrics, role.replica(), gossip.clone());
-        Ok(Self { role, client, gossip, agent, metrics, tasks })
+        Ok(Self { role, client, acl, gossip, agent, metrics, tasks })
     }
 }
 
@@ -174,6 +176,8 @@ impl Node {
         let connections_per_client = Arc::clone(&http.connections_a_client);
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
         let mut guards = options::guards(local, core.role.replica());
+        guards.acl = Some(core.acl.clone());
+        tokens::guard_dns(core.acl.clone(), dns.clone(), core.client.clone(), &api_tasks);
         let tunnels = Tunnels::start(local, &core);
         guards.scheduler =
             scheduling::start_server(local, &core, (&networks, &tunnels), &api_tasks);

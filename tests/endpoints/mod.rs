@@ -26,13 +26,15 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 18] = [
+pub(crate) const FLEET_ROUTES: [&str; 20] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
     "/v1/internal/node-promote/",
     "/v1/internal/node-demote/",
     "/v1/internal/secure",
+    "/v1/internal/secure-survey",
+    "/v1/internal/secure-acl",
     "/v1/internal/join-line",
     "/v1/internal/compose/volumes",
     "/v1/internal/compose/alerts",

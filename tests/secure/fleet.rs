@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{Agent, Permit, Role, beside_few, command, free_address, is_consul, within};
+use crate::harness::{
+    Agent, Permit, Reply, Role, beside_few, command, free_address, is_consul, within,
+};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(40);
 pub(super) const SERVER: &str = "server = true";
@@ -14,6 +16,13 @@ pub(super) const SERVER: &str = "server = true";
 /// The share of the machine for one test; `None` against Consul, which has no identities.
 pub(super) async fn permit() -> Option<Permit> {
     if is_consul() { None } else { Some(beside_few().await) }
+}
+
+/// A token with a policy of its own.
+pub(super) struct Token {
+    pub(super) policy: String,
+    pub(super) accessor: String,
+    pub(super) secret: String,
 }
 
 /// An agent with its configuration folder.
@@ -89,6 +98,39 @@ impl Member {
             Some((code, _)) => code,
             None => panic!("{words:?} does not print {text:?}: {}", self.admin(words).await.1),
         }
+    }
+
+    /// Sends a request through the admin socket, and returns the JSON of its answer.
+    pub(super) async fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
+        let client = base::http_client::builder().unix_socket(self.socket()).build().unwrap();
+        let request = client.request(method.parse().unwrap(), format!("http://localhost{path}"));
+        let answer = request.body(body.to_string()).send().await.unwrap();
+        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        assert_eq!(status, 200, "{method} {path}: {text}");
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Makes a policy with this name and these rules, and a token that has it.
+    pub(super) async fn token(&self, name: &str, rules: &str) -> Token {
+        let policy =
+            self.ask("PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules})).await;
+        let token = self.ask("PUT", "/v1/acl/token", &json!({"Policies": [{"Name": name}]})).await;
+        let [policy, accessor, secret] = [&policy["ID"], &token["AccessorID"], &token["SecretID"]]
+            .map(|it| it.as_str().unwrap().to_owned());
+        Token { policy, accessor, secret }
+    }
+
+    /// Sends a request with a token to the open port. An empty token is none.
+    pub(super) async fn send(&self, token: &str, method: &str, path: &str, body: &str) -> Reply {
+        self.agent.http().send(method, path, &[("X-Consul-Token", token)], body).await.unwrap()
+    }
+
+    /// Waits until this agent refuses what no rule allows.
+    pub(super) async fn wait_for_deny(&self) {
+        let denies = || async {
+            (self.send("", "GET", "/v1/agent/self", "").await.status == 403).then_some(())
+        };
+        assert!(within(LIMIT, denies).await.is_some(), "{} needs no token", self.agent.name());
     }
 
     pub(super) async fn wait_until_confirmed(&self) {

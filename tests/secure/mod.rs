@@ -13,5 +13,7 @@ mod routes;
 mod scale;
 mod secrets;
 mod simulated_host;
+mod token_routes;
+mod tokens;
 
 pub(crate) use engines::link_to_engines;

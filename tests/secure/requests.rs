@@ -12,7 +12,7 @@ use base::model::{
     SessionSpec, TxnOp,
 };
 use bytes::Bytes;
-use client::{Request, Response};
+use client::{Credential, Request, Response};
 use portolan::lifecycle::Tasks;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncReadExt as _;
@@ -189,7 +189,14 @@ fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
         all.push((rank, Request::Changed(query.clone(), Consistency::default())));
         all.push((rank, Request::Read(query, ReadOptions::default())));
     }
-    complete(all)
+    // A token has the same rights from each host, and none to reserved keys.
+    let with_token = all.iter().filter_map(|(rank, request)| {
+        let request = request.clone().on_behalf_of(&Credential::Anonymous);
+        matches!(request, Request::As(..))
+            .then_some((if *rank == Guest { Guest } else { Nobody }, request))
+    });
+    let with_token: Vec<_> = with_token.collect();
+    complete([with_token, all].concat())
 }
 
 fn commands(lease: SessionId) -> Vec<(Rank, Command)> {

@@ -4,6 +4,7 @@ mod list;
 mod node;
 mod secure;
 mod settings;
+mod tokens;
 
 pub(super) use node::Node;
 pub(super) use secure::Secure;

@@ -7,6 +7,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::list::Hosts;
+use super::tokens::{self, Asking};
 use crate::cli::api::Api;
 use crate::cli::columns::printable;
 use crate::cli::console::{Console, DONE, FAILED};
@@ -31,9 +32,17 @@ Each of these hosts gets a key and a certificate, and reaches the servers with T
 /// The command shows the hosts and what changes, and asks before it begins. Requests and containers are
 /// not disturbed. After an interruption, run it again.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::cli) struct Secure {
     #[command(flatten)]
     target: Target,
+    /// Also require tokens: refuse each request that no rule allows. The command first lists the callers that
+    /// would be refused.
+    #[arg(long)]
+    acl: bool,
+    /// Stop requiring tokens. The tokens, policies and roles stay.
+    #[arg(long = "no-acl", conflicts_with = "acl")]
+    no_acl: bool,
     /// Only show what would change.
     #[arg(long = "dry-run")]
     dry_run: bool,
@@ -50,7 +59,24 @@ impl Secure {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
         let api = self.target.open()?;
+        let asking = Asking { dry_run: self.dry_run, yes: self.yes };
+        if self.no_acl {
+            return tokens::stop_requiring(&api, asking, console).await;
+        }
         let hosts = Hosts::read(&api).await.context("Error listing the hosts")?;
+        let code = if self.acl && hosts.stage == "secure" {
+            DONE
+        } else {
+            self.secure(&api, hosts, console).await?
+        };
+        if code == DONE && self.acl {
+            tokens::require(&api, asking, console).await
+        } else {
+            Ok(code)
+        }
+    }
+
+    async fn secure(&self, api: &Api, hosts: Hosts, console: &mut Console<'_>) -> Result<u8> {
         if hosts.stage == "secure" {
             return console.print("This cluster is secure already.").map(|()| DONE);
         }
@@ -67,15 +93,18 @@ impl Secure {
         if self.dry_run {
             return Ok(DONE);
         }
-        if is_new && !self.yes && !confirm(console)? {
+        if is_new
+            && !self.yes
+            && !confirm("Do you know all these hosts, and want to go on?", console)?
+        {
             return console.fail("Nothing has changed. -yes confirms without a question.");
         }
-        convert(&api, hosts, console).await
+        convert(api, hosts, console).await
     }
 }
 
-fn confirm(console: &mut Console<'_>) -> Result<bool> {
-    console.print("\nDo you know all these hosts, and want to go on? [y/N]")?;
+pub(super) fn confirm(question: &str, console: &mut Console<'_>) -> Result<bool> {
+    console.print(format_args!("\n{question} [y/N]"))?;
     console.flush()?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;

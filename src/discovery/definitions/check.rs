@@ -155,7 +155,7 @@ pub(super) fn decode(value: &Value) -> Result<CheckDraft, DefinitionError> {
         ..CheckSpec::default()
     };
     reject_unsupported(&mut fields)?;
-    fields.string("Token")?; // without effect: there is no access control
+    fields.string("Token")?; // not needed: a host registers with its own rights
     fields.ignore(&IGNORED);
     fields.finish()?;
     Ok(CheckDraft { spec, status, numbers })

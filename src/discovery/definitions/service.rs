@@ -53,7 +53,7 @@ pub fn service(value: &Value) -> Result<(Service, Vec<CheckSpec>), DefinitionErr
     let service = with_mesh(service, fields.take("Proxy"), fields.take("Connect"))?;
     let one = fields.take("Check").filter(|check| !check::is_empty(check));
     let many = fields.list("Checks")?;
-    fields.string("Token")?; // without effect: there is no access control
+    fields.string("Token")?; // not needed: a host registers with its own rights
     fields.ignore(&IGNORED);
     fields.finish()?;
     let service = complete_service(service)?;

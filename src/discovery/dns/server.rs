@@ -18,7 +18,7 @@ use base::telemetry::open_files_threshold;
 use base::time::now;
 use client::Client;
 use futures::poll;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -49,7 +49,8 @@ const ERROR_PAUSE: Duration = Duration::from_millis(20);
 pub struct DnsServer {
     server: Arc<Server<ClusterCatalog>>,
     limits: SharedLimits,
-    client: Client,
+    /// Holding this lock is the turn to replace the resolver.
+    client: Arc<Mutex<Client>>,
 }
 
 impl DnsServer {
@@ -61,7 +62,7 @@ impl DnsServer {
     pub fn new(options: Options, client: Client) -> Self {
         let catalog = ClusterCatalog::new(client.clone(), options.consistency());
         let server = Arc::new(Server::new(Resolver::new(Arc::new(options), catalog)));
-        Self { server, limits: SharedLimits::new(), client }
+        Self { server, limits: SharedLimits::new(), client: Arc::new(Mutex::new(client)) }
     }
 
     /// Answers at these sockets until the shutdown of `tasks`. Returns immediately.
@@ -77,9 +78,19 @@ impl DnsServer {
         LocalNames::new(Arc::clone(&self.server))
     }
 
+    /// Reads with another client from now on, and forgets all cached answers.
+    pub fn set_client(&self, client: Client) {
+        let mut own = self.client.lock();
+        own.clone_from(&client);
+        let options = Arc::clone(&self.server.resolver().options);
+        let catalog = ClusterCatalog::new(client, options.consistency());
+        *self.server.resolver.write() = Arc::new(Resolver::new(options, catalog));
+    }
+
     /// Applies new options to all requests that arrive after this call. The names of the
     /// node and the datacenter, the domains and the observer stay the same until a restart.
     pub fn reload(&self, options: Options) {
+        let client = self.client.lock();
         let old = self.server.resolver();
         let options = Options {
             datacenter: old.options.datacenter.clone(),
@@ -89,7 +100,7 @@ impl DnsServer {
             observe: old.options.observe.clone(),
             ..options
         };
-        let catalog = ClusterCatalog::new(self.client.clone(), options.consistency());
+        let catalog = ClusterCatalog::new(client.clone(), options.consistency());
         *self.server.resolver.write() = Arc::new(Resolver::new(Arc::new(options), catalog));
     }
 }

@@ -1,15 +1,18 @@
 //! The caller of a request, and its rights.
 //!
-//! Each route names its right, and the listener gives it (`rights`).
+//! Each route names its right, and the listener (`rights`) or a token (`token`, `admission`) gives it.
 //!
 //! A request that changes containers gives the caller what Docker's socket would give. So it is
 //! accepted from the same users. The kernel names the user at the other end of a connection
 //! (`owner`), and the permissions of the socket decide (`permission`). Start reading at `guard`.
 
+mod admission;
 mod guard;
 mod owner;
 mod permission;
 mod rights;
+mod token;
 
+pub(super) use admission::{Admitted, admit};
 pub(super) use guard::require_docker_user;
 pub(super) use rights::Right;

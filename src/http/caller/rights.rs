@@ -1,5 +1,6 @@
-//! The rights of a caller. They belong to the listener, and never to an address.
+//! The rights of a caller. They belong to the listener or to a token, and never to an address.
 
+use acl::Resource;
 use axum::http::StatusCode;
 
 use crate::http::context::Guards;
@@ -10,22 +11,34 @@ use crate::replica::Replica;
 /// What a route needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::http) enum Right {
-    /// Nothing: it answers on the open port.
+    /// Nothing: it answers on the open port, and ignores tokens.
     Open,
+    /// What the server demands for the reads and writes of the handler.
+    Store,
+    /// A known token, whose rights the handler looks at.
+    Handler,
+    /// A rule for this resource: `read` for `GET`, and `write` for all other methods.
+    Rule(Resource),
+    /// The rule `acl = "write"`.
+    Manager,
+    /// What the server demands for tokens, policies and roles. While tokens don't count, its admin socket.
+    Records,
+    /// The admin socket of a server, or a token with `deploy = "write"` on its HTTPS port.
+    Deploy,
     /// The admin socket of a server.
     Fleet,
 }
 
 impl Guards {
-    /// Fails with 403 unless a caller of this listener has the right.
+    /// Fails with 403 if no caller of this listener has the right.
     pub(in crate::http) fn require(&self, right: Right, peer: Peer) -> Result<(), Failure> {
         let is_own = |process| process == std::process::id().cast_signed();
         if self.is_admin_socket && matches!(peer, Peer::Unix(it) if it.pid().is_some_and(is_own)) {
             return Err(forbidden("A check or a watch may not use the admin socket"));
         }
         match right {
-            Right::Open => Ok(()),
             Right::Fleet => self.fleet().map(drop),
+            _ => Ok(()), // `token` decides about these
         }
     }
 
@@ -45,6 +58,6 @@ impl Guards {
     }
 }
 
-fn forbidden(why: &'static str) -> Failure {
+pub(super) fn forbidden(why: &'static str) -> Failure {
     Failure::new(StatusCode::FORBIDDEN, why)
 }

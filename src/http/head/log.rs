@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::http::Request;
+use percent_encoding::percent_decode_str;
 use tracing::Level;
 
 /// The module in the log line, as Consul names it.
@@ -26,8 +27,8 @@ impl RequestLog {
             return None;
         }
         let uri = request.uri();
-        let path = uri.path();
-        let url = uri.query().map_or(path.to_owned(), |query| format!("{path}?{}", hidden(query)));
+        let path = without_secret(uri.path());
+        let url = uri.query().map_or(path.clone(), |query| format!("{path}?{}", hidden(query)));
         Some(Self { method: request.method().to_string(), url, from })
     }
 
@@ -38,10 +39,21 @@ impl RequestLog {
     }
 }
 
+/// The path without its end if that is a token, or may be one by mistake.
+fn without_secret(path: &str) -> String {
+    let routes =
+        ["/acl/info/", "/acl/destroy/", "/acl/clone/", "/acl/token/", "/acl/rules/translate/"];
+    let found = routes.iter().find_map(|route| Some((path.split_once(route)?, route)));
+    match found {
+        Some(((start, rest), route)) if rest != "self" => format!("{start}{route}{HIDDEN}"),
+        _ => path.to_owned(),
+    }
+}
+
 /// The query string without the values of its tokens.
 fn hidden(query: &str) -> String {
     let part = |part: &str| match part.split_once('=') {
-        Some(("token", _)) => format!("token={HIDDEN}"),
+        Some((name, _)) if percent_decode_str(name).eq(*b"token") => format!("token={HIDDEN}"),
         _ => part.to_owned(),
     };
     query.split('&').map(part).collect::<Vec<_>>().join("&")
@@ -55,5 +67,7 @@ mod tests {
     fn tokens_are_not_logged() {
         assert_eq!(hidden("token=secret&x=1&token=other"), "token=<hidden>&x=1&token=<hidden>");
         assert_eq!(hidden("raw&tokens=2"), "raw&tokens=2");
+        assert_eq!(hidden("%74oken=secret"), "token=<hidden>");
+        assert_eq!(without_secret("/v1/acl/info/secret"), "/v1/acl/info/<hidden>");
     }
 }

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCod
 use hyper::ext::ReasonPhrase;
 
 use super::gzip::{GZIP_BYTES_MIN, accepts_gzip, gzip, is_compressible};
+use crate::client::Client;
 use crate::http::call::{ContentType, INDEX, KNOWN_LEADER, LAST_CONTACT, Outcome, Output};
 use crate::http::error::{Advice, Failure};
 use crate::http::load::offload;
@@ -20,10 +21,15 @@ use crate::limits::HTTP_LARGE_BYTES;
 const COMMON_HEADERS: usize = 3;
 const TEXT: ContentType = ContentType::Other("text/plain; charset=utf-8");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
 
 /// What is added to a response and does not come from the handler's outcome.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(in crate::http) struct Extras {
+    /// The client that reads for a token. It knows whether the answer lacks something.
+    pub(in crate::http) acting: Option<Client>,
+    /// Whether a request that no rule covers is refused.
+    denies: bool,
     /// Whether the body may be compressed.
     gzip: bool,
     /// Whether the header `Vary` is sent.
@@ -38,13 +44,20 @@ impl Extras {
     pub(in crate::http) fn of_route(
         request: &HeaderMap,
         response_headers: &[(String, String)],
+        denies: bool,
     ) -> Self {
         // The configuration has already validated these headers.
         let headers = response_headers.iter().filter_map(|(name, value)| {
             let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
             Some((name, HeaderValue::from_str(value).ok()?))
         });
-        Self { gzip: accepts_gzip(request), vary: true, headers: headers.collect() }
+        Self {
+            acting: None,
+            denies,
+            gzip: accepts_gzip(request),
+            vary: true,
+            headers: headers.collect(),
+        }
     }
 }
 
@@ -127,7 +140,13 @@ pub(in crate::http) fn response(outcome: Outcome, extras: &Extras) -> Response<B
     if extras.vary {
         all.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
-    all.insert(DEFAULT_POLICY, HeaderValue::from_static("allow"));
+    all.insert(
+        DEFAULT_POLICY,
+        HeaderValue::from_static(if extras.denies { "deny" } else { "allow" }),
+    );
+    if extras.acting.as_ref().is_some_and(Client::was_filtered) {
+        all.insert(FILTERED, HeaderValue::from_static("true"));
+    }
     match advice {
         Advice::None => {}
         Advice::Close => {

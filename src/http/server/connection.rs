@@ -54,6 +54,17 @@ impl Takeover {
     ) -> Self {
         Self(Arc::new(serve))
     }
+
+    /// The same, but it closes the connection when the future that `end` makes has ended.
+    pub(in crate::http) fn until(
+        self,
+        end: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(move |socket| {
+            let either = futures::future::select(self.0(socket), end());
+            Box::pin(async { drop(either.await) })
+        })
+    }
 }
 
 impl std::fmt::Debug for Takeover {

@@ -11,7 +11,7 @@ use access::Presented;
 use base::model::{Query, Unavailable};
 use base::{codec, limits};
 use bytes::Bytes;
-use client::{Request, Response};
+use client::{Action, Credential, Request, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use raft::{Admitted, Inbound, NodeId, TakeStream};
@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::access::{Access, admit, admit_callback};
+use super::access::{Access, Sender, admit, admit_callback, without_tokens};
 use super::handle::{Inner, Replica};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::requests::STOPPING;
@@ -165,7 +165,10 @@ impl Inner {
         };
         let _request = (!request.blocks()).then(permit).transpose()?;
         // A backup holds the whole state in memory, so only a few may run at once.
-        let _backup = if matches!(request, Request::Read(Query::Backup, _)) {
+        let _backup = if matches!(
+            request,
+            Request::Read(Query::Backup, _) | Request::As(_, Action::Read(Query::Backup, _))
+        ) {
             let permit = self.agents.backups.acquire();
             let permit = tokio::time::timeout(limits::ARCHIVE_WAIT_MAX, permit).await;
             let full = || too_many("snapshots");
@@ -173,6 +176,27 @@ impl Inner {
         } else {
             None
         };
-        Replica { inner: Arc::clone(self) }.answer(request).await
+        let replica = Replica { inner: Arc::clone(self) };
+        let has_credential = matches!(request, Request::As(..));
+        let request = if self.access.tokens.is_on() {
+            request.on_behalf_of(&Credential::Host)
+        } else {
+            request
+        };
+        let answer = match request {
+            Request::As(credential, action) => {
+                Box::pin(replica.act(Sender::new(self.origin(presented), credential), action)).await
+            }
+            request => replica.answer(request).await,
+        };
+        // An agent that sends no credential may be too old to read the answers to one.
+        match answer {
+            answer if has_credential => answer,
+            Ok(Response::Read(read) | Response::Filtered(read)) => {
+                Ok(Response::Read(without_tokens(read)))
+            }
+            Err(Unavailable::Denied(why)) => Err(Unavailable::NotApplied(why)),
+            answer => answer,
+        }
     }
 }

@@ -43,7 +43,7 @@ mod tests;
 mod toolkit_tests;
 mod write;
 
-pub use self::access::{Invitation, NodeReport, NodesReport};
+pub use self::access::{Invitation, NodeReport, NodesReport, Survey};
 pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClientOptions};
 pub use handle::Replica;
 pub use raft::Sync;

@@ -46,7 +46,7 @@ impl Inner {
 
     /// Waits until this replica is as fresh as requested. `Ok(true)` means that a read barrier was
     /// needed.
-    async fn freshen(&self, consistency: Consistency) -> Result<bool, Unavailable> {
+    pub(super) async fn freshen(&self, consistency: Consistency) -> Result<bool, Unavailable> {
         if consistency == Consistency::Stale && self.last_contact() == Duration::MAX {
             // This server has never had contact with a leader, so its state may be of any age.
             return Err(Unavailable::NoLeader);
@@ -79,6 +79,12 @@ impl Inner {
         }
     }
 
+    /// How long a read waits that has asked for this time.
+    pub(super) fn wait_time(&self, wait: Option<Duration>) -> Duration {
+        let wait = wait.filter(|wait| !wait.is_zero());
+        wait.map_or(self.options.wait_default, |wait| wait.min(self.options.wait_max))
+    }
+
     /// Waits until the index of the answer is above `after`, or until `wait` and its jitter have
     /// passed.
     async fn wait(
@@ -91,10 +97,7 @@ impl Inner {
         if matches!(query, Query::KvChanges { .. }) && after > self.view.index().max(Index(1)) {
             return Ok(self.view.query(&query));
         }
-        let wait = match wait {
-            Some(wait) if !wait.is_zero() => wait.min(self.options.wait_max),
-            _ => self.options.wait_default,
-        };
+        let wait = self.wait_time(wait);
         let until =
             time::now() + wait + time::jitter(wait, limits::WAIT_JITTER_PART, time::random());
         let reader =

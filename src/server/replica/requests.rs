@@ -9,6 +9,7 @@ use client::{Backend, Request, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
+use super::access::{Origin, Sender};
 use super::handle::Replica;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 
@@ -49,7 +50,9 @@ impl Replica {
             Request::Post(host, content) => {
                 Box::pin(self.ask_board(LeaderRequest::Post(host, content))).await?
             }
-            Request::As(..) => return Err(Unavailable::Denied("ACL support disabled".to_owned())),
+            Request::As(credential, action) => {
+                Box::pin(self.act(Sender::new(Origin::Server, credential), action)).await?
+            }
             Request::Posts(cursor) => {
                 Box::pin(self.ask_board(LeaderRequest::Posts(cursor))).await?
             }

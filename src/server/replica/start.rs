@@ -113,22 +113,23 @@ pub async fn start(
     start_as(None, options, listener, members, tasks).await
 }
 
-/// Like [`start`], for a server that can be a part of a secure cluster. `options.wire` must be the
+/// Like [`start`], for a server that can be a part of a secure cluster, and check tokens. `options.wire` must be the
 /// [`Wire`](::access::Wire) of its identity.
 ///
 /// # Errors
 ///
 /// As for [`start`].
 pub async fn start_as(
-    identity: Option<Identity>,
+    access: Option<(Identity, acl::Settings)>,
     options: Options,
     listener: Listener,
     members: watch::Receiver<MemberList>,
     tasks: &Tasks,
 ) -> Result<Replica, StartError> {
     let (store, view) = Store::open(&options.dir.join("state"))?;
+    let (identity, acl) = access.unzip();
     let has_identity = identity.is_some();
-    let access = Arc::new(Access::new(view.clone(), identity));
+    let access = Arc::new(Access::new(view.clone(), identity, acl.unwrap_or_default()));
     let hub = Hub::new();
     let handler = Arc::new(RequestHandler::new(Arc::clone(&access)));
     let replaced = Replaced::default();
@@ -157,7 +158,7 @@ pub async fn start_as(
 /// [`StartError::Store`] if the store is in use or damaged.
 pub fn open_state_machine(dir: &Path) -> Result<impl raft::StateMachine + use<>, StartError> {
     let (store, view) = Store::open(&dir.join("state"))?;
-    let access = Arc::new(Access::new(view, None));
+    let access = Arc::new(Access::new(view, None, acl::Settings::default()));
     Ok(Machine::new(store, Hub::new(), Replaced::default(), Metrics::new(), access))
 }
 

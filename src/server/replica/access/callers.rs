@@ -9,6 +9,7 @@ use client::Request;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
+use super::acting::Origin;
 use super::records::Access;
 use crate::replica::handle::Inner;
 
@@ -61,6 +62,17 @@ impl Access {
 }
 
 impl Inner {
+    /// What the host that has shown these credentials is to the rules of tokens.
+    pub(in crate::replica) fn origin(&self, presented: &Presented) -> Origin {
+        match self.access.caller(&self.access.registry.borrow(), presented) {
+            Caller::Trusted => Origin::Host(None),
+            Caller::Host(record) => Origin::Host(Some(record.name.clone())),
+            Caller::Guest | Caller::Unlisted(_) | Caller::Removed | Caller::Outdated => {
+                Origin::Guest
+            }
+        }
+    }
+
     /// Fails unless the caller may send this request.
     pub(in crate::replica) async fn authorize(
         &self,

@@ -1,4 +1,4 @@
-//! The server's part in a secure cluster. The crate `access` decides, and this module carries it out.
+//! The server's part in access control. The crates `access` and `acl` decide, and this module carries it out.
 //!
 //! - `records` keeps the decoded identities equal to the store, and changes them.
 //! - `callers` admits connections, closes those that have lost their rights, and checks each request.
@@ -6,16 +6,22 @@
 //! - `enrol` answers a host that asks for its standing.
 //! - `manage` is what an administrator does. No request from the network leads there.
 //! - `duties` is what the leader does by itself.
+//! - `tokens` keeps the decoded tokens equal to the store, and changes them.
+//! - `acting` runs a request with the rights of a token.
 
+mod acting;
 mod callbacks;
 mod callers;
 mod duties;
 mod enrol;
 mod manage;
 mod records;
+mod tokens;
 
+pub(super) use acting::{Origin, Sender, without_tokens};
 pub(super) use callbacks::admit_callback;
 pub(super) use callers::admit;
 pub(super) use duties::{follow_identity, keep_identities};
 pub use manage::{Invitation, NodeReport, NodesReport};
 pub(super) use records::Access;
+pub use tokens::Survey;

@@ -12,13 +12,14 @@ use client::Client;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::callbacks::Expected;
+use super::tokens::Tokens;
 use crate::replica::handle::{Inner, Replica};
 use crate::store::View;
 
 /// How often a change begins anew if other servers change the identities at the same moment.
-const ATTEMPTS_MAX: usize = 50;
+pub(super) const ATTEMPTS_MAX: usize = 50;
 
-/// What a server knows about identities.
+/// What a server knows about identities and tokens.
 pub(in crate::replica) struct Access {
     /// The state machine updates it before it answers a write.
     pub(super) registry: watch::Sender<Registry>,
@@ -29,25 +30,38 @@ pub(in crate::replica) struct Access {
     /// One permit for each host that asks for its standing.
     pub(super) enrolments: Semaphore,
     pub(super) expected: Expected,
+    pub(in crate::replica) tokens: Tokens,
     view: View,
 }
 
 impl Access {
-    pub(in crate::replica) fn new(view: View, identity: Option<Identity>) -> Self {
-        let registry = watch::Sender::new(Registry::of(view.entries(ACCESS_PREFIX)));
+    pub(in crate::replica) fn new(
+        view: View,
+        identity: Option<Identity>,
+        acl: acl::Settings,
+    ) -> Self {
         let enrolments = Semaphore::new(ENROLMENTS_MAX);
-        Self {
-            registry,
+        let access = Self {
+            registry: watch::Sender::default(),
+            tokens: Tokens::new(acl),
             identity,
             turn: Mutex::default(),
             enrolments,
             expected: Expected::default(),
             view,
-        }
+        };
+        access.apply(&[Topic::All]);
+        access
     }
 
     /// Follows a batch of commands.
     pub(in crate::replica) fn apply(&self, changes: &[Topic]) {
+        self.apply_to_identities(changes);
+        let is_enforced = self.registry.borrow().cluster().is_some_and(|it| it.needs_tokens);
+        self.tokens.apply(&self.view, changes, is_enforced);
+    }
+
+    fn apply_to_identities(&self, changes: &[Topic]) {
         if changes.contains(&Topic::All) {
             self.registry.send_replace(Registry::of(self.view.entries(ACCESS_PREFIX)));
             return;

@@ -1,0 +1,64 @@
+//! The tokens that an agent has for itself, and the file that keeps them across restarts.
+
+use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use client::Secret;
+use serde::{Deserialize, Serialize};
+
+/// The file in the data folder.
+pub(super) const FILE: &str = "acl.json";
+
+/// What an agent has a token for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AgentToken {
+    /// Requests that have none.
+    Default,
+    /// Its own node in the catalog. A host needs none for that here, so this one only admits a new host.
+    Agent,
+    /// A token for this agent's own routes that works without servers.
+    Recovery,
+    /// DNS.
+    Dns,
+}
+
+/// Some of an agent's tokens. An empty secret means that there is none.
+pub type AgentTokens = BTreeMap<AgentToken, Secret>;
+
+/// What the file has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Saved {
+    /// Whether tokens counted when the agent last reached a server. So they count after a start without one.
+    pub(super) is_on: bool,
+    /// Whether the cluster had a token for DNS then.
+    pub(super) has_dns_token: bool,
+    /// The tokens that were set through the HTTP API. They overrule those of the configuration.
+    pub(super) tokens: AgentTokens,
+}
+
+impl Saved {
+    pub(super) fn read(path: &Path) -> io::Result<Self> {
+        match std::fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            // The error could quote a secret.
+            bytes => serde_json::from_slice(&bytes?).map_err(|_unreadable| {
+                io::Error::other("it is damaged. Remove it, and set the agent's tokens again")
+            }),
+        }
+    }
+
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        let new = path.with_extension("new");
+        let mut file =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.sync_all()?;
+        std::fs::rename(new, path)?;
+        path.parent().map_or(Ok(()), |folder| std::fs::File::open(folder)?.sync_all())
+    }
+}

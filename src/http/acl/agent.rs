@@ -1,0 +1,147 @@
+//! What this agent answers about access control by itself.
+
+use access::Stage;
+use acl::{AgentToken, Level, Resolver, Resource, Rights};
+use axum::http::StatusCode;
+use base::go_format::quoted;
+use serde_json::{Value, json};
+
+use super::decode;
+use crate::client::Secret;
+use crate::http::call::{Call, Outcome, Output};
+use crate::http::error::Failure;
+use crate::limits::TOKEN_BYTES_MAX;
+
+/// Maximum number of questions in one request to `authorize`. Source: Consul.
+const QUESTIONS_MAX: usize = 64;
+
+/// `GET /v1/acl/replication`.
+pub(super) fn replication(call: &Call) -> Outcome {
+    call.check_datacenter()?;
+    let never = "0001-01-01T00:00:00Z";
+    Ok(call.json(&json!({
+        "Enabled": false,
+        "Running": false,
+        "SourceDatacenter": "",
+        "ReplicationType": "",
+        "ReplicatedIndex": 0,
+        "ReplicatedRoleIndex": 0,
+        "ReplicatedTokenIndex": 0,
+        "LastSuccess": never,
+        "LastError": never,
+    })))
+}
+
+/// `PUT /v1/agent/token/<kind>`.
+pub(super) async fn set_token(mut call: Call) -> Outcome {
+    call.refresh_rights().await?;
+    call.require(Resource::Agent, &call.options.node_name, Level::Write)?;
+    let secret = decode::field(&call.json_body().await?, "Request", "Token")?;
+    if secret.len() > TOKEN_BYTES_MAX {
+        return Err(Failure::bad(format!("A token has at most {TOKEN_BYTES_MAX} bytes")));
+    }
+    let kind = match call.rest.as_str() {
+        "acl_token" | "default" => AgentToken::Default,
+        "acl_agent_token" | "agent" => AgentToken::Agent,
+        "acl_agent_master_token" | "agent_master" | "agent_recovery" => AgentToken::Recovery,
+        "dns" => AgentToken::Dns,
+        "acl_replication_token" | "replication" | "config_file_service_registration" => {
+            return Ok(
+                Output::empty().warning("This agent needs no such token, and has not stored it")
+            );
+        }
+        other => {
+            return Err(Failure::new(
+                StatusCode::NOT_FOUND,
+                format!("Token {} is unknown", quoted(other)),
+            ));
+        }
+    };
+    let acl = call
+        .common
+        .guards
+        .acl
+        .as_ref()
+        .ok_or_else(|| Failure::internal("This agent has no tokens"))?;
+    let saved = acl.set_token(kind, Secret(secret)).await;
+    saved.map_err(|error| Failure::internal(format!("The token can't be saved: {error}")))?;
+    tracing::info!(token = call.rest, "one of the agent's tokens was replaced");
+    Ok(Output::empty())
+}
+
+/// `POST /v1/internal/acl/authorize`: answers each question with whether the caller may do that.
+pub(super) async fn authorize(mut call: Call) -> Outcome {
+    call.refresh_rights().await?;
+    let body = call.json_body().await?;
+    let questions = body.as_array().filter(|all| all.len() <= QUESTIONS_MAX);
+    let questions = questions.ok_or_else(|| {
+        Failure::bad(format!("Bad request: this needs a list of at most {QUESTIONS_MAX} questions"))
+    })?;
+    let answer = |question: &Value| {
+        let [word, name, access] =
+            ["Resource", "Segment", "Access"].map(|it| decode::field(question, "Request", it));
+        let (word, name, access) = (word?, name?, access?);
+        let resource = Resource::ALL.into_iter().find(|it| it.word() == word);
+        let level =
+            [Level::Read, Level::List, Level::Write].into_iter().find(|it| it.word() == access);
+        let invalid = || {
+            Failure::bad(format!("Bad request: Invalid access level for {word} resource: {access}"))
+        };
+        let level = level.ok_or_else(invalid)?;
+        let allows = resource.is_some_and(|it| {
+            call.require(it, if it.has_names() { &name } else { "" }, level).is_ok()
+        });
+        let mut shown =
+            json!({"Resource": word, "Segment": name, "Access": access, "Allow": allows});
+        if let Some(fields) = shown.as_object_mut().filter(|_| name.is_empty()) {
+            fields.shift_remove("Segment");
+        }
+        Ok(shown)
+    };
+    Ok(call.json(&questions.iter().map(answer).collect::<Result<Vec<_>, Failure>>()?))
+}
+
+/// Adds the state of access control to the answer of `/v1/agent/self`. `ACLProblems` is an extension.
+pub(in crate::http) async fn describe(call: &Call, acl: &Resolver, shown: &mut Value) {
+    let (mode, guards) = (acl.mode(), &call.common.guards);
+    shown["DebugConfig"]["ACLsEnabled"] = mode.is_on.into();
+    let mut problems = Vec::new();
+    if mode.is_on {
+        shown["Stats"]["consul"]["acl"] = "enabled".into();
+        shown["DebugConfig"]["ACLDefaultPolicy"] =
+            if mode.denies { "deny" } else { "allow" }.into();
+        let is_open = guards.identity.as_ref().is_none_or(|it| it.stage() == Stage::Open);
+        if is_open && !guards.is_dev {
+            problems.push("tokens guard HTTP and DNS, but every member of the cluster can read all data. \"portolan secure\" changes that".to_owned());
+        }
+    } else if acl.settings().is_enabled {
+        problems.push(
+            "acl.enabled has no effect on this agent, because the servers don't have it".to_owned(),
+        );
+    }
+    problems.extend(dns_problem(acl).await);
+    let sees_all = |it: &Rights| {
+        [Resource::Node, Resource::Service, Resource::Operator]
+            .iter()
+            .all(|what| it.allows_all(*what, Level::Read))
+    };
+    if !call.rights.as_deref().is_none_or(sees_all) {
+        problems.push("this token sees only a part of the cluster. It needs \"read\" for operator and for all nodes and services".to_owned());
+    }
+    if !problems.is_empty() {
+        shown["ACLProblems"] = problems.into();
+    }
+}
+
+async fn dns_problem(acl: &Resolver) -> Option<String> {
+    // `status` has to answer quickly without servers too.
+    let (credential, patience) = (acl.dns_credential()?, std::time::Duration::from_secs(1));
+    let why = match tokio::time::timeout(patience, acl.rights(&credential)).await.ok()? {
+        Ok(rights) if rights.accessor.is_empty() || rights.knows(Resource::Service) => return None,
+        Ok(_) => "may read none".to_owned(),
+        Err(denied) => format!("is refused ({denied})"),
+    };
+    Some(format!(
+        "DNS finds no service, because its token {why}. Set acl.tokens.dns, or run \"portolan secure -acl\""
+    ))
+}

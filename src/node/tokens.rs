@@ -1,0 +1,45 @@
+//! Starts what this agent knows about tokens, and gives DNS the rights of its token.
+
+use acl::Resolver;
+
+use super::NodeError;
+use super::local::LocalNode;
+use crate::client::Client;
+use crate::dns::DnsServer;
+use crate::lifecycle::Tasks;
+
+/// Reads the saved tokens, and follows the servers from now on.
+pub(super) fn start(
+    local: &LocalNode,
+    client: &Client,
+    tasks: &Tasks,
+) -> Result<Resolver, NodeError> {
+    let opened = Resolver::open(local.config.acl.clone(), client.clone(), &local.data_dir);
+    let acl = opened.map_err(|(path, error)| NodeError::file(path, &error))?;
+    tasks.spawn_until_shutdown(acl.clone().follow());
+    Ok(acl)
+}
+
+/// Makes DNS read with its present credential, from before this returns. It forgets its cached answers whenever
+/// that credential may have other rights.
+pub(super) fn guard_dns(acl: Resolver, dns: DnsServer, client: Client, tasks: &Tasks) {
+    let mut applied = None;
+    let mut apply = move || {
+        let changed = acl.changed();
+        let wanted = acl.dns_credential().map(|credential| (credential, acl.mode()));
+        if wanted != applied {
+            dns.set_client(
+                wanted.clone().map_or_else(|| client.clone(), |(it, _)| client.on_behalf_of(it)),
+            );
+            applied = wanted;
+        }
+        changed
+    };
+    let mut changed = apply();
+    tasks.spawn_until_shutdown(async move {
+        loop {
+            changed.await;
+            changed = apply();
+        }
+    });
+}
