@@ -81,3 +81,5 @@ mod rolling;
 mod secure;
 #[cfg(test)]
 mod tidy;
+#[cfg(test)]
+mod tls;

@@ -9,7 +9,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyUsagePurpose, SerialNumber,
 };
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use serde::{Deserialize, Serialize};
 
 use super::keys::{PrivateKey, PublicKey, fingerprint, random_bytes};
@@ -18,6 +18,18 @@ pub(super) const SERVER_NAME: &str = "server.portolan";
 const AGENT_NAME: &str = "agent.portolan";
 const ID_SUFFIX: &str = ".id.portolan";
 const GENERATION_SUFFIX: &str = ".generation.portolan";
+
+/// Maximum number of further names and addresses in a certificate.
+pub const NAMES_MAX: usize = 64;
+
+/// Whether a host may have this name or address in its certificate. The names below `portolan` say what a
+/// host is, so it can't choose them.
+pub fn is_allowed_name(name: &str) -> bool {
+    let last = name.rsplit('.').next().unwrap_or_default();
+    ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_ok()
+        && !last.is_empty()
+        && !last.eq_ignore_ascii_case("portolan")
+}
 
 /// What a certificate says about its holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,10 +90,18 @@ impl Authority {
 
     /// A certificate in DER; `None` if the key or the id is invalid.
     pub fn issue(&self, claim: &Claim) -> Option<Vec<u8>> {
+        self.issue_with(claim, &[])
+    }
+
+    /// The same with further names and addresses, for HTTPS. Those that are not allowed are left out.
+    pub(super) fn issue_with(&self, claim: &Claim, names: &[String]) -> Option<Vec<u8>> {
         let role = if claim.role == Role::Server { SERVER_NAME } else { AGENT_NAME };
         let id = format!("{}{ID_SUFFIX}", claim.id);
         let generation = format!("g{}{GENERATION_SUFFIX}", claim.generation);
-        let mut host = CertificateParams::new(vec![role.to_owned(), id, generation]).ok()?;
+        let mut all = vec![role.to_owned(), id, generation];
+        all.extend(names.iter().filter(|name| is_allowed_name(name)).cloned());
+        let mut host = CertificateParams::new(all).ok()?;
+        host.use_authority_key_identifier_extension = true;
         host.distinguished_name = named(&claim.id);
         host.serial_number = Some(SerialNumber::from_slice(&random_bytes()[..16]));
         host.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -3,12 +3,13 @@
 use base::limits::{FIRST_SERVERS, HOSTS_WAITING_MAX, NAME_BYTES_MAX};
 use client::{Enrolment, GossipKey, Grant, Rejection, Role, Standing};
 
-use super::certificate::Claim;
+use super::certificate::{Claim, NAMES_MAX};
 use super::keys::{PublicKey, Statement};
 use super::registry::{ClusterRecord, Edit, HostRecord, Presented, Registry, State};
 
 /// The length of a UUID as text.
 const ID_BYTES: usize = 36;
+const DNS_NAME_BYTES_MAX: usize = 255;
 
 /// What the server does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +34,9 @@ pub fn enrol(
     let case = Case { registry, cluster, request, is_alive };
     let step = case.check_form().and_then(|()| match presented {
         Presented::Certificate(claim) => case.with_certificate(claim),
-        Presented::GossipKey { .. } => case.without_certificate(),
+        Presented::GossipKey { .. } => case.without_certificate(None),
+        Presented::Vouched(role) => case.without_certificate(Some(*role)),
+        Presented::Applicant { .. } => case.without_certificate(Some(Role::Agent)),
     });
     step.unwrap_or_else(|why| Step::Answer(Standing::Rejected(why)))
 }
@@ -53,9 +56,12 @@ struct Case<'a> {
 
 impl Case<'_> {
     fn check_form(&self) -> Result<(), Rejection> {
-        let Enrolment { id, name, key, .. } = self.request;
+        let Enrolment { id, name, key, names, .. } = self.request;
         let is_of_id = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-');
         if id.len() != ID_BYTES || !id.bytes().all(is_of_id) || !is_valid_name(name) {
+            return Err(Rejection::InvalidName);
+        }
+        if names.len() > NAMES_MAX || names.iter().any(|name| name.len() > DNS_NAME_BYTES_MAX) {
             return Err(Rejection::InvalidName);
         }
         PublicKey::parse(key).map(drop).ok_or(Rejection::OtherKey)
@@ -82,14 +88,15 @@ impl Case<'_> {
         if record.name != name && self.registry.holder(&name, &claim.id).is_some() {
             return Err(Rejection::NameTaken);
         }
-        if record.name != name || !record.has_connected {
+        if record.name != name || !record.has_connected || record.names != self.request.names {
             return self.admit(HostRecord { name, has_connected: true, ..record.clone() });
         }
         Ok(self.grant(record, Some(claim)))
     }
 
-    fn without_certificate(&self) -> Result<Step, Rejection> {
-        let Enrolment { id, name, key, wants_server, proof, known: _ } = self.request;
+    /// `vouched` is the highest role to which a configured authority entitles the host.
+    fn without_certificate(&self, vouched: Option<Role>) -> Result<Step, Rejection> {
+        let Enrolment { id, name, key, wants_server, proof, .. } = self.request;
         let record = self.registry.host(id).cloned().unwrap_or_default();
         let with = |state, role| HostRecord {
             name: name.clone(),
@@ -99,9 +106,20 @@ impl Case<'_> {
         };
         match record.state {
             State::Member if record.key == *key => return Ok(self.grant(&record, None)),
+            // Its certificate proves that it is a server, so it may replace a predecessor.
+            _ if *wants_server && vouched == Some(Role::Server) => {
+                let record = with(State::Member, Role::Server);
+                return self.admit(HostRecord { has_connected: true, ..record });
+            }
             State::Member => return Err(Rejection::OtherKey),
+            State::Invited if vouched.is_some() => {
+                return self.admit(with(State::Member, Role::Agent));
+            }
             State::Invited => return self.admit(with(State::Member, record.role)),
             State::Waiting | State::Removed => {}
+        }
+        if vouched.is_some() {
+            return self.admit(with(State::Member, Role::Agent));
         }
         if !proof.is_empty() {
             let statement = Statement::Host { id, name, key, wants_server: *wants_server };
@@ -123,7 +141,12 @@ impl Case<'_> {
         }
     }
 
-    fn admit(&self, record: HostRecord) -> Result<Step, Rejection> {
+    fn admit(&self, mut record: HostRecord) -> Result<Step, Rejection> {
+        // Only a higher generation makes a host take a new certificate.
+        if record.names != self.request.names {
+            record.names.clone_from(&self.request.names);
+            record.generation += 1;
+        }
         let hosts = with_name(self.registry, &self.request.id, record, self.is_alive);
         hosts.map(|hosts| self.write(hosts)).ok_or(Rejection::NameTaken)
     }
@@ -140,10 +163,11 @@ impl Case<'_> {
             Some(_) => self.cluster.gossip.clone(),
             None => GossipKey { number: self.cluster.gossip.number, ..GossipKey::default() },
         };
+        let issue = || authority.issue_with(&claim, &record.names);
         Step::Answer(Standing::Member(Box::new(Grant {
             authority: authority.certificate(),
             authority_proof: vouched.prove(&self.cluster.join_secret),
-            certificate: if presented == Some(&claim) { None } else { authority.issue(&claim) },
+            certificate: (presented != Some(&claim)).then(issue).flatten(),
             is_converting: self.cluster.is_converting,
             gossip,
             servers: Vec::new(),

@@ -219,7 +219,8 @@ impl<T: Transport> Follower<T> {
     async fn replace_gossip_key(&self, GossipKey { number, key }: &GossipKey) -> io::Result<u64> {
         let (keyring, last) = (self.identity.keyring(), self.identity.current().gossip_number);
         // Without TLS there is no key, and the server has accepted the present one.
-        if *number > last && !key.0.is_empty() {
+        // A cluster that configured certificates have formed may gossip without a key.
+        if *number > last && !key.0.is_empty() && !keyring.keys().is_empty() {
             if keyring.keys() != std::slice::from_ref(&key.0) {
                 keyring.begin_replacement(&key.0).map_err(io::Error::other)?;
                 sleep(INSTALL_TIME).await;

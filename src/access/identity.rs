@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::seal::Keyring;
 use client::{Enrolment, Role, Secret};
 use parking_lot::Mutex;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::watch;
 
 use super::certificate::{Authority, Claim};
+use super::configured::{Configured, TlsOptions};
 use super::keys::{PrivateKey, Statement, fingerprint, random_secret};
 use super::registry::{ClusterRecord, Presented, Registry, Stage, State};
 use super::report::{Problem, Report};
@@ -64,6 +66,7 @@ pub struct Identity {
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) options: Options,
+    pub(super) tls: TlsOptions,
     key: PrivateKey,
     /// It is locked while the file is written. `None` as long as there is no file.
     saved: Mutex<Option<Saved>>,
@@ -104,6 +107,15 @@ impl Identity {
     ///
     /// If a file can't be read or written, or is damaged.
     pub fn load(options: Options) -> Result<Self, IdentityError> {
+        Self::load_with(options, TlsOptions::default())
+    }
+
+    /// The same for a host with options for TLS.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::load`].
+    pub fn load_with(options: Options, tls: TlsOptions) -> Result<Self, IdentityError> {
         let file = options.data_dir.join(IDENTITY_FILE);
         let unusable = |error: io::Error| IdentityError {
             path: file.clone(),
@@ -131,6 +143,7 @@ impl Identity {
                 is_number_unproved: AtomicBool::new(false),
                 problems: Mutex::default(),
                 options,
+                tls,
             }),
         };
         if let Some(saved) = &saved {
@@ -150,7 +163,7 @@ impl Identity {
             return self.certify_itself(&ClusterRecord::new(secret, None), 1);
         }
         // A server with a log is a part of a running cluster, which an option must not cut it off from.
-        if !has_log && (authority.is_some() || join_file.is_some()) {
+        if !has_log && (authority.is_some() || join_file.is_some() || self.vouching().is_some()) {
             return self.change(|_| {});
         }
         Ok(())
@@ -219,7 +232,27 @@ impl Identity {
 
     /// What this host would present to a server.
     pub fn presented(&self) -> Presented {
-        self.claim().map_or(Presented::GossipKey { number: u64::MAX }, Presented::Certificate)
+        match (self.claim(), self.vouching()) {
+            (Some(claim), _) => Presented::Certificate(claim),
+            (None, Some(_)) => Presented::Vouched(Role::Server),
+            (None, None) => Presented::GossipKey { number: u64::MAX },
+        }
+    }
+
+    /// The options of a server that gives identities to the holders of configured certificates.
+    fn vouching(&self) -> Option<&Configured> {
+        self.inner.tls.configured.as_ref().filter(|it| self.inner.options.is_server && it.vouches())
+    }
+
+    /// The certificate of the cluster's authority, in DER.
+    pub fn authority(&self) -> Option<Vec<u8>> {
+        Some(self.inner.saved.lock().as_ref()?.certificates()?.0)
+    }
+
+    /// This host's certificate and key.
+    pub fn for_https(&self) -> Option<(CertificateDer<'static>, PrivateKeyDer<'static>)> {
+        let (_, own) = self.inner.saved.lock().as_ref()?.certificates()?;
+        Some((own.into(), self.inner.key.for_tls()))
     }
 
     /// The stage of the cluster, as far as this host knows it by itself.
@@ -268,6 +301,12 @@ impl Identity {
 
     /// The record with which this server starts a secure cluster, if it is set up for that.
     pub fn founding(&self) -> Option<ClusterRecord> {
+        if self.vouching().is_some() && self.claim().is_none() {
+            // With a join line, it expects the authority of other servers.
+            let Options { authority, join_file, .. } = &self.inner.options;
+            let is_free = authority.is_none() && join_file.is_none();
+            return is_free.then(|| ClusterRecord::new(random_secret(), None));
+        }
         let secrets = self.inner.secrets.lock();
         let cluster = ClusterRecord::new(secrets.authority.clone()?, secrets.join.clone());
         (self.current().tls?.authority == cluster.authority().fingerprint()).then_some(cluster)
@@ -301,7 +340,8 @@ impl Identity {
     fn certify_itself(&self, cluster: &ClusterRecord, generation: u64) -> io::Result<()> {
         let (id, key) = (self.inner.options.id.clone(), self.inner.key.public());
         let authority = cluster.authority();
-        let certificate = authority.issue(&Claim { id, key, role: Role::Server, generation });
+        let claim = Claim { id, key, role: Role::Server, generation };
+        let certificate = authority.issue_with(&claim, &self.inner.tls.names);
         let certificate = certificate.ok_or_else(|| io::Error::other("the node id is invalid"))?;
         tracing::info!(
             authority = authority.fingerprint(),
@@ -321,7 +361,8 @@ impl Identity {
         let statement = Statement::Host { id, name, key: &key, wants_server };
         let proof = self.inner.secrets.lock().join.as_ref().map(|secret| statement.prove(secret));
         let proof = proof.unwrap_or_default();
-        Enrolment { id: id.clone(), name: name.clone(), key, wants_server, proof, known }
+        let names = self.inner.tls.names.clone();
+        Enrolment { id: id.clone(), name: name.clone(), key, wants_server, proof, known, names }
     }
 
     /// The addresses of the servers in the last answer.

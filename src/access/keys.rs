@@ -108,11 +108,12 @@ impl rcgen::PublicKeyData for PublicKey {
     }
 }
 
-/// What a proof of the join secret vouches for.
+/// What a proof of the join secret or of the gossip key vouches for.
 #[derive(Clone, Copy)]
 pub(super) enum Statement<'a> {
     Host { id: &'a str, name: &'a str, key: &'a str, wants_server: bool },
     Authority { fingerprint: &'a str },
+    GossipKey { binding: &'a str, is_client: bool },
 }
 
 impl Statement<'_> {
@@ -131,6 +132,7 @@ impl Statement<'_> {
                 format!("host\0{id}\0{name}\0{key}\0{wants_server}")
             }
             Self::Authority { fingerprint } => format!("authority\0{fingerprint}"),
+            Self::GossipKey { binding, is_client } => format!("gossip\0{binding}\0{is_client}"),
         }
     }
 }

@@ -10,6 +10,7 @@
 //! | both | `keys`, `certificate` | keys, the join secret's proofs; issuing and reading certificates |
 //! | each host | `identity`, `stored`, `follow` | this host's key and certificate, and keeping them current |
 //! | | `wire` | TLS on the servers' port, beside the encryption with the gossip key |
+//! | | `configured` | TLS with the certificates of Consul's options, until a host has an identity |
 //! | servers | `registry` | the records, and the caller of a connection |
 //! | | `policy`, `scheduled` | [`decide`]: whether a caller may send a request |
 //! | | `enrol`, `manage` | plans: the answer to a new host, and what an administrator changes |
@@ -27,6 +28,7 @@
 //! - **Keys are Ed25519**, because any random text is such a key: a Helm chart can make the authority.
 
 mod certificate;
+mod configured;
 mod enrol;
 mod follow;
 mod identity;
@@ -41,7 +43,8 @@ mod stored;
 mod tests;
 mod wire;
 
-pub use certificate::{Authority, Claim};
+pub use certificate::{Authority, Claim, NAMES_MAX, is_allowed_name};
+pub use configured::{Configured, TlsOptions};
 pub use enrol::{Step, enrol};
 pub use follow::Follower;
 pub use identity::{Identity, IdentityError, Options};

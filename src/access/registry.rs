@@ -72,6 +72,8 @@ pub struct HostRecord {
     pub is_draining: bool,
     /// Whether it is or was a server.
     pub was_server: bool,
+    /// The further names and addresses in its certificate.
+    pub names: Vec<String>,
 }
 
 /// The standing of a host.
@@ -126,6 +128,13 @@ pub enum Presented {
     },
     /// It has the key of a certificate of this cluster's authority.
     Certificate(Claim),
+    /// It has a certificate of a configured authority, which entitles it to an identity with this role.
+    Vouched(Role),
+    /// It has no certificate, and may only ask for one, as `auto_encrypt` allows.
+    Applicant {
+        /// Its ACL token; empty if it has none.
+        token: Secret,
+    },
 }
 
 /// How far a cluster is on its way to being secure.
@@ -150,7 +159,7 @@ pub enum Caller<'a> {
     Host(&'a HostRecord),
     /// A host whose certificate is newer than this server's record of it, or has none.
     Unlisted(Role),
-    /// A host that was removed, or that has another key by now.
+    /// A host that was removed, or that has another key by now. Like an applicant, it may only enrol.
     Removed,
     /// The holder of a gossip key that was replaced.
     Outdated,
@@ -238,6 +247,10 @@ impl Registry {
     /// The caller with these credentials. `stage` counts if the store knows of none, as on a new server.
     pub fn caller(&self, presented: &Presented, stage: Stage) -> Caller<'_> {
         let caller = match presented {
+            // The options that lead to these hold at every stage.
+            Presented::Vouched(Role::Server) => return Caller::Unlisted(Role::Server),
+            Presented::Vouched(Role::Agent) => return Caller::Guest,
+            Presented::Applicant { .. } => return Caller::Removed,
             Presented::GossipKey { number } => match self.cluster() {
                 Some(cluster) if *number < cluster.gossip.number => return Caller::Outdated,
                 _ => Caller::Guest,

@@ -72,7 +72,7 @@ fn request(name: &str, secret: Option<&Secret>, wants_server: bool) -> Enrolment
         (Uuid::new_v4().to_string(), PrivateKey::from_secret(&random_secret()).public());
     let statement = Statement::Host { id: &id, name, key: &key, wants_server };
     let proof = secret.map(|secret| statement.prove(secret)).unwrap_or_default();
-    Enrolment { id, name: name.to_owned(), key, wants_server, proof, known: None }
+    Enrolment { id, name: name.to_owned(), key, wants_server, proof, ..Enrolment::default() }
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! The encryption on the servers' port: mutual TLS 1.3 between hosts with certificates, and the gossip key
-//! for all others. The first byte of a connection tells the two apart.
+//! for all others. The first byte of a connection tells the two apart. Hosts without an identity may also use
+//! TLS with configured certificates (`configured`), and then ask for another name in their handshake.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,19 +12,21 @@ use std::time::Duration;
 use base::codec;
 use base::seal::{Halves, ReadHalf, Streams, WriteHalf};
 use bytes::Bytes;
+use client::Role;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{Acceptor, WebPkiClientVerifier};
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use support::transport::Encryption;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::certificate::{Authority, Claim, SERVER_NAME};
+use super::configured::Configured;
 use super::identity::Identity;
 use super::keys::PrivateKey;
 use super::registry::Presented;
@@ -107,32 +111,73 @@ impl Wire {
 
     async fn call(self, stream: TcpStream) -> io::Result<Halves> {
         let current = self.identity.current();
-        let Some(tls) = current.tls else { return self.streams.connect(stream).await };
+        let Some(tls) = current.tls else { return self.call_without_identity(stream).await };
         let address = stream.peer_addr()?;
         let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-        match TlsConnector::from(Arc::clone(&tls.client)).connect(name, stream).await {
-            Ok(stream) => Ok(halves(stream)),
-            // That server may have no certificate yet, and may need this one's vote or log to get it.
-            Err(_) if current.is_converting => {
-                let stream = TcpStream::connect(address).await?;
-                stream.set_nodelay(true)?;
-                stream.set_zero_linger()?;
-                self.streams.connect(stream).await
+        let error = match TlsConnector::from(Arc::clone(&tls.client)).connect(name, stream).await {
+            Ok(stream) => return Ok(halves(stream)),
+            Err(error) => error,
+        };
+        // That server may have no certificate yet, and may need this one's vote or log to get it.
+        let configured = self.identity.inner.tls.configured.as_ref();
+        let is_vouched =
+            tls.claim.role == Role::Server && configured.is_some_and(Configured::vouches);
+        let has_closed = tls::explain(&error, tls::Peer::Server).is_none();
+        if current.is_converting || (is_vouched && has_closed) {
+            return self.call_without_identity(connect_again(address).await?).await;
+        }
+        Err(explain(&error))
+    }
+
+    async fn call_without_identity(&self, stream: TcpStream) -> io::Result<Halves> {
+        let Some(configured) = &self.identity.inner.tls.configured else {
+            return self.streams.connect(stream).await;
+        };
+        let address = stream.peer_addr()?;
+        match configured.call(stream, self.identity.keyring()).await {
+            Err(_) if !configured.verify_outgoing => {
+                self.streams.connect(connect_again(address).await?).await
             }
-            Err(error) => Err(explain(&error)),
+            called => called.map(halves),
         }
     }
 
     async fn answer(self, stream: TcpStream) -> io::Result<(Halves, Presented)> {
+        let from = stream.peer_addr()?.ip();
+        let answered = self.accept_any(stream).await;
+        if let (Err(error), Some(configured)) = (&answered, &self.identity.inner.tls.configured)
+            && let Some(cause) = tls::explain(error, tls::Peer::Client)
+        {
+            configured.credentials.log_failure(from, &cause);
+        }
+        answered
+    }
+
+    async fn accept_any(&self, stream: TcpStream) -> io::Result<(Halves, Presented)> {
         // The number is read first: the handshake may use a key that is dropped meanwhile.
         let number = self.identity.current().gossip_number;
+        let configured = self.identity.inner.tls.configured.as_ref();
         let mut head = [0; TLS_HEAD.len()];
-        stream.peek(&mut head).await?;
+        let count = stream.peek(&mut head).await?;
         if head != TLS_HEAD {
+            if let Some(configured) = configured.filter(|it| it.verify_incoming) {
+                if count > 0 {
+                    let cause = "the caller does not use TLS, and verify_incoming requires it";
+                    configured.credentials.log_failure(stream.peer_addr()?.ip(), cause);
+                }
+                return Err(ErrorKind::PermissionDenied.into());
+            }
             return Ok((self.streams.accept(stream).await?, Presented::GossipKey { number }));
         }
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        if start.client_hello().server_name() != Some(SERVER_NAME) {
+            let configured = configured.ok_or(ErrorKind::Unsupported)?;
+            let (stream, presented) =
+                configured.answer(start, self.identity.keyring(), number).await?;
+            return Ok((halves(stream), presented));
+        }
         let tls = self.identity.current().tls.ok_or(ErrorKind::Unsupported)?;
-        let stream = TlsAcceptor::from(Arc::clone(&tls.server)).accept(stream).await?;
+        let stream = start.into_stream(Arc::clone(&tls.server)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let claim = certificate.and_then(|it| Claim::read(it)).ok_or(ErrorKind::InvalidData)?;
         Ok((halves(stream), Presented::Certificate(claim)))
@@ -152,6 +197,13 @@ impl Encryption for Wire {
         let encode = |(halves, presented)| (halves, codec::to_bytes(&presented));
         self.clone().answer(stream).map_ok(encode).boxed()
     }
+}
+
+async fn connect_again(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    stream.set_zero_linger()?;
+    Ok(stream)
 }
 
 fn explain(error: &io::Error) -> io::Error {

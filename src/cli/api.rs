@@ -9,6 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE};
 use reqwest::{Client, Method, Proxy, RequestBuilder, Response, Url, redirect};
 use serde::de::DeserializeOwned;
+use tls::{Expect, Settings};
 
 use super::answer::{Answer, ERROR_BYTES_MAX, foreign};
 use super::hints::Cause;
@@ -37,6 +38,30 @@ pub(super) struct Login {
     pub(super) client_cert: Option<String>,
     pub(super) client_key: Option<String>,
     pub(super) any_certificate: bool,
+    pub(super) server_name: Option<String>,
+}
+
+impl Login {
+    fn tls(&self) -> Result<rustls::ClientConfig> {
+        if self.client_cert.is_some() != self.client_key.is_some() {
+            bail!("both client cert and client key must be provided");
+        }
+        let [ca_file, ca_path, cert_file, key_file] =
+            [&self.ca_file, &self.ca_path, &self.client_cert, &self.client_key]
+                .map(|path| path.as_ref().map(Into::into));
+        let settings = Settings { ca_file, ca_path, cert_file, key_file, ..Settings::default() };
+        let expect = match &self.server_name {
+            _ if self.any_certificate => Expect::Anything,
+            None => Expect::DialledName,
+            Some(name) => {
+                // As in Consul, the name may have a port.
+                let host = name.split_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+                let host = host.map_or(name.as_str(), |(host, _)| host).to_owned();
+                Expect::Name(host.try_into().context("invalid value of -tls-server-name")?)
+            }
+        };
+        Ok(tls::client_config(&settings, webpki_root_certs::TLS_SERVER_ROOT_CERTS, expect)?)
+    }
 }
 
 /// A client of one agent. Cheap to clone.
@@ -102,24 +127,7 @@ impl Api {
             detour = Some(format!("proxyconnect tcp: dial tcp {host}:{port}"));
             builder = builder.proxy(Proxy::custom(move |url| proxies.of(url).cloned()));
         }
-        let mut trusted = Vec::new();
-        for der in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
-            trusted.push(reqwest::Certificate::from_der(der)?);
-        }
-        for path in authorities(login)? {
-            trusted.extend(reqwest::Certificate::from_pem_bundle(&read(&path)?)?);
-        }
-        builder = builder.tls_certs_only(trusted);
-        match (&login.client_cert, &login.client_key) {
-            (Some(cert), Some(key)) => {
-                let mut pem = read(cert)?;
-                pem.extend(read(key)?);
-                builder = builder.identity(reqwest::Identity::from_pem(&pem)?);
-            }
-            (None, None) => {}
-            _ => bail!("both client cert and client key must be provided"),
-        }
-        let client = builder.tls_danger_accept_invalid_certs(login.any_certificate).build()?;
+        let client = builder.tls_backend_preconfigured(login.tls()?).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
         Ok(Self { client, base, detour, has_proxy, tunnel, token, basic, query })
     }
@@ -350,24 +358,9 @@ fn connection_error(
         };
         source = inner.source();
     }
+    let deepest =
+        tls::explain(error, tls::Peer::Server).map_or(deepest, |why| format!("tls: {why}"));
     format!("{first}{} \"{url}\": {deepest}", rest.to_lowercase())
-}
-
-/// The files with the certificates of the authorities that the client trusts.
-fn authorities(login: &Login) -> Result<Vec<std::path::PathBuf>> {
-    let mut paths: Vec<_> = login.ca_file.iter().map(std::path::PathBuf::from).collect();
-    if let Some(folder) = &login.ca_path {
-        let entries = std::fs::read_dir(folder);
-        for entry in entries.with_context(|| format!("Error loading CA path {folder}"))? {
-            paths.push(entry?.path());
-        }
-    }
-    Ok(paths)
-}
-
-fn read(path: impl AsRef<std::path::Path>) -> Result<Vec<u8>> {
-    let path = path.as_ref();
-    std::fs::read(path).with_context(|| format!("Error reading {}", path.display()))
 }
 
 #[cfg(test)]

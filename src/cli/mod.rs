@@ -52,6 +52,7 @@ mod session;
 mod snapshot;
 mod status;
 mod target;
+mod tls;
 mod unknown_command;
 mod unsupported;
 mod validate;

@@ -118,6 +118,9 @@ enum Command {
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
     Status(status::Status),
+    /// Creates the authority and the certificates for TLS.
+    #[command(subcommand)]
+    Tls(Box<super::tls::Tls>),
     Validate(validate::Validate),
     Version(version::Version),
     /// Lists, backs up, restores and moves the named volumes of all hosts.
@@ -272,6 +275,7 @@ impl Command {
             Self::Session(session) => session.run(console).await,
             Self::Snapshot(snapshot) => snapshot.run(console).await,
             Self::Status(status) => status.run(console).await,
+            Self::Tls(tls) => tls.run(console).await,
             Self::Validate(validate) => validate.run(console),
             Self::Version(version) => version.run(console),
             Self::Volume(volume) => plainly(volume.run(console).await, console),

@@ -88,6 +88,8 @@ struct Report {
     peers: Vec<Peer>,
     /// A sentence about each agent that this one has refused.
     refused: Vec<String>,
+    /// The agent's certificates that expire soon, or can't be read.
+    of_certificates: Vec<String>,
     /// What hosts report to be wrong with the networks, each with its cure.
     of_networks: Vec<String>,
     /// What is wrong in Compose projects. `None` if this caller may not know.
@@ -156,6 +158,8 @@ struct Agent {
     join_key_refused: bool,
     #[serde(default)]
     refused_agents: Vec<String>,
+    #[serde(default)]
+    certificate_warnings: Vec<String>,
     identity: Option<OwnIdentity>,
     #[serde(default)]
     debug_config: serde_json::Value,
@@ -282,6 +286,7 @@ impl Report {
             is_key_refused: agent.join_key_refused,
             refused: agent.refused_agents,
             of_tokens: agent.acl_problems,
+            of_certificates: agent.certificate_warnings,
             identity: agent.identity,
             runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })
@@ -295,6 +300,8 @@ impl Report {
         }
         let mut problems = self.problems_of_identity();
         problems.extend(self.problems_of_cluster());
+        let warning = |what: &String| Problem { urgency: Urgency::Warning, what: what.clone() };
+        problems.extend(self.of_certificates.iter().map(warning));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
     }

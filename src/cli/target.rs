@@ -1,6 +1,6 @@
 //! The flags that select an agent and authenticate the user.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use base::environment::context_environment;
 
 use super::api::{Api, Login};
@@ -36,7 +36,7 @@ pub(super) struct Target {
     /// Key of the client certificate, in PEM; also `CONSUL_CLIENT_KEY`.
     #[arg(long = "client-key", value_name = "path", help_heading = "HTTP API options")]
     client_key: Option<String>,
-    /// Name to expect in the certificate of the agent; not supported, and ignored without TLS.
+    /// Name to expect in the certificate of the agent; also `CONSUL_TLS_SERVER_NAME`.
     #[arg(long = "tls-server-name", value_name = "name", help_heading = "HTTP API options")]
     tls_server_name: Option<String>,
 }
@@ -107,9 +107,14 @@ impl Target {
             ca_path: either(&self.ca_path, &env.capath),
             client_cert: either(&self.client_cert, &env.client_cert),
             client_key: either(&self.client_key, &env.client_key),
-            any_certificate: env.http_ssl_verify.as_deref() == Some("false"),
+            any_certificate: matches!(
+                env.http_ssl_verify.as_deref(),
+                Some("0" | "f" | "F" | "false" | "FALSE" | "False")
+            ),
+            server_name: either(&self.tls_server_name, &env.tls_server_name),
         };
-        let https = matches!(env.http_ssl.as_deref(), Some("true" | "1"));
+        let https =
+            matches!(env.http_ssl.as_deref(), Some("1" | "t" | "T" | "true" | "TRUE" | "True"));
         let address = chosen.or_else(|| either(&self.http_addr, &env.http_addr));
         let admin =
             || Some(format!("unix://{}", find_admin_socket().filter(|_| !https)?.display()));
@@ -118,10 +123,6 @@ impl Target {
             None if https => format!("https://{address}"),
             _ => address,
         };
-        let names_server = either(&self.tls_server_name, &env.tls_server_name).is_some();
-        if names_server && address.starts_with("https://") {
-            bail!("-tls-server-name is not supported; use a host name that is in the certificate");
-        }
         let mut query = Vec::new();
         let mut add = |name: &'static str, value: Option<String>| {
             query.extend(value.map(|value| (name, value)));

@@ -7,7 +7,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("intention", "the service mesh"),
     ("login", "access control"),
     ("logout", "access control"),
-    ("tls", "a certificate authority"),
 ];
 
 /// Consul's subcommands of `config`. In this program, `config` has different subcommands.
@@ -34,7 +33,6 @@ mod tests {
     fn unsupported_commands_are_reported() {
         for (line, expected) in [
             (&["acl", "token", "list", "-format=json"][..], "acl is not supported: "),
-            (&["tls", "ca", "create"], "tls is not supported: "),
             (&["config", "list", "-kind=x"], "config list is not supported: "),
             (&["login"], "login is not supported: "),
         ] {

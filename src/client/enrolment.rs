@@ -50,6 +50,8 @@ pub struct Enrolment {
     pub proof: String,
     /// The version of the last answer. The server waits for some time until it has another one.
     pub known: Option<u64>,
+    /// The names and addresses that its certificate needs for HTTPS.
+    pub names: Vec<String>,
 }
 
 /// The answer to an [`Enrolment`].

@@ -22,6 +22,7 @@ use super::http::{read_allowed_hosts, read_http};
 use super::layer::{ConfigError, Layer};
 use super::listen::read_listen_addresses;
 use super::secure::read_secure;
+use super::tls::{optional_port, read_tls};
 use super::unsupported::check_unsupported;
 use super::values::{
     Config, LimitOptions, LogRotationOptions, PerformanceOptions, Ports, TelemetryOptions,
@@ -143,6 +144,7 @@ pub(super) fn build(
         http: read_http(&layer)?,
         http_allowed_hosts: read_allowed_hosts(&layer)?,
         encrypt: read_encrypt(&layer),
+        tls: read_tls(&layer, &mut warnings)?,
         secure: read_secure(&layer)?,
         autopilot: read_autopilot(&layer),
         warnings,
@@ -284,6 +286,9 @@ fn read_ports(layer: &Layer) -> Result<Ports, ConfigError> {
         ("DNS", ports.dns),
         ("server", Some(ports.server)),
         ("serf_lan", Some(ports.serf_lan)),
+        ("HTTPS", optional_port(layer, "ports.https")),
+        ("dns_tls", optional_port(layer, "ports.dns_tls")),
+        ("dns_https", optional_port(layer, "ports.dns_https")),
     ];
     let mut seen: BTreeMap<u16, &str> = BTreeMap::new();
     for (name, port) in all {

@@ -88,6 +88,11 @@ impl AddressList {
         Ok(all)
     }
 
+    /// The port; `None` if the server is switched off.
+    pub fn port(&self) -> Option<u16> {
+        self.port
+    }
+
     /// Whether the result of [`AddressList::resolve`] depends on the interfaces of this host.
     pub fn may_change(&self) -> bool {
         let has_zone = |word| match parse_zoned(self.key, word) {
@@ -146,18 +151,7 @@ pub(super) fn read_listen_addresses(
     if layer.text("client_addr").trim().is_empty() {
         return Err(ConfigError::new("client_addr cannot be empty"));
     }
-    let mut read = |key: &'static str, port: Option<u16>| {
-        let key = if layer.text(key).trim().is_empty() { "client_addr" } else { key };
-        let list = AddressList { key, text: layer.text(key).to_owned(), port };
-        let warning = format!(
-            "{key} = {:?} selects no address of this host; the agent listens when one appears",
-            list.text
-        );
-        if list.resolve()?.is_empty() && port.is_some() && !warnings.contains(&warning) {
-            warnings.push(warning);
-        }
-        Ok::<_, ConfigError>(list)
-    };
+    let mut read = |key, port| read_list(layer, key, port, warnings);
     let (client, http) = (read("client_addr", Some(0))?, read(HTTP_KEY, ports.http)?);
     let has_socket =
         http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_)));
@@ -167,6 +161,27 @@ pub(super) fn read_listen_addresses(
         dns: read("addresses.dns", ports.dns)?,
         unix_sockets: read_unix_sockets(layer, has_socket)?,
     })
+}
+
+/// Reads an option with addresses, whose default is `client_addr`.
+pub(super) fn read_list(
+    layer: &Layer,
+    key: &'static str,
+    port: Option<u16>,
+    warnings: &mut Vec<String>,
+) -> Result<AddressList, ConfigError> {
+    // The addresses of HTTPS may be anything as long as it is off.
+    let is_unused = key == "addresses.https" && port.is_none();
+    let key = if is_unused || layer.text(key).trim().is_empty() { "client_addr" } else { key };
+    let list = AddressList { key, text: layer.text(key).to_owned(), port };
+    let warning = format!(
+        "{key} = {:?} selects no address of this host; the agent listens when one appears",
+        list.text
+    );
+    if list.resolve()?.is_empty() && port.is_some() && !warnings.contains(&warning) {
+        warnings.push(warning);
+    }
+    Ok(list)
 }
 
 fn read_unix_sockets(layer: &Layer, has_socket: bool) -> Result<UnixSockets, ConfigError> {

@@ -324,7 +324,7 @@ mod tests {
         let [first, bad, last] = ["a.hcl", "b.hcl", "c.hcl"].map(|name| folder.path().join(name));
         std::fs::write(first, "bootstrap_expect = 3").unwrap();
         std::fs::write(last, "data_dir = \"/x\" server = true").unwrap();
-        for text in ["log_level = \"x\"", "bind_addr = \"x\"", "verify_incoming = true"] {
+        for text in ["log_level = \"x\"", "bind_addr = \"x\"", "tls_min_version = \"x\""] {
             std::fs::write(&bad, text).unwrap();
             let error = load(&["-config-dir", folder.path().to_str().unwrap()]).unwrap_err();
             assert!(error.message.ends_with(&format!(" (in {})", bad.display())), "{error}");

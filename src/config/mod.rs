@@ -34,6 +34,7 @@ mod own_address;
 mod reference;
 mod secure;
 mod template_syntax;
+mod tls;
 mod unsupported;
 mod values;
 mod watch_view;
@@ -56,6 +57,7 @@ pub use values::{PerformanceOptions, Ports, TelemetryOptions};
 pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};
 
+pub use self::tls::TlsOptions;
 pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};
 pub use self::{encrypt::EncryptOptions, integer::parse_integer, layer::ConfigError};
 pub use self::{flag_help::flag_help, reference::reference};

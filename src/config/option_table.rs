@@ -127,7 +127,7 @@ pub const OPTIONS: &[Setting] = &[
     used("unix_sockets.user", Text, "").help("Sets the owner of Unix sockets, by name or id."),
     used("unix_sockets.group", Text, "").help("Sets the group of Unix sockets, by name or id."),
     used("unix_sockets.mode", Text, "").help("Sets the permissions of Unix sockets, such as 0660."),
-    ignored("addresses.https", Text),
+    used("addresses.https", Text, "").help("Sets the addresses of HTTPS. Default: client_addr."),
     ignored("addresses.grpc", Text),
     ignored("addresses.grpc_tls", Text),
     used("ports.http", PORT, "8500")
@@ -145,9 +145,13 @@ pub const OPTIONS: &[Setting] = &[
     used("ports.serf_wan", PORT, "8302")
         .flag(&["serf-wan-port"])
         .help("Sets a port that only the API shows. There is no gossip between datacenters yet."),
-    warned("ports.https", PORT)
+    used("ports.https", PORT, "-1")
         .flag(&["https-port"])
-        .help("Accepted with a warning. There is no HTTPS API yet, so the port stays closed."),
+        .help("Sets the port of the HTTP API over TLS, usually 8501. -1 switches it off."),
+    used("ports.dns_tls", PORT, "-1")
+        .help("Sets the port of DNS over TLS, usually 853. -1 switches it off."),
+    used("ports.dns_https", PORT, "-1")
+        .help("Sets the port of DNS over HTTPS, at the path /dns-query. -1 switches it off."),
     warned("ports.grpc", PORT).flag(&["grpc-port"]),
     warned("ports.grpc_tls", PORT).flag(&["grpc-tls-port"]),
     ignored("ports.proxy_min_port", PORT),
@@ -328,7 +332,8 @@ pub const OPTIONS: &[Setting] = &[
     warned("limits.rpc_max_burst", ANY_COUNT),
     warned("limits.rpc_max_conns_per_client", COUNT),
     warned("limits.rpc_handshake_timeout", Duration),
-    warned("limits.https_handshake_timeout", Duration),
+    used("limits.https_handshake_timeout", Duration, "5s")
+        .help("Limits the time of a client's TLS handshake."),
     warned("limits.request_limits", Any),
     warned("performance.enable_xds_load_balancing", Switch),
     warned("performance.grpc_keepalive_interval", Duration),
@@ -406,7 +411,6 @@ pub const OPTIONS: &[Setting] = &[
     warned("ui_dir", Text).flag(&["ui-dir"]),
     warned("ui_content_path", Text).flag(&["ui-content-path"]),
     warned("enable_debug", Switch),
-    warned("enable_agent_tls_for_checks", Switch),
     warned("auto_reload_config", Switch)
         .flag(&["auto-reload-config"])
         .help("Accepted with a warning. Send SIGHUP to reload changed files."),
@@ -444,23 +448,59 @@ pub const OPTIONS: &[Setting] = &[
         .help("Starts a secure cluster with the authority that follows from the secret in this file. The server removes it then, if it may."),
     used("secure.server_if_needed", Switch, "false")
         .help("Makes this host a server when it joins, if its secure cluster has not had three."),
-    // TLS and access control, which are not supported yet.
-    refused("ca_file", Text),
-    refused("ca_path", Text),
-    refused("cert_file", Text),
-    refused("key_file", Text),
-    refused("verify_incoming", Switch),
-    refused("verify_incoming_rpc", Switch),
-    refused("verify_incoming_https", Switch),
-    refused("verify_outgoing", Switch),
-    refused("verify_server_hostname", Switch),
-    refused("tls", Any),
-    refused("auto_encrypt", Any),
-    refused("auto_config", Any),
-    ignored("server_name", Text),
-    ignored("tls_min_version", Text),
-    ignored("tls_cipher_suites", Text),
+    // TLS.
+    used("tls.defaults.ca_file", Text, "").reload().help("Names a file with the trusted authorities, in PEM."),
+    used("tls.defaults.ca_path", Text, "").reload().help("Names a folder with the trusted authorities. It counts only without ca_file."),
+    used("tls.defaults.cert_file", Text, "").reload().help("Names the file with this host's certificate and its chain, in PEM."),
+    used("tls.defaults.key_file", Text, "").reload().help("Names the file with the key of cert_file, in PEM."),
+    used("tls.defaults.tls_min_version", Text, "").reload().help("Sets the oldest version of TLS: TLSv1_2, which is the default, or TLSv1_3."),
+    used("tls.defaults.tls_cipher_suites", Text, "").reload().help("Lists the allowed cipher suites of TLS 1.2, separated by commas."),
+    used("tls.defaults.verify_incoming", Switch, "").help("Requires a certificate of a trusted authority from every caller."),
+    used("tls.defaults.verify_outgoing", Switch, "").help("Connects to servers only with TLS, and verifies their certificates."),
+    used("tls.defaults.verify_server_hostname", Switch, "").help("Accepts only a certificate for server.DATACENTER.DOMAIN as that of a server."),
+    used("tls.https.ca_file", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.ca_path", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.cert_file", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.key_file", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.tls_min_version", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.tls_cipher_suites", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
+    used("tls.https.verify_incoming", Switch, "").help("Overrides tls.defaults for HTTPS."),
+    ignored("tls.https.verify_outgoing", Switch),
+    used("tls.internal_rpc.ca_file", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.ca_path", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.cert_file", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.key_file", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.tls_min_version", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.tls_cipher_suites", Text, "").reload().help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.verify_incoming", Switch, "").help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.verify_outgoing", Switch, "").help("Overrides tls.defaults between nodes."),
+    used("tls.internal_rpc.verify_server_hostname", Switch, "").help("Overrides tls.defaults between nodes."),
+    ignored("tls.grpc", Any).help("Accepted and ignored, because there is no gRPC port."),
+    used("ca_file", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("ca_path", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("cert_file", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("key_file", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("tls_min_version", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("tls_cipher_suites", Text, "").reload().help("The older name of the key in tls.defaults."),
+    used("verify_incoming", Switch, "").help("The older name of the key in tls.defaults."),
+    used("verify_outgoing", Switch, "").help("The older name of the key in tls.defaults."),
+    used("verify_server_hostname", Switch, "").help("The older name of the key in tls.defaults."),
+    used("verify_incoming_https", Switch, "").help("The older name of the key in tls.https."),
+    used("verify_incoming_rpc", Switch, "").help("The older name of the key in tls.internal_rpc."),
+    used("auto_encrypt.tls", Switch, "false")
+        .help("Gets this agent's certificate from the servers, which ca_file verifies."),
+    used("auto_encrypt.allow_tls", Switch, "false")
+        .help("Lets this server give certificates to agents that have none."),
+    used("auto_encrypt.dns_san", List, "")
+        .help("Adds names to the certificate that the cluster gives to this host."),
+    used("auto_encrypt.ip_san", List, "")
+        .help("Adds addresses to the certificate that the cluster gives to this host."),
+    used("enable_agent_tls_for_checks", Switch, "false")
+        .help("Lets health checks use the certificate and the authorities of tls.internal_rpc."),
+    used("server_name", Text, "")
+        .help("Sets the name that checks expect with enable_agent_tls_for_checks, unless they have their own."),
     ignored("tls_prefer_server_cipher_suites", Switch),
+    refused("auto_config", Any),
     // Access control.
     used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure -acl\" does that without this option."),
     used("acl.default_policy", Text, "").help("Decides about a request that no rule covers: allow or deny. Default: allow."),

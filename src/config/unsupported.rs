@@ -1,6 +1,6 @@
 //! What happens to options of Consul that this program doesn't support.
 //!
-//! An option that asks for protection, such as TLS or access control, is an error and never a
+//! An option that asks for protection, such as an audit log, is an error and never a
 //! warning: an agent that starts without the encryption that it was configured for is worse than
 //! one that doesn't start. Any other unsupported option is accepted with a warning, so that a
 //! migration from Consul starts with the same files.
@@ -12,9 +12,6 @@ use super::options::Support;
 
 /// Switches for which `true` describes what this program does.
 const ALWAYS_TRUE: &[&str] = &["disable_remote_exec", "telemetry.filter_default"];
-
-/// Keys in the sections for TLS that switch nothing on.
-const TLS_DETAILS: &[&str] = &["dns_san", "ip_san", "tls_cipher_suites", "tls_min_version"];
 
 /// Adds a warning for each configured option that has no effect.
 ///
@@ -57,9 +54,7 @@ fn is_enabled(value: &Value) -> bool {
         Value::Array(items) => items.iter().any(is_enabled),
         // `auto_config` has a second switch, for servers.
         Value::Object(_) if value["enabled"] == false => is_enabled(&value["authorization"]),
-        Value::Object(entries) => entries
-            .iter()
-            .any(|(key, value)| !TLS_DETAILS.contains(&key.as_str()) && is_enabled(value)),
+        Value::Object(entries) => entries.values().any(is_enabled),
     }
 }
 
@@ -77,21 +72,16 @@ mod tests {
     #[test]
     fn missing_protection_prevents_the_start() {
         let table = [
-            ("verify_incoming = true", "verify_incoming"),
-            ("verify_incoming_rpc = true", "verify_incoming_rpc"),
-            ("ca_file = \"/ca.pem\"", "ca_file"),
-            ("cert_file = \"/cert.pem\"", "cert_file"),
-            ("tls { defaults { verify_incoming = true } }", "tls"),
             ("auto_config { enabled = false authorization { enabled = true } }", "auto_config"),
-            ("auto_encrypt { tls = true }", "auto_encrypt"),
         ];
         for (hcl, key) in table {
             let message =
                 format!("{key} is not supported yet. Remove it to start without this protection");
             assert_eq!(load(hcl), Err(message), "{hcl}");
         }
-        let both = "auto_config, ca_file are not supported yet. Remove them to start without this protection";
-        assert_eq!(load("ca_file = \"a\" auto_config { enabled = true }"), Err(both.to_owned()));
+        let both = "audit, auto_config are not supported yet. Remove them to start without this protection";
+        let hcl = "audit { enabled = true } auto_config { enabled = true }";
+        assert_eq!(load(hcl), Err(both.to_owned()));
         let off = "acl { enabled = false }\nencrypt = \"\"\nverify_incoming = false\n\
                    tls { defaults { verify_incoming = false } }\nports { https = -1 }";
         assert_eq!(load(off), Ok(Vec::new()));
@@ -117,7 +107,6 @@ mod tests {
                 "performance { grpc_keepalive_interval = \"30s\" }",
                 "performance.grpc_keepalive_interval",
             ),
-            ("ports { https = 8501 }", "ports.https"),
             ("server_rejoin_age_max = \"168h\"", "server_rejoin_age_max"),
             ("telemetry { certificate { enabled = true } }", "telemetry.certificate"),
             ("telemetry { disable_compat_1.9 = true }", "telemetry.disable_compat_1.9"),

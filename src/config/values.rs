@@ -19,6 +19,7 @@ use super::encrypt::EncryptOptions;
 use super::http::HttpOptions;
 use super::listen::ListenAddresses;
 use super::secure::SecureOptions;
+use super::tls::TlsOptions;
 use super::watches::WatchOptions;
 
 /// The validated configuration of an agent. The option table says what each option does.
@@ -144,6 +145,8 @@ pub struct Config {
     pub http_allowed_hosts: Vec<String>,
     /// How the traffic between agents is encrypted.
     pub encrypt: EncryptOptions,
+    /// HTTPS, and TLS between nodes.
+    pub tls: TlsOptions,
     /// The section `secure`, and the admin socket.
     pub secure: SecureOptions,
     /// The autopilot configuration that a new cluster starts with.

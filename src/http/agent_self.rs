@@ -1,6 +1,7 @@
 //! `/v1/agent/self`, `version` and `reload`: the configuration and statistics of this agent.
 //! Source: Consul HTTP API, "Read Configuration".
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use access::{Identity, Problem};
@@ -67,6 +68,14 @@ pub(super) async fn own(call: Call) -> Outcome {
     }
     if let Some(acl) = call.common.guards.acl.as_ref() {
         super::acl::describe(&call, acl, &mut shown).await;
+    }
+    if let Some(authority) = call.common.guards.identity.as_ref().and_then(Identity::authority) {
+        shown["Identity"]["Authority"] = tls::pem(&authority).into();
+    }
+    let warnings = call.common.guards.certificates.iter().flat_map(tls::Credentials::warnings);
+    let warnings: BTreeSet<_> = warnings.collect();
+    if !warnings.is_empty() {
+        shown["CertificateWarnings"] = json!(warnings);
     }
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {

@@ -94,6 +94,10 @@ pub struct Guards {
     pub engine_socket: Option<PathBuf>,
     /// Whether only administrators can connect to the listener.
     pub is_admin_socket: bool,
+    /// Whether the listener serves HTTPS.
+    pub is_tls: bool,
+    /// The certificates of this agent, whose warnings it shows.
+    pub certificates: Vec<tls::Credentials>,
     /// The replica of this process, on a server.
     pub replica: Option<Replica>,
     /// The identity of this host.

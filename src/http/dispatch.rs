@@ -24,7 +24,7 @@ use super::load::quota::Quota;
 use super::params::Params;
 use super::response::{Extras, plain_text, redirect, respond, response};
 use super::routes::{self, Found, Handler, HandlerFuture};
-use super::server::{self, Peer};
+use super::server::{self, Peer, TlsListener};
 use crate::agent::is_own_container_check;
 use crate::lifecycle::Tasks;
 use crate::time;
@@ -56,18 +56,32 @@ pub async fn serve_guarded(
     backends: Backends,
     tasks: &Tasks,
 ) {
-    let limits = server::Limits {
-        connections_a_client: Arc::clone(&options.connections_a_client),
-        ..server::Limits::default()
-    };
-    let metrics = backends.metrics.clone();
-    let shared = Arc::new(ListenerState::new(guards));
-    let context = Context { options, backends: Arc::new(backends), shared };
+    let (limits, metrics) = (limits(&options), backends.metrics.clone());
+    let context = Context::new(options, guards, backends);
     let answer = move |request, client, peer| answer(request, client, peer, context.clone());
     match listener {
         Listener::Tcp(listener) => server::run(listener, limits, metrics, answer, tasks).await,
         Listener::Unix(listener) => server::run(listener, limits, metrics, answer, tasks).await,
     }
+}
+
+/// Like [`serve_guarded`], with TLS.
+pub async fn serve_tls(
+    listener: TlsListener,
+    options: Arc<Options>,
+    guards: Guards,
+    backends: Backends,
+    tasks: &Tasks,
+) {
+    let (limits, metrics) = (limits(&options), backends.metrics.clone());
+    let context = Context::new(options, Guards { is_tls: true, ..guards }, backends);
+    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
+    server::run_tls(listener, limits, metrics, answer, tasks).await;
+}
+
+fn limits(options: &Options) -> server::Limits {
+    let connections_a_client = Arc::clone(&options.connections_a_client);
+    server::Limits { connections_a_client, ..server::Limits::default() }
 }
 
 /// The parts of a [`Call`] that are the same for all requests of a listener.
@@ -76,6 +90,12 @@ struct Context {
     options: Arc<Options>,
     backends: Arc<Backends>,
     shared: Arc<ListenerState>,
+}
+
+impl Context {
+    fn new(options: Arc<Options>, guards: Guards, backends: Backends) -> Self {
+        Self { options, backends: Arc::new(backends), shared: Arc::new(ListenerState::new(guards)) }
+    }
 }
 
 /// Answers a request, and counts it in the metrics and in the log.

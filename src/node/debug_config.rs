@@ -1,6 +1,9 @@
 //! `DebugConfig` of the endpoint `/v1/agent/self`: the configuration under the names that Consul's
 //! clients read.
 
+use std::net::IpAddr;
+use std::path::PathBuf;
+
 use serde_json::{Map, Value, json};
 
 use crate::config::{AddressList, Config, ListenAddress, Ports, format_duration};
@@ -8,9 +11,15 @@ use crate::config::{AddressList, Config, ListenAddress, Ports, format_duration};
 /// Returns the current options, without any secrets.
 pub(super) fn debug_config(config: &Config) -> Value {
     let mut all = Map::new();
-    for part in
-        [node(config), wan(config), http(config), dns(config), operation(config), unsupported()]
-    {
+    for part in [
+        node(config),
+        wan(config),
+        http(config),
+        tls(config),
+        dns(config),
+        operation(config),
+        unsupported(),
+    ] {
         if let Value::Object(fields) = part {
             all.extend(fields);
         }
@@ -80,8 +89,6 @@ fn http(config: &Config) -> Value {
         "ClientAddrs": clients,
         "HTTPAddrs": http,
         "HTTPPort": config.ports.http.map_or(-1, i32::from),
-        "HTTPSAddrs": [],
-        "HTTPSPort": -1,
         "HTTPBlockEndpoints": config.http.block_endpoints,
         "HTTPResponseHeaders": config.http.response_headers,
         "HTTPUseCache": config.http.use_cache,
@@ -94,6 +101,38 @@ fn http(config: &Config) -> Value {
         "KVMaxValueSize": config.limits.kv_max_value_size,
         "TxnMaxReqLen": config.limits.txn_max_req_len,
         "SessionTTLMin": format_duration(config.session_ttl_min),
+    })
+}
+
+/// As in Consul, the name of a key's file is hidden.
+fn tls(config: &Config) -> Value {
+    let (tls, between) = (&config.tls, &config.tls.internal_rpc);
+    let addresses: Vec<_> = present(&tls.https_addresses).map(|at| format!("tcp://{at}")).collect();
+    let shown = if between.cert_file.is_some() { between } else { &tls.https };
+    let path = |it: &Option<PathBuf>| it.clone().unwrap_or_default().display().to_string();
+    let (ip_san, dns_san): (Vec<_>, Vec<_>) =
+        tls.own_names.iter().partition(|name| name.parse::<IpAddr>().is_ok());
+    let both = tls.https.verify_incoming && between.verify_incoming;
+    json!({
+        "HTTPSAddrs": addresses,
+        "HTTPSPort": tls.https_addresses.port().map_or(-1, i32::from),
+        "HTTPSHandshakeTimeout": format_duration(tls.handshake_timeout),
+        "CAFile": path(&shown.ca_file),
+        "CAPath": path(&shown.ca_path),
+        "CertFile": path(&shown.cert_file),
+        "KeyFile": "hidden",
+        "ServerName": tls.server_name,
+        "TLSMinVersion": if shown.min_version == tls::Version::Tls13 { "tls13" } else { "tls12" },
+        "VerifyIncoming": both,
+        "VerifyIncomingHTTPS": tls.https.verify_incoming && !both,
+        "VerifyIncomingRPC": between.verify_incoming && !both,
+        "VerifyOutgoing": tls.verify_outgoing,
+        "VerifyServerHostname": tls.verify_server_hostname,
+        "EnableAgentTLSForChecks": tls.for_checks,
+        "AutoEncryptTLS": tls.auto_encrypt,
+        "AutoEncryptAllowTLS": tls.allow_auto_encrypt,
+        "AutoEncryptDNSSAN": dns_san,
+        "AutoEncryptIPSAN": ip_san,
     })
 }
 
@@ -178,11 +217,6 @@ fn unsupported() -> Value {
         "EnableUI": false,
         "EncryptVerifyIncoming": false,
         "EncryptVerifyOutgoing": false,
-        "VerifyIncoming": false,
-        "VerifyIncomingHTTPS": false,
-        "VerifyIncomingRPC": false,
-        "VerifyOutgoing": false,
-        "VerifyServerHostname": false,
         "TranslateWANAddrs": false,
         "DisableRemoteExec": true,
         "SegmentName": "",

@@ -6,7 +6,9 @@
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket, UnixListener};
@@ -14,11 +16,12 @@ use tokio::net::{TcpListener, UdpSocket, UnixListener};
 use super::NodeError;
 use super::kept_ports::{KeptPorts, keep};
 use super::listen::{bind, new_socket, tcp, udp};
+use super::local::LocalNode;
 use super::own_api::OwnAddresses;
 use super::unix_socket::{self, SocketFile};
-use crate::config::{ListenAddress, ListenAddresses, UnixSockets};
-use crate::dns::DnsServer;
-use crate::http::{self, Backends, Listener};
+use crate::config::{Config, ListenAddress, UnixSockets};
+use crate::dns::{DnsServer, Encryption};
+use crate::http::{self, Backends, Listener, TlsListener};
 use crate::lifecycle::Tasks;
 
 /// A protocol, and an address at which clients use it.
@@ -26,12 +29,22 @@ use crate::lifecycle::Tasks;
 pub(super) enum Endpoint {
     Http(ListenAddress),
     Dns(SocketAddr),
+    Tls(OverTls, SocketAddr),
+}
+
+/// A protocol that runs over TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OverTls {
+    Https,
+    Dns,
+    DnsHttps,
 }
 
 /// The sockets of an endpoint.
 pub(super) enum Sockets {
     Http(Listener, Option<SocketFile>),
     Dns(UdpSocket, TcpListener),
+    Tls(OverTls, TcpListener),
 }
 
 /// What answers at the endpoints.
@@ -41,10 +54,13 @@ pub(super) struct Servers {
     pub(super) backends: Backends,
     pub(super) dns: DnsServer,
     pub(super) own_api: OwnAddresses,
+    pub(super) credentials: tls::Credentials,
+    pub(super) handshake_timeout: Duration,
 }
 
 /// The endpoints that the configuration selects at this moment.
-pub(super) fn resolve(addresses: &ListenAddresses) -> Result<Vec<Endpoint>, NodeError> {
+pub(super) fn resolve(config: &Config) -> Result<Vec<Endpoint>, NodeError> {
+    let addresses = &config.addresses;
     let invalid = |error| NodeError::Config(format!("{error}"));
     let http = addresses.http.resolve().map_err(invalid)?;
     let dns = addresses.dns.resolve().map_err(invalid)?.into_iter();
@@ -52,7 +68,26 @@ pub(super) fn resolve(addresses: &ListenAddresses) -> Result<Vec<Endpoint>, Node
         ListenAddress::Ip(at) => Some(Endpoint::Dns(at)),
         ListenAddress::Unix(_) => None,
     });
-    Ok(http.into_iter().map(Endpoint::Http).chain(dns).collect())
+    let mut all: Vec<_> = http.into_iter().map(Endpoint::Http).chain(dns).collect();
+    let protocols = [OverTls::Https, OverTls::Dns, OverTls::DnsHttps];
+    let lists = protocols.into_iter().zip(config.tls.addresses());
+    for (protocol, list) in lists.filter(|(_, list)| list.port().is_some()) {
+        for address in list.resolve().map_err(invalid)? {
+            if let ListenAddress::Ip(at) = address {
+                all.push(Endpoint::Tls(protocol, at));
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// A socket for the watches of an agent that has only HTTPS, where they might lack a certificate. It has
+/// the rights of the HTTP port, and only the agent's user can open it.
+pub(super) fn for_watches(config: &Config, data_dir: &Path) -> Option<Sockets> {
+    config.tls.https_addresses.port().filter(|_| config.ports.http.is_none())?;
+    let endpoint = Endpoint::Http(ListenAddress::Unix(data_dir.join("watches.sock")));
+    let opened = endpoint.open(&UnixSockets { mode: Some(0o600), ..UnixSockets::default() }, None);
+    opened.inspect_err(|error| tracing::warn!(%error, "watches can't reach this agent")).ok()
 }
 
 impl Endpoint {
@@ -76,6 +111,14 @@ impl Endpoint {
                 })?;
                 Sockets::Http(Listener::Unix(listener), Some(file))
             }
+            Self::Tls(protocol, at) => {
+                let option = match protocol {
+                    OverTls::Https => "https",
+                    OverTls::Dns => "dns_tls",
+                    OverTls::DnsHttps => "dns_https",
+                };
+                Sockets::Tls(protocol, tcp(option, at, port(Type::STREAM, at))?)
+            }
             Self::Dns(at) => {
                 let listener = tcp("dns", at, port(Type::STREAM, at))?;
                 Sockets::Dns(udp("dns", at, port(Type::DGRAM, at))?, listener)
@@ -89,11 +132,24 @@ impl std::fmt::Display for Endpoint {
         match self {
             Self::Http(address) => write!(out, "HTTP on {address}"),
             Self::Dns(address) => write!(out, "DNS on {address}"),
+            Self::Tls(OverTls::Https, address) => write!(out, "HTTPS on {address}"),
+            Self::Tls(OverTls::Dns, address) => write!(out, "DNS over TLS on {address}"),
+            Self::Tls(OverTls::DnsHttps, address) => write!(out, "DNS over HTTPS on {address}"),
         }
     }
 }
 
 impl Servers {
+    pub(super) fn new(
+        local: &LocalNode,
+        (http, guards, backends): (Arc<http::Options>, http::Guards, Backends),
+        dns: DnsServer,
+    ) -> Self {
+        let (own_api, credentials) = (OwnAddresses::default(), local.certificates.https.clone());
+        let handshake_timeout = local.config.tls.handshake_timeout;
+        Self { http, guards, backends, dns, own_api, credentials, handshake_timeout }
+    }
+
     /// Answers administrators until the shutdown of `tasks`. Watches never learn of this socket.
     pub(super) fn serve_admin(&self, (listener, file): (UnixListener, SocketFile), tasks: &Tasks) {
         let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
@@ -110,6 +166,22 @@ impl Servers {
     pub(super) fn serve(&self, sockets: Sockets, tasks: &Tasks) {
         match sockets {
             Sockets::Dns(udp, tcp) => self.dns.serve(udp, tcp, tasks),
+            Sockets::Tls(OverTls::Https, socket) => {
+                let (credentials, handshake_timeout) =
+                    (self.credentials.clone(), self.handshake_timeout);
+                let listener = TlsListener { socket, credentials, handshake_timeout };
+                let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
+                let (guards, serving) = (self.guards.clone(), tasks.clone());
+                tasks.spawn(async move {
+                    http::serve_tls(listener, options, guards, backends, &serving).await;
+                });
+            }
+            Sockets::Tls(protocol, socket) => {
+                let credentials = self.credentials.clone();
+                let settings = Arc::new(move || credentials.server());
+                let encryption = Encryption { is_https: protocol == OverTls::DnsHttps, settings };
+                self.dns.serve_encrypted(socket, encryption, tasks);
+            }
             Sockets::Http(listener, file) => {
                 let address = self.own_api.add(&listener);
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());

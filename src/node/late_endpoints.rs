@@ -2,13 +2,14 @@
 //! stops when it is gone. The endpoints that were opened at the start stay open.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::endpoints::{self, Endpoint, Servers};
 use super::serve::API_STOP_MAX;
-use crate::config::ListenAddresses;
+use crate::config::Config;
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::limits::LATE_ENDPOINTS_MAX;
 use crate::telemetry::LastProblem;
@@ -17,7 +18,7 @@ use crate::telemetry::LastProblem;
 const PERIOD: Duration = Duration::from_secs(1);
 
 struct LateEndpoints {
-    addresses: ListenAddresses,
+    config: Arc<Config>,
     servers: Servers,
     at_start: Vec<Endpoint>,
     /// The tasks that serve each endpoint.
@@ -26,15 +27,16 @@ struct LateEndpoints {
 
 /// Runs until the shutdown signal. Returns at once if the addresses can't change.
 pub(super) async fn follow(
-    addresses: ListenAddresses,
+    config: Arc<Config>,
     servers: Servers,
     at_start: Vec<Endpoint>,
     mut shutdown: Shutdown,
 ) {
-    if !addresses.http.may_change() && !addresses.dns.may_change() {
+    let plain = [&config.addresses.http, &config.addresses.dns];
+    if !plain.iter().chain(&config.tls.addresses()).any(|list| list.may_change()) {
         return;
     }
-    let mut late = LateEndpoints { addresses, servers, at_start, open: BTreeMap::new() };
+    let mut late = LateEndpoints { config, servers, at_start, open: BTreeMap::new() };
     let mut problem = LastProblem::default();
     while tokio::time::timeout(PERIOD, shutdown.wait()).await.is_err() {
         match late.reconcile().await {
@@ -52,8 +54,8 @@ impl LateEndpoints {
     /// Opens and closes endpoints. One that can't be opened doesn't hold up the others.
     async fn reconcile(&mut self) -> Result<(), String> {
         // A host with many containers has many interfaces, and listing them takes a while.
-        let addresses = self.addresses.clone();
-        let wanted = tokio::task::spawn_blocking(move || endpoints::resolve(&addresses)).await;
+        let config = Arc::clone(&self.config);
+        let wanted = tokio::task::spawn_blocking(move || endpoints::resolve(&config)).await;
         let mut wanted =
             wanted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let gone: Vec<_> = self.open.extract_if(.., |at, _| !wanted.contains(at)).collect();
@@ -73,7 +75,7 @@ impl LateEndpoints {
         if self.open.len() >= LATE_ENDPOINTS_MAX {
             return Err("the templates select too many addresses; use 0.0.0.0 or ::".to_owned());
         }
-        let sockets = endpoint.open(&self.addresses.unix_sockets, None);
+        let sockets = endpoint.open(&self.config.addresses.unix_sockets, None);
         let tasks = Tasks::new();
         self.servers.serve(sockets.map_err(|error| error.to_string())?, &tasks);
         tracing::info!("serving {endpoint}, which is a new address of this host");

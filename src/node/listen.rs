@@ -46,7 +46,7 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
     };
     // These come last, because systemd keeps them open even if the start fails.
     let mut clients = Vec::new();
-    for endpoint in endpoints::resolve(&config.addresses)? {
+    for endpoint in endpoints::resolve(config)? {
         let sockets = endpoint.open(&config.addresses.unix_sockets, Some(&mut kept))?;
         clients.push((endpoint, sockets));
     }

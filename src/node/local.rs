@@ -7,6 +7,7 @@ use access::Identity;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
+use super::certificates::Certificates;
 use super::{NodeError, identity, keyring, secure};
 use crate::config::Config;
 use crate::seal::Keyring;
@@ -32,6 +33,8 @@ pub(super) struct LocalNode {
     pub(super) keyring: Keyring,
     /// This node's key and certificate, if its cluster is secure.
     pub(super) identity: Identity,
+    /// The certificates that the configuration names.
+    pub(super) certificates: Certificates,
 }
 
 impl LocalNode {
@@ -45,9 +48,15 @@ impl LocalNode {
         let id = identity::node_id(config.node_id, data_dir)?;
         let keyring = keyring::load(&config, data_dir)?;
         secure::delete_old_replica(data_dir)?;
-        let own = secure::load(&config, id, data_dir, &keyring)?;
+        let (address, certificates) = (advertised(&config)?, Certificates::load(&config)?);
+        let tls = access::TlsOptions {
+            configured: certificates.configured(&config)?,
+            names: super::certificates::own_names(&config, &address),
+        };
+        let own = secure::load(&config, id, data_dir, &keyring, tls)?;
+        super::certificates::warn_of_missing(&config, &own);
+        certificates.use_identity(&own);
         let raft_id = if config.server { identity::raft_id(id, data_dir)? } else { 0 };
-        let address = advertised(&config)?;
         let generation = identity::generation(data_dir);
         let data_dir = data_dir.to_owned();
         Ok(Self {
@@ -60,6 +69,7 @@ impl LocalNode {
             raft_runtime,
             keyring,
             identity: own,
+            certificates,
         })
     }
 }

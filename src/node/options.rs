@@ -389,6 +389,8 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
     let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
     http::Guards {
         is_admin_socket: false,
+        is_tls: false,
+        certificates: local.certificates.all(),
         is_dev: local.config.dev,
         scheduler: None,
         engines: None,
@@ -440,10 +442,12 @@ mod tests {
     async fn own_addresses_replace_configured_ones_of_the_same_tag() {
         let config = |text: &str| Config::load(&["-dev", "-hcl", text].map(str::to_owned)).unwrap();
         let empty = tempfile::tempdir().unwrap();
-        let own = secure::load(&config(""), Uuid::nil(), empty.path(), &Keyring::off()).unwrap();
+        let (keys, tls) = (Keyring::off(), access::TlsOptions::default());
+        let own = secure::load(&config(""), Uuid::nil(), empty.path(), &keys, tls).unwrap();
         let local = |fragment: &str| LocalNode {
             config: config(fragment),
             identity: own.clone(),
+            certificates: crate::node::certificates::Certificates::load(&config("")).unwrap(),
             id: Uuid::nil(),
             raft_id: 1,
             generation: 1,

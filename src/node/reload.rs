@@ -111,9 +111,11 @@ impl Node {
         let config = Config::load(args).map_err(|error| NodeError::Config(error.to_string()))?;
         let definitions = Definitions::read(&config, self.core.agent.scripts())?;
         let recursors = options::recursors(&config).await?;
+        let certificates = self.certificates.prepare(&config)?;
         let level = logs.set_level(&config.log_level);
         level.map_err(|error| NodeError::Config(error.to_string()))?;
         definitions.register(&self.core.agent, &self.data_dir).await?;
+        certificates.into_iter().for_each(tls::Prepared::apply);
         self.dns.reload(options::dns(&config, recursors, self.core.metrics.clone()));
         self.core.acl.configure(config.acl.tokens.clone());
         self.core.agent.set_node_meta(options::meta(&config));

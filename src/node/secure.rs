@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use access::{Identity, Options, Problem, stored_role};
+use access::{Identity, Options, Problem, TlsOptions, stored_role};
 use uuid::Uuid;
 
 use super::{NodeError, identity, systemd};
@@ -27,9 +27,10 @@ pub(super) fn load(
     id: Uuid,
     data_dir: &Path,
     keyring: &Keyring,
+    tls: TlsOptions,
 ) -> Result<Identity, NodeError> {
     let secure = config.secure.clone();
-    let loaded = Identity::load(Options {
+    let options = Options {
         id: id.to_string(),
         name: config.node_name.clone(),
         data_dir: data_dir.to_owned(),
@@ -41,7 +42,8 @@ pub(super) fn load(
         authority: secure.authority,
         join_file: secure.join_file,
         authority_file: secure.authority_file,
-    });
+    };
+    let loaded = Identity::load_with(options, tls);
     loaded.map_err(|error| NodeError::File(error.path, error.why))
 }
 
@@ -75,6 +77,9 @@ pub(super) fn apply_role(config: &mut Config) {
     }
     if is_server && !config.server {
         (config.leave_on_terminate, config.skip_leave_on_interrupt) = (false, true);
+        // The file of an agent doesn't say how the servers' port is protected, but only that it is.
+        let tls = &mut config.tls;
+        tls.internal_rpc.verify_incoming |= tls.verify_outgoing || tls.auto_encrypt;
     }
     config.server = is_server;
 }

@@ -11,11 +11,11 @@ use access::Follower;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
+use super::certificates::Certificates;
 use super::definitions::Definitions;
-use super::endpoints::{Endpoint, Servers, Sockets};
+use super::endpoints::{self, Endpoint, Servers, Sockets};
 use super::identity::NETWORKS_TAG;
 use super::local::LocalNode;
-use super::own_api::OwnAddresses;
 use super::role::Role;
 use super::tunnels::Tunnels;
 use super::{
@@ -71,6 +71,7 @@ pub(super) struct Node {
     /// How many connections the HTTP API accepts from one client address.
     pub(super) connections_per_client: Arc<AtomicUsize>,
     pub(super) data_dir: PathBuf,
+    pub(super) certificates: Certificates,
 }
 
 impl Core {
@@ -113,7 +114,8 @@ impl Core {
         tasks.spawn_until_shutdown(follower.run());
 
         let options = options::agent(local);
-        let agent = Agent::start(options, client.clone(), size(members.clone()), &tasks)
+        let tls = local.certificates.for_checks(config);
+        let agent = Agent::start_with(options, tls, client.clone(), size(members.clone()), &tasks)
             .map_err(|error| NodeError::Config(error.to_string()))?;
         tasks.spawn_until_shutdown(super::secure::publish_problem(identity.clone(), agent.clone()));
         if !config.disable_coordinates {
@@ -182,8 +184,7 @@ impl Node {
         guards.scheduler =
             scheduling::start_server(local, &core, (&networks, &tunnels), &api_tasks);
         guards.engines = Some(tunnels.relay());
-        let own_api = OwnAddresses::default();
-        let servers = Servers { http, guards, backends, dns: dns.clone(), own_api };
+        let servers = Servers::new(local, (http, guards, backends), dns.clone());
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         if let Some(admin) = admin {
             servers.serve_admin(admin, &api_tasks);
@@ -211,6 +212,7 @@ impl Node {
             drain: options::drain(config),
             connections_per_client,
             data_dir: local.data_dir.clone(),
+            certificates: local.certificates.clone(),
         })
     }
 }
@@ -306,8 +308,12 @@ fn serve_clients(
         tracing::info!("serving {endpoint}");
         endpoints.push(endpoint);
     }
-    let addresses = local.config.addresses.clone();
-    tasks.spawn(late_endpoints::follow(addresses, servers, endpoints, tasks.shutdown()));
+    if let Some(sockets) = endpoints::for_watches(&local.config, &local.data_dir) {
+        servers.serve(sockets, tasks);
+    }
+    tasks.spawn_until_shutdown(local.certificates.clone().follow(local.identity.clone()));
+    let config = Arc::new(local.config.clone());
+    tasks.spawn(late_endpoints::follow(config, servers, endpoints, tasks.shutdown()));
 }
 
 /// Returns a function that counts the members of the cluster.

@@ -1,1 +1,29 @@
-//! Certificates from files, and the settings of TLS for clients of Portolan.
+//! Certificates from files, and TLS with them as Consul's options describe it.
+//!
+//! [`Settings`] name the files. [`Credentials`] has their content, reads them again when they change, and
+//! makes the configurations of rustls for each new connection. Start reading there.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `settings`, `files` | the options of one protocol; reading certificates and keys |
+//! | `credentials` | the certificates in use, their reload, and warnings before they expire |
+//! | `trust`, `client` | whether a peer's certificate counts; the settings of a client |
+//! | `explain` | the cause of a failed handshake in plain words, and its rate-limited log |
+//! | `issue` | new authorities and certificates, for `portolan tls` |
+//!
+//! The certificates that a secure cluster issues to its hosts are in the crate `access`.
+
+mod client;
+mod credentials;
+mod explain;
+mod files;
+pub mod issue;
+mod settings;
+mod trust;
+
+pub use client::{Expect, client_config};
+pub use credentials::{Credentials, Prepared};
+pub use explain::{Peer, explain};
+pub use files::{TlsError, pem};
+pub use settings::{CipherSuites, Settings, Version};
+pub use trust::{has_expired, is_valid_for};

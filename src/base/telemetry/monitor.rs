@@ -152,13 +152,23 @@ struct Wanted(LogMonitor);
 
 /// Libraries that log many lines for each request. Subscribers get only their warnings and errors.
 /// The module `logs` limits the level of these libraries in the log file too.
-pub(super) const VERBOSE_CRATES: [&str; 7] =
-    ["bollard", "h2", "hyper", "hyper_util", "reqwest", "rustls", RAFT_CRATE];
+pub(super) const VERBOSE_CRATES: [&str; 9] = [
+    "bollard",
+    "h2",
+    "hickory_net",
+    "hickory_server",
+    "hyper",
+    "hyper_util",
+    "reqwest",
+    "rustls",
+    RAFT_CRATE,
+];
 /// The library for Raft, as the targets of its log lines begin.
 const RAFT_CRATE: &str = "openraft";
 /// The modules that warn of each failed attempt to reach a server, several times a second. Their
 /// warnings are shown from the level `debug` on. The replica logs such a server once a minute.
-pub(super) const RETRYING_MODULES: [&str; 4] = [
+pub(super) const RETRYING_MODULES: [&str; 5] = [
+    "hickory_server::server", // it warns of each client that misbehaves
     "openraft::core::heartbeat",
     "openraft::core::raft_core",
     "openraft::engine::handler::replication_handler",

@@ -47,7 +47,7 @@ mod tests;
 mod watches;
 
 pub use changes::ReplaceChecks;
-pub use checks::{is_check, is_own_container_check};
+pub use checks::{AdaptTls, CheckTls, is_check, is_own_container_check};
 pub use containers::{ContainerError, RunningContainer};
 pub use coordinates::publish_coordinates;
 pub use engine_error::engine_error;

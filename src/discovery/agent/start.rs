@@ -12,7 +12,7 @@ use client::Client;
 
 use super::anti_entropy::AntiEntropy;
 use super::changes;
-use super::checks::Checker;
+use super::checks::{CheckTls, Checker};
 use super::disk::{Batch, Disk, Stored};
 use super::error::AgentError;
 use super::handle::Agent;
@@ -60,7 +60,22 @@ impl Agent {
         member_count: impl Fn() -> usize + Send + Sync + 'static,
         tasks: &Tasks,
     ) -> Result<Self, AgentError> {
-        let agent = Self::load(options, Some(client.clone()), tasks)?;
+        Self::start_with(options, None, client, member_count, tasks)
+    }
+
+    /// The same for an agent whose checks may use its certificates.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::start`].
+    pub fn start_with(
+        options: Options,
+        tls: Option<CheckTls>,
+        client: Client,
+        member_count: impl Fn() -> usize + Send + Sync + 'static,
+        tasks: &Tasks,
+    ) -> Result<Self, AgentError> {
+        let agent = Self::load_with(options, tls, Some(client.clone()), tasks)?;
         let sync = AntiEntropy::new(client, Arc::clone(&agent.state), Box::new(member_count));
         let run = sync.run(tasks.shutdown());
         tasks.spawn(run);
@@ -70,8 +85,18 @@ impl Agent {
 
     /// Starts the agent without anti-entropy. The agent then reads the catalog only for alias
     /// checks.
+    #[cfg(test)]
     pub(super) fn load(
         options: Options,
+        client: Option<Client>,
+        tasks: &Tasks,
+    ) -> Result<Self, AgentError> {
+        Self::load_with(options, None, client, tasks)
+    }
+
+    fn load_with(
+        options: Options,
+        tls: Option<CheckTls>,
         client: Option<Client>,
         tasks: &Tasks,
     ) -> Result<Self, AgentError> {
@@ -88,7 +113,7 @@ impl Agent {
         (registry.output_max, registry.discard_output) = (output_max, options.discard_output);
         let starts = registry.load(stored, time::now());
         let state = Arc::new(LocalState::new(registry, disk));
-        let checker = Checker::new(Arc::clone(&state), tasks.clone(), client, output_max)?;
+        let checker = Checker::new(Arc::clone(&state), tasks.clone(), client, output_max, tls)?;
         checker.start_all(starts);
         Ok(Self {
             state,

@@ -12,10 +12,12 @@
 //! `local_names` and `container_questions` serve callers that receive requests themselves. Nothing
 //! here writes to the cluster, or uses the store or the other APIs directly.
 //!
-//! # Why not `hickory-server`
+//! # Why plain DNS has a server of its own
 //!
-//! It doesn't limit connections, spawns tasks that our shutdown can't wait for, logs each question, can't
-//! send encoded responses, and lacks Consul's rules for their size. So only `hickory-proto` is used.
+//! `hickory-server` serves DNS over TLS and HTTPS (`encrypted`). For UDP and TCP, where most questions
+//! arrive, it would start a task for each datagram, parse each request and encode each response anew, and
+//! apply its own rules for their size. Our server answers batches from a cache of encoded responses, and
+//! shortens them as Consul does.
 
 mod address;
 mod answer;
@@ -26,6 +28,7 @@ mod container_questions;
 mod context;
 mod datagrams;
 mod encoded;
+mod encrypted;
 mod fair_semaphore;
 pub mod frame;
 #[cfg(feature = "fuzz")]
@@ -54,6 +57,7 @@ mod resolver_tests;
 mod server_tests;
 
 pub use container_questions::{AddressQuestion, NameQuestion};
+pub use encrypted::Encryption;
 pub use local_names::LocalNames;
 pub use options::{ObservedResponse, Observer, Options, RecursorOrder, Soa};
 pub use response::Transport;

@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout};
 use super::catalog::{Catalog, ClusterCatalog};
 use super::connections::{Connections, Slot};
 use super::datagrams::{Buffers, Origin, Socket, Unanswered};
+use super::encrypted::{self, Encryption};
 use super::fair_semaphore::FairSemaphore;
 use super::frame;
 use super::local_names::LocalNames;
@@ -71,6 +72,17 @@ impl DnsServer {
     /// [`DNS_TCP_IDLE`] without a complete request.
     pub fn serve(&self, udp: UdpSocket, tcp: TcpListener, tasks: &Tasks) {
         start(udp, tcp, &self.server, self.limits.clone(), tasks);
+    }
+
+    /// Like [`Self::serve`], over TLS or HTTPS. The connections count for the same limits.
+    pub fn serve_encrypted(&self, tcp: TcpListener, encryption: Encryption, tasks: &Tasks) {
+        let server = Arc::clone(&self.server);
+        let serve = move |client, shutdown, slot| {
+            let (server, encryption) = (Arc::clone(&server), encryption.clone());
+            encrypted::serve_connection(server, client, shutdown, slot, encryption)
+        };
+        let connections = Arc::clone(&self.limits.connections);
+        tasks.spawn(accept_connections(tcp, serve, connections, tasks.clone()));
     }
 
     /// The names that this server answers for.
@@ -189,7 +201,12 @@ pub(super) fn start<C: Catalog>(
     let udp =
         UdpServer { socket, server: Arc::clone(server), waiting, helpers, tasks: tasks.clone() };
     tasks.spawn(Arc::new(udp).serve());
-    tasks.spawn(accept_connections(tcp, Arc::clone(server), connections, tasks.clone()));
+    let server = Arc::clone(server);
+    let serve = move |client, shutdown, slot| {
+        let server = Arc::clone(&server);
+        async move { serve_connection(&server, client, shutdown, slot).await }
+    };
+    tasks.spawn(accept_connections(tcp, serve, connections, tasks.clone()));
 }
 
 /// Answers the requests of one UDP socket.
@@ -299,9 +316,9 @@ async fn answer_datagram<C: Catalog>(
     }
 }
 
-async fn accept_connections<C: Catalog>(
+async fn accept_connections<F: Future<Output = ()> + Send + 'static>(
     listener: TcpListener,
-    server: Arc<Server<C>>,
+    serve: impl Fn((TcpStream, SocketAddr), Shutdown, Slot) -> F,
     connections: Arc<Connections>,
     tasks: Tasks,
 ) {
@@ -331,8 +348,7 @@ async fn accept_connections<C: Catalog>(
             tracing::debug!(%from, "DNS connection refused: too many clients wait for answers");
             continue;
         };
-        let (server, shutdown) = (Arc::clone(&server), tasks.shutdown());
-        tasks.spawn(async move { serve_connection(&server, (stream, from), shutdown, slot).await });
+        tasks.spawn(serve((stream, from), tasks.shutdown(), slot));
     }
 }
 

@@ -31,7 +31,7 @@ use crate::lifecycle::Shutdown;
 use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
 /// Maximum time that the current request of a connection may take after the shutdown signal.
-const DRAIN_MAX: Duration = Duration::from_secs(2);
+pub(super) const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// How long a client whose request is too long may take to read the refusal.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,9 +9,10 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::accept::{Accept, Peer};
+use super::activity::Activity;
 use super::connection;
 use super::connections::Connections;
 use crate::http::load::quota::{Amounts, Quota, Share};
@@ -80,6 +81,27 @@ pub(in crate::http) async fn run<A, F>(
     A: Fn(Request<Body>, Arc<Quota>, Peer) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
+    let serve = |stream, activity, quota: Arc<Quota>, peer| {
+        let answer = answer.clone();
+        let answer = move |request| answer(request, Arc::clone(&quota), peer);
+        let shutdown = tasks.shutdown();
+        move || connection::serve(stream, activity, answer, shutdown)
+    };
+    accept(listener, (limits, metrics), REFUSAL, serve, tasks).await;
+}
+
+/// The loop of [`run`]. `serve` returns what the task of a connection calls. That is no future yet,
+/// because the task would then have room for it twice. A connection without room gets `refusal`.
+pub(super) async fn accept<L: Accept, S, F>(
+    listener: L,
+    (limits, metrics): (Limits, Metrics),
+    refusal: &'static [u8],
+    serve: impl Fn(L::Stream, Activity, Arc<Quota>, Peer) -> S,
+    tasks: &Tasks,
+) where
+    S: FnOnce() -> F + Send + 'static,
+    F: Future<Output = ()> + Send,
+{
     let mut shutdown = tasks.shutdown();
     let refusals = Arc::new(Semaphore::new(HTTP_REFUSALS_MAX));
     let connections = Arc::new(Connections::new(limits.one, Arc::clone(&limits.all)));
@@ -107,11 +129,9 @@ pub(in crate::http) async fn run<A, F>(
         let most = limits.connections_a_client.load(Ordering::Relaxed);
         if let Some(open) = connections.add(from, most, room) {
             let counted = metrics.http_connection();
-            let (answer, shutdown) = (answer.clone(), tasks.shutdown());
-            let (quota, activity) = (Arc::clone(&open.quota), open.activity.clone());
-            let answer = move |request| answer(request, Arc::clone(&quota), peer);
+            let serve = serve(stream, open.activity.clone(), Arc::clone(&open.quota), peer);
             tasks.spawn(async move {
-                connection::serve(stream, activity, answer, shutdown).await;
+                serve().await;
                 drop((open, counted));
             });
             continue;
@@ -120,15 +140,18 @@ pub(in crate::http) async fn run<A, F>(
         let permit = Arc::clone(&refusals).try_acquire_owned().ok();
         let scarce = files >= limits.files.saturating_add(REFUSED_FILES);
         if let Some(permit) = permit.filter(|_| !scarce) {
-            tasks.spawn(refuse(stream, permit));
+            tasks.spawn(async move {
+                refuse(stream, refusal).await;
+                drop(permit);
+            });
         }
     }
 }
 
 /// Sends the refusal and closes the connection.
-async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, permit: OwnedSemaphorePermit) {
+pub(super) async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, refusal: &[u8]) {
     let sent = async {
-        stream.write_all(REFUSAL).await?;
+        stream.write_all(refusal).await?;
         stream.shutdown().await?;
         // If the connection were closed with unread bytes, the system would reset it, and the
         // client might lose the answer.
@@ -138,5 +161,4 @@ async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, permit: OwnedSe
     };
     // A client that reads too slowly may not get the refusal. Other clients are not affected.
     drop(tokio::time::timeout(REFUSAL_TIMEOUT, sent).await);
-    drop(permit);
 }

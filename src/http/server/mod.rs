@@ -1,10 +1,13 @@
-//! The HTTP/1.1 server: it accepts connections, reads requests and sends answers.
+//! The HTTP server: it accepts connections, reads requests and sends answers.
 //!
 //! [`listener`] accepts connections and limits their number. [`connection`] serves HTTP on each of
 //! them with hyper, and stops working on an answer when its client hangs up. [`stream`] stands
 //! between hyper and the socket: it adds time limits, notices that a client hangs up, and accepts
 //! the request lines that Go accepts. When there are too many connections, [`connections`] closes
 //! an idle connection for each new one. [`refusal`] explains why a request is too long.
+//!
+//! On a port with TLS, [`https`] makes the handshake first, and [`http2`] serves the clients that
+//! choose HTTP/2 in it.
 //!
 //! This module does not choose the answers: [`run`] gets a function that turns a request into its
 //! response.
@@ -13,6 +16,8 @@ mod accept;
 mod activity;
 mod connection;
 mod connections;
+mod http2;
+mod https;
 mod listener;
 mod refusal;
 mod request_body;
@@ -22,4 +27,6 @@ mod tests;
 
 pub(super) use accept::Peer;
 pub(super) use connection::Takeover;
+pub use https::TlsListener;
+pub(super) use https::run_tls;
 pub(super) use listener::{Limits, run};

@@ -163,11 +163,11 @@ impl<S> ClientStream<S> {
 
     /// Fails if the client has read nothing of its answer for [`HTTP_WRITE_SILENCE_MAX`]. `wrote`
     /// is the result of the current write.
-    fn limit_silence(
+    fn limit_silence<T>(
         &mut self,
         context: &mut Context<'_>,
-        wrote: Poll<io::Result<usize>>,
-    ) -> Poll<io::Result<usize>> {
+        wrote: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if wrote.is_pending() {
             return self.silence.poll(context, HTTP_WRITE_SILENCE_MAX).map(Err);
         }
@@ -298,12 +298,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
         self.stream.0.lock().stream.is_write_vectored()
     }
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream.0.lock().stream).poll_flush(context)
+    /// With TLS, the end of an answer waits for the client here.
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.stream.0.lock().stream).poll_flush(context);
+        self.limit_silence(context, flushed)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream.0.lock().stream).poll_shutdown(context)
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let ended = Pin::new(&mut self.stream.0.lock().stream).poll_shutdown(context);
+        self.limit_silence(context, ended)
     }
 }
 

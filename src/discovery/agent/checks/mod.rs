@@ -30,6 +30,7 @@ pub use mark::{is_check, is_own_container_check};
 pub(super) use run::{Checker, Runner};
 pub(super) use script::{read_rest, start as start_program};
 pub(super) use tail::Tail;
+pub use tls::{AdaptTls, CheckTls};
 pub(super) use ttl::{expired, truncated};
 pub(super) use watch_client::{client as http_client, own_client, request_error as http_error};
 pub(super) use words::plain;

@@ -28,7 +28,7 @@ use super::super::state::LocalState;
 use super::http::HttpClient;
 use super::script::Group;
 use super::streak::Streak;
-use super::tls::Tls;
+use super::tls::{CheckTls, Tls};
 use super::words::{critical, plain};
 use super::{alias, docker, grpc, h2, script, tcp, ttl, udp};
 
@@ -134,8 +134,9 @@ impl Checker {
         tasks: Tasks,
         client: Option<Client>,
         output_max: usize,
+        tls: Option<CheckTls>,
     ) -> Result<Self, AgentError> {
-        let tls = Tls::new().map_err(AgentError::Disk)?;
+        let tls = Tls::new().map_err(AgentError::Disk)?.with_agent(tls);
         let http_client = HttpClient::new(tls.clone(), Proxies::from_environment());
         let sockets = Permits::new(bounds::CHECK_RUNS_MAX);
         let programs = Permits::new(bounds::SCRIPT_RUNS_MAX);
@@ -298,7 +299,7 @@ mod tests {
     fn checker() -> Checker {
         let registry = Registry::new(Node::default(), Duration::ZERO);
         let state = Arc::new(LocalState::new(registry, None));
-        Checker::new(state, Tasks::new(), None, 4096).unwrap()
+        Checker::new(state, Tasks::new(), None, 4096, None).unwrap()
     }
 
     /// Answers HTTP requests: `/` with a redirect to `/up`.

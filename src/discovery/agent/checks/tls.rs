@@ -26,6 +26,25 @@ pub(super) struct Tls {
     strict: Arc<ClientConfig>,
     /// Accepts any certificate.
     lenient: Arc<ClientConfig>,
+    agent: Option<CheckTls>,
+}
+
+/// The certificates of the agent, for all its checks.
+#[derive(Clone)]
+pub struct CheckTls {
+    /// Adds them to the settings of a connection.
+    pub adapt: Arc<AdaptTls>,
+    /// The name that checks expect unless they have their own. If it is empty, they expect their host.
+    pub server_name: String,
+}
+
+/// Changes the settings of a connection. The second argument says whether it verifies the server.
+pub type AdaptTls = dyn Fn(&mut ClientConfig, bool) + Send + Sync;
+
+impl std::fmt::Debug for CheckTls {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("CheckTls")
+    }
 }
 
 /// The TLS options of a check.
@@ -65,7 +84,12 @@ impl Tls {
         let strict = versions()?.with_root_certificates(roots).with_no_client_auth();
         let lenient = versions()?.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAny));
         let lenient = lenient.with_no_client_auth();
-        Ok(Self { strict: Arc::new(strict), lenient: Arc::new(lenient) })
+        Ok(Self { strict: Arc::new(strict), lenient: Arc::new(lenient), agent: None })
+    }
+
+    /// Uses the certificates of the agent, if there are some.
+    pub(super) fn with_agent(self, agent: Option<CheckTls>) -> Self {
+        Self { agent, ..self }
     }
 
     /// The settings with or without verification.
@@ -87,14 +111,17 @@ impl Tls {
         http2: bool,
     ) -> io::Result<Box<dyn Stream>> {
         let address = with_host(address);
-        let name =
-            if options.server_name.is_empty() { host(&address) } else { options.server_name };
+        let names = [options.server_name, self.agent.as_ref().map_or("", |it| &it.server_name)];
+        let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or(host(&address));
         let name = match ServerName::try_from(name.to_owned()) {
             Ok(name) => name,
             Err(_) if options.skip_verify => ServerName::from(Ipv4Addr::LOCALHOST), // isn't sent
             Err(error) => return Err(io::Error::other(error)),
         };
         let mut config = Arc::clone(self.config(options.skip_verify));
+        if let Some(agent) = &self.agent {
+            (agent.adapt)(Arc::make_mut(&mut config), !options.skip_verify);
+        }
         if http2 {
             Arc::make_mut(&mut config).alpn_protocols = vec![HTTP_2.to_vec()];
         }

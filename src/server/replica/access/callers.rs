@@ -95,6 +95,9 @@ impl Inner {
         }
         match decision {
             Ok(()) | Err(Denied::UnknownLease) => Ok(()),
+            Err(_) if matches!(presented, Presented::Applicant { .. }) => {
+                Err(Unavailable::NotApplied(Denied::NoIdentity.to_string()))
+            }
             Err(denied) => Err(Unavailable::NotApplied(denied.to_string())),
         }
     }

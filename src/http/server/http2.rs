@@ -1,0 +1,170 @@
+//! One connection with HTTP/2. Each request is a task, which ends when the client resets its stream.
+//!
+//! The connection is idle while the client waits for nothing from this server. So it also counts as idle
+//! while the client reads none of its answers, and one time limit covers both cases.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::header::HOST;
+use axum::http::{HeaderValue, Method, Request, Response};
+use futures::task::AtomicWaker;
+use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, Sleep, sleep, timeout};
+
+use super::activity::Activity;
+use super::connection::DRAIN_MAX;
+use crate::lifecycle::Tasks;
+use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX};
+use crate::time;
+
+/// Maximum number of requests at the same time. Source: Go's server.
+const STREAMS_MAX: u32 = 250;
+
+/// What the requests of a connection do.
+#[derive(Default)]
+struct Streams {
+    /// For how many of them the client waits, and when the last wait has ended.
+    waits: Mutex<(usize, Option<Instant>)>,
+    connection: AtomicWaker,
+}
+
+/// Exists while the client waits for this server.
+struct Wait(Arc<Streams>);
+
+impl Wait {
+    fn begin(streams: &Arc<Streams>) -> Self {
+        streams.waits.lock().0 += 1;
+        Self(Arc::clone(streams))
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        let mut waits = self.0.waits.lock();
+        waits.0 -= 1;
+        if waits.0 == 0 {
+            waits.1 = Some(time::now());
+            drop(waits);
+            self.0.connection.wake();
+        }
+    }
+}
+
+impl Streams {
+    /// Is ready when the connection has been idle for too long, or has to make room. `timer` begins with
+    /// the time for the first request.
+    fn poll_idle(
+        &self,
+        activity: &Activity,
+        mut timer: Pin<&mut Sleep>,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        self.connection.register(context.waker());
+        let (count, since) = *self.waits.lock();
+        if count > 0 {
+            activity.note_read();
+            return Poll::Pending;
+        }
+        if activity.note_idle(since.unwrap_or_else(time::now), context).is_err() {
+            return Poll::Ready(());
+        }
+        while timer.as_mut().poll(context).is_ready() {
+            match since.map(|since| since + HTTP_IDLE_MAX) {
+                Some(until) if until > timer.deadline() => timer.as_mut().reset(until),
+                _ => return Poll::Ready(()),
+            }
+        }
+        Poll::Pending
+    }
+}
+
+/// The body of an answer. The client waits while its next part is not ready, as in a stream of the log.
+struct Answer {
+    body: Body,
+    streams: Arc<Streams>,
+    wait: Option<Wait>,
+}
+
+impl HttpBody for Answer {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let wait = self.wait.take().unwrap_or_else(|| Wait::begin(&self.streams));
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        self.wait = frame.is_pending().then_some(wait);
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[derive(Clone)]
+struct Spawner(Tasks);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner {
+    fn execute(&self, request: F) {
+        self.0.spawn(request);
+    }
+}
+
+/// Answers requests until the client closes the connection, it is idle, or `tasks` shut down.
+pub(super) async fn serve<S, A, F>(stream: S, activity: Activity, answer: A, tasks: Tasks)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    A: Fn(Request<Body>) -> F,
+    F: Future<Output = Response<Body>> + Send + 'static,
+{
+    let (streams, mut shutdown) = (Arc::<Streams>::default(), tasks.shutdown());
+    let service = service_fn(|request: Request<Incoming>| {
+        let (wait, streams) = (Wait::begin(&streams), Arc::clone(&streams));
+        let has_body = request.method() != Method::HEAD;
+        let response = Box::pin(answer(with_host(request).map(Body::new)));
+        async move {
+            let response = response.await.map(|body| if has_body { body } else { Body::empty() });
+            Ok::<_, Infallible>(response.map(|body| Answer { body, streams, wait: Some(wait) }))
+        }
+    });
+    let mut builder = http2::Builder::new(Spawner(tasks));
+    builder
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(u32::try_from(HTTP_HEAD_BYTES_MAX).unwrap_or(u32::MAX));
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let mut timer = pin!(sleep(HTTP_HEAD_TIME_MAX));
+    tokio::select! {
+        biased; // a request that has just arrived ends the idle time
+        _ = connection.as_mut() => return,
+        () = poll_fn(|context| streams.poll_idle(&activity, timer.as_mut(), context)) => {}
+        () = shutdown.wait() => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    drop(timeout(DRAIN_MAX, connection).await);
+}
+
+/// Adds the header that the checks for browsers read. HTTP/2 has its value in the URL.
+fn with_host(mut request: Request<Incoming>) -> Request<Incoming> {
+    let host = request.uri().authority().map(|it| HeaderValue::from_str(it.as_str()));
+    if let Some(Ok(host)) = host {
+        request.headers_mut().insert(HOST, host);
+    }
+    request
+}

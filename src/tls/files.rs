@@ -1,0 +1,158 @@
+//! Reads certificates and keys in PEM.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use x509_parser::certificate::X509Certificate;
+
+use super::settings::Settings;
+
+/// Maximum length of a file. A bundle of all public authorities has a quarter of a megabyte.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// Maximum number of files in `ca_path`, and how deep its folders may be nested.
+const FOLDER_FILES_MAX: usize = 4096;
+const FOLDER_DEPTH_MAX: usize = 4;
+
+/// Why certificates can't be used. No text has any part of a key.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file or a folder can't be read.
+    #[error("cannot read {}: {}", .0.display(), .1)]
+    Unreadable(PathBuf, io::Error),
+    /// A file has no certificate, or a damaged one.
+    #[error("{} has no valid certificate in PEM", .0.display())]
+    NoCertificate(PathBuf),
+    /// A file has no key.
+    #[error("{} has no private key in PEM, or one that needs a password", .0.display())]
+    NoKey(PathBuf),
+    /// A key is of a kind that ring lacks.
+    #[error(
+        "the key in {} is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
+        .0.display()
+    )]
+    UnsupportedKey(PathBuf),
+    /// The fields are the files of the certificate and of the key.
+    #[error("the private key in {} does not match the certificate in {}", .1.display(), .0.display())]
+    KeyMismatch(PathBuf, PathBuf),
+    /// Only one of the two files is named.
+    #[error("cert_file and key_file must be set together")]
+    HalfPair,
+    /// Clients need a certificate, and nothing can verify it. The text is Consul's.
+    #[error("VerifyIncoming set, and no CA certificate provided!")]
+    NoAuthority,
+    /// rustls refuses the settings.
+    #[error(transparent)]
+    Refused(#[from] rustls::Error),
+    /// A certificate can't be made.
+    #[error("cannot make the certificate: {0}")]
+    Issue(#[from] rcgen::Error),
+}
+
+/// A certificate in PEM.
+pub fn pem(certificate: &[u8]) -> String {
+    labelled_pem("CERTIFICATE", certificate)
+}
+
+pub(crate) fn labelled_pem(label: &str, der: &[u8]) -> String {
+    let lines: Vec<_> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
+
+pub(crate) fn parse(certificate: &[u8]) -> Option<X509Certificate<'_>> {
+    x509_parser::parse_x509_certificate(certificate).ok().map(|(_, parsed)| parsed)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| TlsError::Unreadable(path.to_owned(), error))?;
+    Ok(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes).to_vec())
+}
+
+/// At least one certificate. Other parts of the file are skipped.
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    let all = all.ok().filter(|all| !all.is_empty() && all.iter().all(|it| parse(it).is_some()));
+    all.ok_or_else(|| TlsError::NoCertificate(path.to_owned()))
+}
+
+/// A certificate with its chain and its key.
+pub(crate) fn pair(cert_file: &Path, key_file: &Path) -> Result<Arc<CertifiedKey>, TlsError> {
+    let chain = certificates(cert_file)?;
+    let key = PrivateKeyDer::from_pem_slice(&read(key_file)?).ok();
+    let key = key.ok_or_else(|| TlsError::NoKey(key_file.to_owned()))?;
+    let key = any_supported_type(&key).ok();
+    let key = key.ok_or_else(|| TlsError::UnsupportedKey(key_file.to_owned()))?;
+    // The comparison of rustls would refuse a certificate of X.509 version 1.
+    let both = chain.first().and_then(|own| parse(own)).zip(key.public_key());
+    if both.is_none_or(|(own, public)| own.public_key().raw != public.as_ref()) {
+        return Err(TlsError::KeyMismatch(cert_file.to_owned(), key_file.to_owned()));
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key)))
+}
+
+/// The files of `ca_path` and of its folders, sorted.
+fn files_in(folder: &Path, depth: usize, all: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if all.len() >= FOLDER_FILES_MAX {
+            return Err(io::Error::other("it has too many files"));
+        } else if path.is_file() {
+            all.push(path);
+        } else if path.is_dir() && depth < FOLDER_DEPTH_MAX {
+            files_in(&path, depth + 1, all)?;
+        }
+    }
+    all.sort();
+    Ok(())
+}
+
+impl Settings {
+    pub(crate) fn read_pair(&self) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
+        match (&self.cert_file, &self.key_file) {
+            (Some(cert_file), Some(key_file)) => pair(cert_file, key_file).map(Some),
+            (None, None) => Ok(None),
+            _ => Err(TlsError::HalfPair),
+        }
+    }
+
+    /// The certificates of the authorities. A folder may have other files too.
+    pub(crate) fn read_authorities(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let folder = match (&self.ca_file, &self.ca_path) {
+            (Some(file), _) => return certificates(file),
+            (None, Some(file)) if file.is_file() => return certificates(file),
+            (None, Some(folder)) => folder,
+            (None, None) => return Ok(Vec::new()),
+        };
+        let (mut files, mut all) = (Vec::new(), Vec::new());
+        files_in(folder, 0, &mut files).map_err(|it| TlsError::Unreadable(folder.clone(), it))?;
+        for file in files {
+            match certificates(&file) {
+                Err(TlsError::NoCertificate(_)) => {}
+                found => all.extend(found?),
+            }
+        }
+        if all.is_empty() { Err(TlsError::NoCertificate(folder.clone())) } else { Ok(all) }
+    }
+
+    /// Numbers that change when a file is written, replaced or gets other permissions.
+    pub(crate) fn stamp(&self) -> Stamp {
+        let named = [&self.ca_file, &self.ca_path, &self.cert_file, &self.key_file];
+        let mut files: Vec<_> = named.into_iter().flatten().cloned().collect();
+        if let Some(folder) = self.ca_path.as_ref().filter(|_| self.ca_file.is_none()) {
+            drop(files_in(folder, 0, &mut files)); // reading the certificates reports the error
+        }
+        let of = |it: fs::Metadata| (it.ino(), it.len(), it.ctime(), it.ctime_nsec());
+        files.iter().map(|file| fs::metadata(file).ok().map(of)).collect()
+    }
+}
+
+pub(crate) type Stamp = Vec<Option<(u64, u64, i64, i64)>>;

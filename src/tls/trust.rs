@@ -1,0 +1,244 @@
+//! Decides whether the certificate of a peer counts.
+//!
+//! webpki decides, with two additions, because Go accepts them and people have such files: a certificate
+//! that is itself among the trusted ones (`openssl req -x509`), and one of X.509 version 1 that a trusted
+//! authority has signed directly (`openssl x509 -req`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
+use x509_parser::x509::X509Version;
+
+use super::client::Expect;
+use super::files::parse;
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+/// The trusted authorities.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// Whether a certificate has this name. Its signature is not checked.
+pub fn is_valid_for(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+    check_name(certificate, name).is_ok()
+}
+
+/// Whether the time of a certificate is over. A resumed session does not check that again.
+pub fn has_expired(certificate: &[u8]) -> bool {
+    parse(certificate).is_none_or(|parsed| validity(&parsed).1 < time::wall_seconds())
+}
+
+/// The first and the last second of a certificate, since 1970.
+pub(crate) fn validity(certificate: &X509Certificate<'_>) -> (u64, u64) {
+    let validity = certificate.validity();
+    let seconds = |timestamp: i64| u64::try_from(timestamp).unwrap_or_default();
+    (seconds(validity.not_before.timestamp()), seconds(validity.not_after.timestamp()))
+}
+
+fn check_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    let parsed = ParsedCertificate::try_from(certificate).ok();
+    verify_server_name(&parsed.ok_or(CertificateError::NotValidForName)?, name)
+}
+
+fn version_1(certificate: &[u8]) -> Option<X509Certificate<'_>> {
+    parse(certificate).filter(|parsed| parsed.version() == X509Version::V1)
+}
+
+impl Trust {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        let algorithms = ring::default_provider().signature_verification_algorithms;
+        Arc::new(Self { certificates, roots: Arc::new(roots), algorithms })
+    }
+
+    /// Decides about a certificate that webpki has refused with `error`.
+    fn excuse(&self, own: &CertificateDer<'_>, now: UnixTime, error: Error) -> Result<(), Error> {
+        let Some(parsed) = parse(own) else { return Err(error) };
+        if !self.certificates.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
+            let algorithm = &parsed.signature_algorithm.algorithm;
+            let is_weak = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm);
+            if parsed.version() != X509Version::V1 || is_weak {
+                let is_self_signed = parsed.subject().as_raw() == parsed.issuer().as_raw();
+                return Err(if is_self_signed {
+                    CertificateError::UnknownIssuer.into()
+                } else {
+                    error
+                });
+            }
+            let has_signed = |issuer: X509Certificate<'_>| {
+                (issuer.is_ca() || issuer.version() == X509Version::V1)
+                    && issuer.subject().as_raw() == parsed.issuer().as_raw()
+                    && parsed.verify_signature(Some(issuer.public_key())).is_ok()
+            };
+            if !self.certificates.iter().filter_map(|it| parse(it)).any(has_signed) {
+                return Err(CertificateError::UnknownIssuer.into());
+            }
+        }
+        let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        match validity(&parsed) {
+            (first, _) if now.as_secs() < first => {
+                Err(CertificateError::NotValidYetContext { time: now, not_before: at(first) }
+                    .into())
+            }
+            (_, last) if now.as_secs() > last => {
+                Err(CertificateError::ExpiredContext { time: now, not_after: at(last) }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn tls12(&self, text: &[u8], own: &CertificateDer<'_>, dss: &DigitallySignedStruct) -> Signed {
+        let Some(old) = version_1(own) else {
+            return crypto::verify_tls12_signature(text, own, dss, &self.algorithms);
+        };
+        let key = &old.public_key().subject_public_key.data;
+        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+        let mut algorithms = of_scheme.flat_map(|(_, algorithms)| algorithms.iter());
+        if algorithms.any(|it| it.verify_signature(key, text, dss.signature()).is_ok()) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn tls13(&self, text: &[u8], own: &CertificateDer<'_>, dss: &DigitallySignedStruct) -> Signed {
+        let Some(old) = version_1(own) else {
+            return crypto::verify_tls13_signature(text, own, dss, &self.algorithms);
+        };
+        let key = old.public_key().raw.into();
+        crypto::verify_tls13_signature_with_raw_key(text, &key, dss, &self.algorithms)
+    }
+}
+
+/// Verifies the certificates of clients.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    trust: Arc<Trust>,
+    strict: Arc<dyn ClientCertVerifier>,
+    is_mandatory: bool,
+}
+
+impl Clients {
+    /// `None` if there is no authority.
+    pub(crate) fn new(trust: &Arc<Trust>, is_mandatory: bool) -> Option<Self> {
+        let provider = Arc::new(ring::default_provider());
+        let strict =
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider);
+        Some(Self { trust: Arc::clone(trust), strict: strict.build().ok()?, is_mandatory })
+    }
+}
+
+impl ClientCertVerifier for Clients {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
+    /// With hints, Go's clients would withhold a foreign certificate, and no log could name the cause.
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.strict.verify_client_cert(own, chain, now).or_else(|error| {
+            self.trust.excuse(own, now, error).map(|()| ClientCertVerified::assertion())
+        })
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        text: &[u8],
+        own: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Signed {
+        self.trust.tls12(text, own, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        text: &[u8],
+        own: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Signed {
+        self.trust.tls13(text, own, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.algorithms.supported_schemes()
+    }
+}
+
+/// Verifies the certificates of servers.
+#[derive(Debug)]
+pub(crate) struct Servers {
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) expect: Expect,
+}
+
+impl ServerCertVerifier for Servers {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        dialled: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let name = match &self.expect {
+            Expect::Anything => return Ok(ServerCertVerified::assertion()),
+            Expect::AnyName => None,
+            Expect::DialledName => Some(dialled),
+            Expect::Name(name) => Some(name),
+        };
+        let Trust { roots, algorithms, .. } = &*self.trust;
+        let strict = ParsedCertificate::try_from(own).and_then(|parsed| {
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, algorithms.all)
+        });
+        strict.or_else(|error| self.trust.excuse(own, now, error))?;
+        name.map_or(Ok(()), |name| check_name(own, name))?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        text: &[u8],
+        own: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Signed {
+        self.trust.tls12(text, own, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        text: &[u8],
+        own: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Signed {
+        self.trust.tls13(text, own, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.algorithms.supported_schemes()
+    }
+}
