@@ -46,12 +46,12 @@ impl Fleet {
 
     /// The command line, pointed at a server.
     fn cli(&self, index: usize) -> Cli<'_> {
-        Cli { program: self.program.clone(), server: &self.cluster.servers[index] }
+        Cli { program: self.program.clone(), server: &self.cluster.servers[index], login: None }
     }
 
     /// The command line, pointed at a client agent.
     fn agent_cli(&self, index: usize) -> Cli<'_> {
-        Cli { program: self.program.clone(), server: &self.agents[index] }
+        Cli { program: self.program.clone(), server: &self.agents[index], login: None }
     }
 
     /// All running agents.

@@ -204,7 +204,8 @@ fn key_rotation_causes_no_member_failures() {
             while until_then.map_or(count < ROTATIONS, |then| Instant::now() < then) {
                 let next = Instant::now() + ROTATION;
                 let server = &nodes.cluster.servers[count % 3];
-                key = change_key(&Cli { program: program.clone(), server }, &key).await;
+                key =
+                    change_key(&Cli { program: program.clone(), server, login: None }, &key).await;
                 count += 1;
                 if until_then.is_some() {
                     sleep_until(next).await;

@@ -11,7 +11,8 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::harness::{
-    Agent, Cluster, Http, Role, beside_few, free_address, is_consul, program, skip, until,
+    Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, beside_few, command,
+    create_token, free_address, is_consul, program, skip, until,
 };
 use crate::real_clients::peers;
 
@@ -233,4 +234,90 @@ async fn a_real_consuls_snapshot_is_imported() {
         "a restore replaces the whole state"
     );
     compare(&real, &servers[0]).await;
+}
+
+/// The token with which clients call the old cluster, and go on calling the new one.
+const CLIENT_TOKEN: &str = "11111111-1111-1111-1111-111111111111";
+
+/// Fills the real Consul with ACL records of every kind, and returns the paths that show them.
+async fn fill_acls(old: &Agent) -> Vec<String> {
+    let http = old.http();
+    // Consul ignores the word that it doesn't know.
+    let rules =
+        r#"key_prefix "app/" { policy = "write" } key "app/secret" { policy = "deny" } x = "y""#;
+    create_token(old, CLIENT_TOKEN, rules).await;
+    let role = json!({"Name": "team", "Policies": [{"Name": CLIENT_TOKEN}],
+        "ServiceIdentities": [{"ServiceName": "web", "Datacenters": ["dc1"]}],
+        "NodeIdentities": [{"NodeName": "h1", "Datacenter": "dc1"}]});
+    http.put_ok("/v1/acl/role", &role.to_string()).await;
+    let token =
+        r#"{"Description":"d","Roles":[{"Name":"team"}],"Local":true,"ExpirationTTL":"1h"}"#;
+    let token = http.put_ok("/v1/acl/token", token).await;
+    let legacy = json!({"Name": "old", "Type": "client", "Rules": r#"key "" { policy = "read" }"#});
+    http.put_ok("/v1/acl/create", &legacy.to_string()).await;
+    vec![
+        format!("/v1/acl/token/{}", token["AccessorID"].as_str().expect("the token has an id")),
+        format!("/v1/acl/policy/name/{CLIENT_TOKEN}"),
+        "/v1/acl/role/name/team".to_owned(),
+        "/v1/acl/token/self".to_owned(),
+    ]
+}
+
+/// An ACL record without its hash, and with its times in whole seconds.
+async fn acl_record(http: &Http, path: &str) -> Value {
+    let mut record = sorted_response(http, path).await;
+    record["Hash"] = Value::Null;
+    for time in ["CreateTime", "ExpirationTime"] {
+        let parsed = record[time].as_str().map(chrono::DateTime::parse_from_rfc3339);
+        record[time] = parsed.map(|it| it.expect("the time is valid").timestamp()).into();
+    }
+    record
+}
+
+#[tokio::test]
+async fn clients_keep_their_tokens_after_an_import() {
+    let real_program: PathBuf = peers().join("usr/bin/consul");
+    if !real_program.exists() || is_consul() {
+        return skip(
+            "clients_keep_their_tokens_after_an_import",
+            "no real Consul (tests/peers/get)",
+        );
+    }
+    let _permit = beside_few().await;
+    let old = Agent::dev_of(real_program, &[DENY_BY_DEFAULT]).await;
+    let paths = fill_acls(&old).await;
+    let folder = TempDir::new().expect("a temporary folder");
+    let file = folder.path().join("real.tgz").display().to_string();
+    std::fs::write(&file, old.http().get("/v1/snapshot").await.body).expect("the file is created");
+
+    // The new cluster has another first token, which the import removes.
+    let mut new = Agent::new("n1", free_address(), &Role::Dev, &[]);
+    new = new.with_fragment(r#"acl { enabled = true default_policy = "deny" }"#);
+    new.start();
+    let (http, address) = (new.http(), format!("-http-addr={}", new.http().address()));
+    let bootstrap =
+        || async { http.try_put("/v1/acl/bootstrap", "").await.ok().filter(|it| it.status == 200) };
+    let first = until("the bootstrap", LIMIT, bootstrap).await.0.json();
+    let first = first["SecretID"].as_str().expect("the token has a secret");
+    let import = ["snapshot", "import", &address, &file];
+    assert_eq!(command(&import, &[]).await.0, 1, "an import needs a token");
+    let (code, text) = command(&import, &[("CONSUL_HTTP_TOKEN", first)]).await;
+    assert!(code == 0 && text.contains(r#"1 legacy ACL token ("old")"#), "{text}");
+
+    let manager = new.http().with_token(Some(MANAGEMENT_TOKEN));
+    for path in paths {
+        let (theirs, ours) =
+            (acl_record(&old.http(), &path).await, acl_record(&manager, &path).await);
+        assert_eq!(first_difference(&path, &theirs, &ours), None);
+    }
+    for (token, path, status) in [
+        (CLIENT_TOKEN, "/v1/kv/app/a", 200),
+        (CLIENT_TOKEN, "/v1/kv/app/secret", 403),
+        (CLIENT_TOKEN, "/v1/kv/other", 403),
+        (first, "/v1/kv/app/a", 403),
+        ("", "/v1/acl/bootstrap", 403),
+    ] {
+        let reply = http.put(&format!("{path}?token={token}"), "").await;
+        assert_eq!(reply.status, status, "{path}: {}", reply.text());
+    }
 }

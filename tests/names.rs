@@ -44,7 +44,7 @@ const KEYS: &[&str] = &[
 
 /// Our command line, pointed at an agent.
 fn ours(server: &Agent) -> Cli<'_> {
-    Cli { program: program(), server }
+    Cli { program: program(), server, login: None }
 }
 
 /// Returns a key as it must be typed. The command line drops one leading slash, as Consul's does.

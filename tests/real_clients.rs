@@ -12,7 +12,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use crate::harness::{
-    Agent, Cluster, Role, beside_few, free_address, program, setting, skip, until,
+    Agent, Cluster, Login, MANAGEMENT_TOKEN, Role, beside_few, free_address, program, setting,
+    skip, until,
 };
 
 /// How long one command may take.
@@ -29,6 +30,8 @@ pub(crate) fn peers() -> PathBuf {
 pub(crate) struct Cli<'a> {
     pub(crate) program: PathBuf,
     pub(crate) server: &'a Agent,
+    /// The file of the authority and the token, if the commands use HTTPS.
+    pub(crate) login: Option<(PathBuf, &'a str)>,
 }
 
 /// The exit code and output of a command.
@@ -48,6 +51,10 @@ impl Cli<'_> {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
+        if let Some((ca_file, token)) = &self.login {
+            command.env("CONSUL_HTTP_ADDR", format!("https://{}:8501", self.server.address()));
+            command.env("CONSUL_CACERT", ca_file).env("CONSUL_HTTP_TOKEN", token);
+        }
         command
     }
 
@@ -99,7 +106,7 @@ async fn the_real_command_line() {
     let cluster = Cluster::start().await;
     let folder = TempDir::new().expect("a temporary folder");
     for server in &cluster.servers {
-        let cli = Cli { program: program.clone(), server };
+        let cli = Cli { program: program.clone(), server, login: None };
         keys(&cli).await;
         conditions(&cli).await;
         export_and_import(&cli).await;
@@ -127,7 +134,7 @@ async fn the_real_command_line_at_an_agent() {
     let mut agent = Agent::new("a1", free_address(), &Role::Client { join }, &[]);
     agent.start();
     agent.wait_until_ready().await;
-    let cli = Cli { program: program.clone(), server: &agent };
+    let cli = Cli { program: program.clone(), server: &agent, login: None };
     let members = cli.ok(&["members"]).await;
     assert_eq!(members.lines().count(), 5, "{members}");
     let own = members.lines().find(|line| line.starts_with("a1")).expect("the output has the line");
@@ -150,6 +157,42 @@ async fn the_real_command_line_at_an_agent() {
     let left = cluster.servers[0].http().get("/v1/kv/locks/agent/.lock").await;
     assert_eq!(left.status, 404, "the lock's key is cleaned up");
     assert!(cli.ok(&["leave"]).await.contains("Graceful leave complete"));
+}
+
+/// The rights that Consul's documentation names for these commands.
+const RULES: &str = r#"key_prefix "cli/" { policy = "write" } key_prefix "cas/" { policy = "write" }
+    key_prefix "trip/" { policy = "write" } key_prefix "watched/" { policy = "write" }
+    key_prefix "locks/" { policy = "write" } session_prefix "" { policy = "write" }
+    service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }
+    agent_prefix "" { policy = "read" } operator = "read""#;
+
+#[tokio::test]
+async fn the_real_command_line_with_a_token_over_https() {
+    let real = peers().join("usr/bin/consul");
+    if !real.exists() {
+        let why = "real Consul CLI not fetched (tests/peers/get)";
+        return skip("the_real_command_line_with_a_token_over_https", why);
+    }
+    let _permit = beside_few().await;
+    let (cluster, login) = Login::start_cluster(RULES).await;
+    let folder = TempDir::new().expect("a temporary folder");
+    let server = &cluster.servers[cluster.followers().await[0]];
+    let with = |token| Cli { program: real.clone(), server, login: Some((login.ca_file(), token)) };
+    let cli = with(Login::TOKEN);
+    keys(&cli).await;
+    conditions(&cli).await;
+    export_and_import(&cli).await;
+    catalog(&cli).await;
+    operator(&cli, &cluster).await;
+    watches(&cli, folder.path()).await;
+    cli.ok(&["lock", "-child-exit-code", "locks/one", "true"]).await;
+    let file = folder.path().join("refused").display().to_string();
+    for refused in [&["kv", "put", "other", "x"][..], &["snapshot", "save", &file], &["leave"]] {
+        let text = cli.fails(refused).await;
+        assert!(text.contains("403 (Permission denied") && !text.contains(Login::TOKEN), "{text}");
+    }
+    snapshots(&with(MANAGEMENT_TOKEN), folder.path()).await;
+    assert_eq!(cli.ok(&["kv", "get", &format!("watched/{}", server.name())]).await, "second");
 }
 
 async fn keys(cli: &Cli<'_>) {
@@ -334,7 +377,7 @@ async fn locks(program: &Path, cluster: &Cluster, folder: &Path) {
         .servers
         .iter()
         .flat_map(|server| [server, server])
-        .map(|server| Cli { program: program.to_owned(), server })
+        .map(|server| Cli { program: program.to_owned(), server, login: None })
         .collect();
     join_all(clis.iter().map(|cli| cli.ok(&args))).await;
     let counted = std::fs::read_to_string(&number).expect("the counter file can be read");
@@ -366,7 +409,7 @@ async fn semaphores(real: &Path, cluster: &Cluster, folder: &Path) {
         .servers
         .iter()
         .flat_map(|server| [(server, real.to_owned()), (server, program())])
-        .map(|(server, program)| Cli { program, server })
+        .map(|(server, program)| Cli { program, server, login: None })
         .collect();
     join_all(clis.iter().map(|cli| cli.ok(&args))).await;
     assert!(!over.exists(), "more than two clients held a slot at once");

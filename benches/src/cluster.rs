@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
+use crate::access::{self, Access};
 use crate::consul;
 use crate::etcd;
 use crate::machine::{self, Disk, Memory, Usage};
@@ -43,6 +44,8 @@ pub(crate) struct System {
     pub(crate) instances: u32,
     /// Whether its servers have identities and use TLS.
     pub(crate) is_secure: bool,
+    /// Whether its clients need tokens and HTTPS.
+    pub(crate) access: Access,
 }
 
 /// The protocol and the command line of a system.
@@ -76,14 +79,6 @@ impl Kind {
             Self::Consul => consul::write_all(api, batch).await,
             Self::Etcd => etcd::write_all(api, batch).await,
             Self::Unbound => anyhow::bail!("{api}: this system stores no keys"),
-        }
-    }
-
-    fn port(self) -> u16 {
-        match self {
-            Self::Consul => consul::HTTP_PORT,
-            Self::Etcd => etcd::CLIENT_PORT,
-            Self::Unbound => DNS_PORT,
         }
     }
 
@@ -134,6 +129,7 @@ impl Kind {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     kind: Kind,
+    port: u16,
     dir: PathBuf,
     servers: Vec<Server>,
 }
@@ -156,6 +152,14 @@ impl System {
         Ok(text.lines().next().unwrap_or("unknown version").to_owned())
     }
 
+    fn port(&self) -> u16 {
+        match self.kind {
+            Kind::Consul => self.access.port(),
+            Kind::Etcd => etcd::CLIENT_PORT,
+            Kind::Unbound => DNS_PORT,
+        }
+    }
+
     fn ips(&self) -> Vec<Ipv4Addr> {
         let [a, b, c] = self.net;
         (1..).take(self.kind.servers()).map(|last| Ipv4Addr::new(a, b, c, last)).collect()
@@ -167,7 +171,10 @@ impl System {
                 Ok([consul::arguments(&self.ips(), ip, data), consul::secure_arguments(data)?]
                     .concat())
             }
-            Kind::Consul => Ok(consul::arguments(&self.ips(), ip, data)),
+            Kind::Consul => {
+                Ok([consul::arguments(&self.ips(), ip, data), self.access.arguments(data)?]
+                    .concat())
+            }
             Kind::Etcd => Ok(etcd::arguments(&self.ips(), ip, data)),
             Kind::Unbound => unbound::arguments(ip, data, self.instances),
         }
@@ -193,7 +200,7 @@ impl Cluster {
     /// If another program uses the addresses, a server exits, or a minute passes.
     pub(crate) async fn start(system: &System, dir: &Path) -> anyhow::Result<Self> {
         for ip in system.ips() {
-            let api = SocketAddr::from((ip, system.kind.port()));
+            let api = SocketAddr::from((ip, system.port()));
             let in_use = TcpStream::connect(api).await.is_ok();
             anyhow::ensure!(!in_use, "{api}: another program listens here; stop it first");
         }
@@ -201,7 +208,12 @@ impl Cluster {
             std::fs::remove_dir_all(dir).with_context(|| dir.display().to_string())?;
         }
         std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
-        let mut cluster = Self { kind: system.kind, dir: dir.to_owned(), servers: Vec::new() };
+        let mut cluster = Self {
+            kind: system.kind,
+            port: system.port(),
+            dir: dir.to_owned(),
+            servers: Vec::new(),
+        };
         let up = cluster.start_servers(system, dir).await;
         up.with_context(|| format!("{} does not start", system.name))?;
         Ok(cluster)
@@ -253,7 +265,7 @@ impl Cluster {
 
     /// The address of each server's API for clients.
     pub(crate) fn apis(&self) -> Vec<SocketAddr> {
-        self.servers.iter().map(|server| (server.ip, self.kind.port()).into()).collect()
+        self.servers.iter().map(|server| (server.ip, self.port).into()).collect()
     }
 
     /// The address of the leader's API. Fails unless all servers report the same leader.
@@ -322,7 +334,10 @@ impl Cluster {
     }
 
     async fn ready(&self) -> anyhow::Result<()> {
-        self.leader().await?;
+        let leader = self.leader().await?;
+        if Access::of(leader) != Access::Open {
+            access::prepare(leader).await?;
+        }
         for api in self.apis() {
             self.kind.probe(api).await?;
         }
@@ -380,6 +395,7 @@ mod tests {
             net: [127, 0, 99],
             instances: 0,
             is_secure: false,
+            access: Access::Open,
         };
         let error = Cluster::start(&system, &dir).await.unwrap_err();
         let text = format!("{error:#}");

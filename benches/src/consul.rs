@@ -45,7 +45,8 @@ pub(crate) async fn leader(apis: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
         let leader = *leader.get_or_insert(other);
         anyhow::ensure!(other == leader, "{api} reports {other} as leader, not {leader}");
     }
-    Ok(SocketAddr::from((leader.context("no servers")?, HTTP_PORT)))
+    let leader = leader.context("no servers")?;
+    apis.iter().copied().find(|api| api.ip() == leader).context("the leader is unknown")
 }
 
 /// Writes one key.

@@ -8,6 +8,9 @@ use std::net::SocketAddr;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+
+use crate::access::{Access, handshake};
 
 /// Longest response that is read, with its headers. Those of the benchmark have a few hundred
 /// bytes.
@@ -20,9 +23,34 @@ const BUFFER_BYTES: usize = 8 * 1024;
 /// A connection to one server.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     input: Vec<u8>,
     body: Vec<u8>,
+}
+
+#[derive(Debug)]
+enum Stream {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Plain(stream) => stream.write_all(bytes).await,
+            Self::Tls(stream) => {
+                stream.write_all(bytes).await?;
+                stream.flush().await
+            }
+        }
+    }
+
+    async fn receive(&mut self, input: &mut Vec<u8>) -> io::Result<usize> {
+        match self {
+            Self::Plain(stream) => stream.read_buf(input).await,
+            Self::Tls(stream) => stream.read_buf(input).await,
+        }
+    }
 }
 
 /// A whole response.
@@ -49,6 +77,10 @@ impl Connection {
     pub(crate) async fn open(server: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
+        let stream = match Access::of(server) {
+            Access::Open | Access::Token => Stream::Plain(stream),
+            Access::TokenAndTls => Stream::Tls(Box::new(Box::pin(handshake(stream)).await?)),
+        };
         Ok(Self { stream, input: Vec::with_capacity(BUFFER_BYTES), body: Vec::new() })
     }
 
@@ -56,10 +88,10 @@ impl Connection {
     ///
     /// The connection can't be used after an error, or after this future was dropped.
     pub(crate) async fn exchange(&mut self, request: &[u8]) -> io::Result<Response<'_>> {
-        self.stream.write_all(request).await?;
+        self.stream.send(request).await?;
         self.input.clear();
         let parsed = loop {
-            if self.stream.read_buf(&mut self.input).await? == 0 {
+            if self.stream.receive(&mut self.input).await? == 0 {
                 return Err(Error::new(ErrorKind::UnexpectedEof, "closed before the response"));
             }
             if let Some(parsed) = parse(&self.input, &mut self.body)? {
@@ -76,10 +108,24 @@ impl Connection {
     }
 }
 
-/// Encodes a request. `path` includes the query.
+/// Encodes a request, with the token of the load if `host` needs one. `path` includes the query.
 pub(crate) fn request(method: &str, path: &str, host: SocketAddr, body: &[u8]) -> Vec<u8> {
+    request_as(Access::of(host).token(), method, path, host, body)
+}
+
+/// Encodes a request with this token.
+pub(crate) fn request_as(
+    token: Option<&str>,
+    method: &str,
+    path: &str,
+    host: SocketAddr,
+    body: &[u8],
+) -> Vec<u8> {
     let length = body.len();
     let mut out = format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n").into_bytes();
+    if let Some(token) = token {
+        out.extend_from_slice(format!("X-Consul-Token: {token}\r\n").as_bytes());
+    }
     if method != "GET" {
         out.extend_from_slice(format!("Content-Length: {length}\r\n").as_bytes());
     }

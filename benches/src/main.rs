@@ -22,6 +22,7 @@
 //! Start reading in `run.rs`, which has the order of a turn, and in `rows.rs`, which lists the
 //! rows.
 
+mod access;
 mod cluster;
 mod consul;
 mod data;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 
+use crate::access::{Access, TOKENS_MAX};
 use crate::cluster::{Kind, System};
 use crate::one_shot::{BURST_MAX, WAITERS_MAX};
 use crate::rows::{Pace, ROWS, Row, SERVICE_INSTANCES};
@@ -50,7 +51,8 @@ pub(crate) struct Options {
     /// The program of unbound, for the DNS row [default: ~/.cache/portolan-peers/usr/sbin/unbound].
     #[arg(long)]
     unbound: Option<PathBuf>,
-    /// Measure only these systems (separated by commas, or repeated).
+    /// Measure only these systems (separated by commas, or repeated). Those with ACLs are measured
+    /// only if they are named.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<SystemName>,
     /// Runs of each system; the table shows their median and range.
@@ -98,6 +100,9 @@ pub(crate) struct Options {
     /// for none.
     #[arg(long, default_value_t = 0)]
     pub(crate) waiters: u32,
+    /// Give the systems with ACLs this many further tokens, which no request uses.
+    #[arg(long, default_value_t = 0)]
+    pub(crate) tokens: u32,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1)]
     pub(crate) client_threads: usize,
@@ -112,10 +117,37 @@ enum SystemName {
     Ours,
     /// Ours, as a secure cluster.
     Secure,
+    /// Ours with ACLs that deny by default. The load and DNS have tokens with prefix rules.
+    Acl,
+    /// Ours with these ACLs, over HTTPS.
+    Tls,
     Before,
     Consul,
+    /// Consul with the same ACLs.
+    ConsulAcl,
+    /// Consul with the same ACLs, over HTTPS.
+    ConsulTls,
     Etcd,
     Unbound,
+}
+
+impl SystemName {
+    fn access(self) -> Access {
+        match self {
+            Self::Acl | Self::ConsulAcl => Access::Token,
+            Self::Tls | Self::ConsulTls => Access::TokenAndTls,
+            Self::Ours
+            | Self::Secure
+            | Self::Before
+            | Self::Consul
+            | Self::Etcd
+            | Self::Unbound => Access::Open,
+        }
+    }
+
+    fn is_portolan(self) -> bool {
+        matches!(self, Self::Ours | Self::Secure | Self::Acl | Self::Tls | Self::Before)
+    }
 }
 
 /// Where connections go.
@@ -143,6 +175,10 @@ impl Options {
         let (burst, waiters) = (self.burst, self.waiters);
         anyhow::ensure!(burst <= BURST_MAX, "--burst {burst}: 0 to {BURST_MAX}");
         anyhow::ensure!(waiters <= WAITERS_MAX, "--waiters {waiters}: 0 to {WAITERS_MAX}");
+        let tokens = self.tokens;
+        anyhow::ensure!(tokens <= TOKENS_MAX, "--tokens {tokens}: 0 to {TOKENS_MAX}");
+        let has_acl = self.only.iter().any(|name| name.access() != Access::Open);
+        anyhow::ensure!(tokens == 0 || has_acl, "--tokens: name a system with ACLs in --only");
         let threads = self.client_threads;
         anyhow::ensure!((1..=64).contains(&threads), "--client-threads {threads}: 1 to 64");
         for (flag, value, least) in [
@@ -219,7 +255,8 @@ impl Options {
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
         let mut systems = Vec::new();
         for &only in SystemName::value_variants() {
-            if !self.only.is_empty() && !self.only.contains(&only) {
+            let is_default = self.only.is_empty() && only.access() == Access::Open;
+            if !is_default && !self.only.contains(&only) {
                 continue;
             }
             let Some(system) = self.system(only) else { continue };
@@ -229,7 +266,7 @@ impl Options {
             let path = system.program.display();
             if system.program.is_file() {
                 systems.push(System { program: absolute(&system.program)?, ..system });
-            } else if matches!(only, SystemName::Ours | SystemName::Secure | SystemName::Before) {
+            } else if only.is_portolan() {
                 anyhow::bail!("{path}: no such program; build it first, or measure with --only");
             } else {
                 let name = system.name;
@@ -242,13 +279,16 @@ impl Options {
 
     /// Describes one system. Returns `None` for `before` without its option.
     fn system(&self, only: SystemName) -> Option<System> {
+        let consul = || peer(self.consul.as_ref(), "bin/consul");
         let (name, kind, program, net) = match only {
             SystemName::Ours => ("ours", Kind::Consul, self.ours.clone(), [127, 0, 2]),
             SystemName::Secure => ("secure", Kind::Consul, self.ours.clone(), [127, 0, 6]),
             SystemName::Before => ("before", Kind::Consul, self.before.clone()?, [127, 0, 5]),
-            SystemName::Consul => {
-                ("Consul", Kind::Consul, peer(self.consul.as_ref(), "bin/consul"), [127, 0, 3])
-            }
+            SystemName::Acl => ("acl", Kind::Consul, self.ours.clone(), [127, 0, 7]),
+            SystemName::Tls => ("tls", Kind::Consul, self.ours.clone(), [127, 0, 8]),
+            SystemName::Consul => ("Consul", Kind::Consul, consul(), [127, 0, 3]),
+            SystemName::ConsulAcl => ("Consul-acl", Kind::Consul, consul(), [127, 0, 9]),
+            SystemName::ConsulTls => ("Consul-tls", Kind::Consul, consul(), [127, 0, 10]),
             SystemName::Unbound => {
                 let program = peer(self.unbound.as_ref(), "sbin/unbound");
                 ("unbound", Kind::Unbound, program, [127, 0, 4])
@@ -258,7 +298,8 @@ impl Options {
             }
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
-        Some(System { name, kind, program, net, instances, is_secure: only == SystemName::Secure })
+        let (is_secure, access) = (only == SystemName::Secure, only.access());
+        Some(System { name, kind, program, net, instances, is_secure, access })
     }
 }
 
@@ -312,6 +353,7 @@ mod tests {
         let rising = "--keys: each number must be above the one before";
         assert_eq!(refused(&["--keys", "5,9,9"]), rising);
         assert_eq!(refused(&["--instances", "15"]), "--instances 15: must be a multiple of 10");
+        assert_eq!(refused(&["--tokens", "5"]), "--tokens: name a system with ACLs in --only");
         assert_eq!(refused(&["--burst", "100001"]), "--burst 100001: 0 to 100000");
         assert_eq!(refused(&["--waiters", "10001"]), "--waiters 10001: 0 to 10000");
         assert_eq!(refused(&["--row", "nil"]), "--row nil: there is no such row, see --help");

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep};
 
+use crate::access::{Access, add_tokens};
 use crate::cluster::{Cluster, Kind, System};
 use crate::data::grow;
 use crate::figures::whole;
@@ -77,7 +78,13 @@ async fn conditions(
 ) -> anyhow::Result<Conditions> {
     let mut versions = Vec::with_capacity(systems.len());
     for system in systems {
-        versions.push(format!("{}: {}", system.name, system.version().await?));
+        let tokens = format!("with ACLs and {} further tokens", whole(options.tokens));
+        let access = match system.access {
+            Access::Open => String::new(),
+            Access::Token => format!(" {tokens}"),
+            Access::TokenAndTls => format!(" {tokens}, over HTTPS"),
+        };
+        versions.push(format!("{}: {}{access}", system.name, system.version().await?));
     }
     let disk = machine::file_system(&options.data)?;
     if disk == "tmpfs" || disk == "ramfs" {
@@ -111,6 +118,9 @@ async fn one_turn(
     let mut turn = Turn { start_seconds: begin.elapsed().as_secs_f64(), ..Turn::default() };
     sleep(options.settle()).await;
     turn.idle = memory(&cluster)?;
+    if system.access != Access::Open {
+        add_tokens(cluster.leader().await?, options.tokens).await?;
+    }
     let mut before = Size::default();
     for (stage, size) in sizes(&options.keys, &options.instances).into_iter().enumerate() {
         grow(&cluster, before, size).await?;

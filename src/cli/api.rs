@@ -278,8 +278,11 @@ impl Api {
 
     fn authenticated(&self, request: RequestBuilder) -> RequestBuilder {
         let request = match &self.token {
-            Some(token) => request.header("X-Consul-Token", token),
-            None => request,
+            // Without the second header, the admin socket would use its own rights and not the token's.
+            Some(token) if !token.is_empty() => {
+                request.header("X-Consul-Token", token).header("X-Portolan-Only-Token", "true")
+            }
+            _ => request,
         };
         match self.basic.as_ref().map(|basic| basic.split_once(':').unwrap_or((basic, ""))) {
             Some((user, password)) => request.basic_auth(user, Some(password)),

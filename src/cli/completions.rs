@@ -76,6 +76,6 @@ mod tests {
         }
         assert_eq!(run("completions x").0, 1);
         assert_eq!(run("-autocomplete-install").0, 1);
-        assert_eq!(run("acl token list -format=json").0, 1);
+        assert_eq!(run("acl auth-method list -format=json").0, 1);
     }
 }

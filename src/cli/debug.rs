@@ -1,6 +1,6 @@
 //! `debug`: records metrics, logs and status of an agent in one archive.
 //!
-//! The archive holds no secrets: it contains only what the agent's endpoints show to every client.
+//! The archive holds no secrets: the endpoints that it records show no token and no key.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -68,6 +68,9 @@ pub(super) fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static st
         }
         (_, Cause::NoAgent) => START,
         (["node", "rm", ..], Cause::Refused(409)) => REMOVE,
+        (["acl", ..], Cause::Refused(401)) => {
+            "\"portolan secure -acl\" on a server turns access control on."
+        }
         (_, Cause::NoLeader) => STATUS,
         (_, Cause::NoMember) => NO_MEMBER,
         (_, Cause::InvalidToken) => {

@@ -4,6 +4,7 @@
 //! when a link named `consul` points to this program. Commands that Consul lacks follow its style.
 //! Start reading in `run.rs`, which finds the command, and in `api.rs`, which sends its requests.
 
+mod acl;
 mod agent;
 mod alert;
 mod amounts;

@@ -13,10 +13,10 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
-    agent, alert, catalog, cluster, cni, completions, compose, debug, docker, event, exec, hosts,
-    info, ingress, keyring, kv, lock, maint, members, membership, monitor, network, operator,
-    remote, rtt, services, session, snapshot, status, unknown_command, unsupported, validate,
-    version, volume, watch,
+    acl, agent, alert, catalog, cluster, cni, completions, compose, debug, docker, event, exec,
+    hosts, info, ingress, keyring, kv, lock, maint, members, membership, monitor, network,
+    operator, remote, rtt, services, session, snapshot, status, unknown_command, unsupported,
+    validate, version, volume, watch,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -32,6 +32,11 @@ pub(super) struct Cli {
 #[derive(Debug, clap::Subcommand)]
 #[command(disable_help_subcommand = true)]
 enum Command {
+    /// Manages tokens, policies and roles.
+    ///
+    /// Through the admin socket of a server these commands need no token, and work before access control is on.
+    #[command(subcommand)]
+    Acl(Box<acl::Acl>),
     Agent(Agent),
     /// Sends alerts to webhooks, such as when a host is down or a service lacks copies.
     ///
@@ -239,6 +244,7 @@ fn block_on(command: Command, console: &mut Console<'_>) -> Result<u8> {
 impl Command {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
+            Self::Acl(acl) => acl.run(console).await,
             Self::Agent(Agent { .. }) => console.fail("agent must be the first argument"),
             Self::Catalog(catalog) => catalog.run(console).await,
             Self::Cluster(cluster) => plainly(cluster.run(console).await, console),

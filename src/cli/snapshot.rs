@@ -52,10 +52,10 @@ pub(super) struct Restore {
 }
 
 /// Imports a snapshot that Consul saved: keys, sessions, prepared queries, nodes,
-/// services and checks.
+/// services, checks, tokens, policies and roles.
 ///
 /// The snapshot replaces all data of the cluster. Other data in the file is not imported, but
-/// listed on stderr, for example `not imported: 3 ACL tokens, 1 config entry`; the exit code is
+/// listed on stderr, for example `not imported: 3 intentions, 1 config entry`; the exit code is
 /// still 0. If the file is damaged or its version is unknown, the exit code is 1 and nothing is
 /// changed.
 #[derive(Debug, clap::Args)]

@@ -2,11 +2,17 @@
 
 /// The unsupported commands, and the feature that each belongs to.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    ("acl", "access control"),
     ("connect", "the service mesh"),
     ("intention", "the service mesh"),
-    ("login", "access control"),
-    ("logout", "access control"),
+    ("login", "auth methods"),
+    ("logout", "auth methods"),
+];
+
+/// The unsupported subcommands of `acl`, and the feature that each belongs to.
+const UNSUPPORTED_ACL: &[(&str, &str)] = &[
+    ("auth-method", "auth methods"),
+    ("binding-rule", "auth methods"),
+    ("translate-rules", "legacy tokens"),
 ];
 
 /// Consul's subcommands of `config`. In this program, `config` has different subcommands.
@@ -15,6 +21,11 @@ const UNSUPPORTED_CONFIG: &[&str] = &["delete", "list", "read", "write"];
 /// Returns the error if the arguments name an unsupported command.
 pub(super) fn error(words: &[String]) -> Option<String> {
     let first = words.first()?.as_str();
+    if first == "acl" {
+        let second = words.get(1)?;
+        let (name, about) = UNSUPPORTED_ACL.iter().find(|(name, _)| name == second)?;
+        return Some(format!("acl {name} is not supported: this program does not have {about}."));
+    }
     if first == "config" {
         let second = words.get(1)?.as_str();
         return UNSUPPORTED_CONFIG.contains(&second).then(|| {
@@ -32,7 +43,7 @@ mod tests {
     #[test]
     fn unsupported_commands_are_reported() {
         for (line, expected) in [
-            (&["acl", "token", "list", "-format=json"][..], "acl is not supported: "),
+            (&["acl", "binding-rule", "list"][..], "acl binding-rule is not supported: "),
             (&["config", "list", "-kind=x"], "config list is not supported: "),
             (&["login"], "login is not supported: "),
         ] {

@@ -104,8 +104,6 @@ pub struct Guards {
     pub identity: Option<Identity>,
     /// Finds the rights of tokens. Without it, tokens never count.
     pub acl: Option<acl::Resolver>,
-    /// Whether the listener speaks TLS.
-    pub is_tls: bool,
     /// Whether this is `agent -dev`, which runs Compose projects although it is not secure.
     pub is_dev: bool,
     /// Carries out the commands for Compose projects, on a server.

@@ -395,7 +395,6 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         scheduler: None,
         engines: None,
         acl: None,
-        is_tls: false,
         replica: replica.cloned(),
         identity: Some(local.identity.clone()),
         allowed_hosts: local.config.http_allowed_hosts.clone(),

@@ -1,5 +1,5 @@
 //! Runs the common calls of unmodified Python and Node client libraries against the leader and a
-//! follower.
+//! follower. py-consul runs them with a token over HTTPS too.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -7,12 +7,18 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-use crate::harness::{Agent, Cluster, beside_others, is_consul, skip};
+use crate::harness::{Agent, Cluster, Login, beside_others, is_consul, skip};
 use crate::real_clients::peers;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 /// How long one script may take.
 const LIMIT: Duration = Duration::from_mins(2);
+
+/// The rights that the calls of `verbs.py` need, by Consul's documentation of their routes.
+const RULES: &str = r#"key_prefix "py/" { policy = "write" } session_prefix "c" { policy = "write" }
+    service_prefix "py" { policy = "write" } node_prefix "c" { policy = "write" }
+    node "pynode" { policy = "write" } event "pydeploy" { policy = "write" }
+    query "py-query" { policy = "write" } agent_prefix "c" { policy = "read" } operator = "read""#;
 
 /// A client library, with its interpreter and its test script.
 struct Library {
@@ -39,14 +45,18 @@ impl Library {
         self.interpreter == Path::new("node") || self.interpreter.exists()
     }
 
-    async fn run(&self, server: &Agent) {
+    async fn run(&self, server: &Agent, login: Option<&Login>) {
         let mut command = Command::new(&self.interpreter);
         command
             .arg(Path::new(SCRIPTS).join(self.script))
-            .args([server.address().to_string(), "8500".to_owned()])
+            .arg(server.address().to_string())
             .env("NODE_PATH", &self.modules)
             .stdin(Stdio::null())
             .kill_on_drop(true);
+        match login {
+            Some(login) => command.arg("8501").arg(login.ca_file()).env("TOKEN", Login::TOKEN),
+            None => command.arg("8500"),
+        };
         let ended = tokio::time::timeout(LIMIT, command.output()).await;
         let ended = ended.unwrap_or_else(|_| panic!("{} timed out", self.name));
         let ended = ended.expect("the interpreter starts");
@@ -79,7 +89,19 @@ async fn client_libraries_run_their_common_calls() {
     let follower = cluster.followers().await[0];
     for at in [leader, follower] {
         for library in &installed {
-            library.run(&cluster.servers[at]).await;
+            library.run(&cluster.servers[at], None).await;
         }
     }
+}
+
+#[tokio::test]
+async fn py_consul_runs_its_calls_with_a_token_over_https() {
+    let library = Library::python("py-consul==1.8.0");
+    if !library.is_installed() || is_consul() {
+        let why = "py-consul not fetched (tests/peers/get --clients)";
+        return skip("py_consul_runs_its_calls_with_a_token_over_https", why);
+    }
+    let _permit = beside_others().await;
+    let (cluster, login) = Login::start_cluster(RULES).await;
+    library.run(&cluster.servers[cluster.followers().await[0]], Some(&login)).await;
 }

@@ -9,3 +9,4 @@ mod libraries;
 mod patroni;
 mod program;
 mod prometheus;
+mod traefik;

@@ -1,8 +1,8 @@
 //! Runs Patroni 3 with our servers as its Consul. There must never be two primaries, even when our
-//! leader and its primary are killed.
+//! leader and its primary are killed. It uses HTTPS and a token.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::program::{Program, find};
-use crate::harness::{Cluster, Http, beside_few, free_address, is_consul, skip, until};
+use crate::harness::{Cluster, Http, Login, beside_few, free_address, is_consul, skip, until};
 
 /// How long it may take to create a database, or copy it from the primary, and start it.
 const READY_LIMIT: Duration = Duration::from_mins(2);
@@ -21,26 +21,32 @@ const READY_LIMIT: Duration = Duration::from_mins(2);
 const FAILOVER_LIMIT: Duration = Duration::from_mins(1);
 const SAMPLE: Duration = Duration::from_millis(100);
 
+/// The rules that Patroni's documentation names, for the scope `fleet` in its default namespace.
+const RULES: &str = r#"service_prefix "fleet" { policy = "write" }
+    key_prefix "service/fleet" { policy = "write" } session_prefix "" { policy = "write" }"#;
+
 /// One Patroni with its PostgreSQL.
 struct Member {
     name: String,
     address: Ipv4Addr,
     consul: Ipv4Addr,
+    ca_file: PathBuf,
     program: Option<Program>,
 }
 
 impl Member {
-    fn new(name: &str, consul: Ipv4Addr) -> Self {
-        Self { name: name.into(), address: free_address(), consul, program: None }
+    fn new(name: &str, consul: Ipv4Addr, ca_file: PathBuf) -> Self {
+        Self { name: name.into(), address: free_address(), consul, ca_file, program: None }
     }
 
     fn settings(&self, folder: &Path) -> String {
         let Self { name, address, consul, .. } = self;
-        let folder = folder.display();
+        let (folder, ca_file, token) = (folder.display(), self.ca_file.display(), Login::TOKEN);
         format!(
             "scope: fleet\nname: {name}\n\
              restapi: {{listen: '{address}:8008', connect_address: '{address}:8008'}}\n\
-             consul: {{host: '{consul}:8500', register_service: true}}\n\
+             consul: {{host: '{consul}:8501', scheme: https, cacert: '{ca_file}', token: {token}, \
+                       register_service: true}}\n\
              bootstrap:\n  \
                dcs: {{ttl: 20, loop_wait: 1, retry_timeout: 5, postgresql: {{use_pg_rewind: true}}}}\n  \
                initdb: [{{encoding: UTF8}}, {{locale: C}}, data-checksums, no-sync]\n\
@@ -113,12 +119,13 @@ async fn patroni_fails_over_and_never_has_two_primaries() {
         return skip(test, "no Patroni or PostgreSQL 15 here (tests/peers/get --clients)");
     }
     let _permit = beside_few().await;
-    let mut cluster = Cluster::start().await;
+    let (mut cluster, login) = Login::start_cluster(RULES).await;
     // Patroni accepts only one address, so the members use followers, which are not killed.
     let others = cluster.followers().await;
     let consul = |at: usize| cluster.servers[others[at % others.len()]].address();
-    let mut members: Vec<Member> =
-        (0..3).map(|at| Member::new(&format!("pg{}", at + 1), consul(at))).collect();
+    let mut members: Vec<Member> = (0..3)
+        .map(|at| Member::new(&format!("pg{}", at + 1), consul(at), login.ca_file()))
+        .collect();
     for member in &mut members {
         member.start();
     }
@@ -147,6 +154,12 @@ async fn kill_leader_then_primary(cluster: &mut Cluster, members: &mut [Member])
     }
     let key = cluster.servers[others[0]].http().get("/v1/kv/service/fleet/leader?raw").await;
     assert_eq!(key.text(), members[first].name, "the key names the primary");
+    let catalog = cluster.servers[others[0]].http();
+    until("all members are in the catalog", READY_LIMIT, || async {
+        let instances = catalog.get("/v1/catalog/service/fleet").await.json();
+        (instances.as_array()?.len() == members.len()).then_some(())
+    })
+    .await;
 
     cluster.servers[leading].kill().await;
     let ((), took) = until("our servers have a leader again", FAILOVER_LIMIT, || async {

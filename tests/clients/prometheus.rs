@@ -1,6 +1,6 @@
 //! Tests that Prometheus discovers targets in our catalog (`consul_sd_configs`) and drops them
 //! again. The same test runs with vmagent, which reads the same configuration but has its own
-//! Consul client.
+//! Consul client. Both use HTTPS and a token.
 //!
 //! Debian builds Prometheus without this discovery since it dropped Consul; 2.24 is the last
 //! version that has it.
@@ -15,22 +15,29 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::program::{Program, find};
-use crate::harness::{Cluster, Http, beside_others, free_address, is_consul, skip, until};
+use crate::harness::{Cluster, Http, Login, beside_others, free_address, is_consul, skip, until};
 use crate::real_clients::peers;
 
 const START_LIMIT: Duration = Duration::from_mins(1);
 /// Prometheus publishes new targets at most every 5 s. Its discovery refreshes every second here.
 const SEEN_LIMIT: Duration = Duration::from_secs(40);
 const JOBS: [&str; 3] = ["all", "tagged", "named"];
+/// Prometheus' documentation names no rules. These are what Consul's names for the routes of the
+/// catalog and of health, and for `/v1/agent/self`, where the scraper looks up the datacenter.
+const RULES: &str = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }
+    agent_prefix "" { policy = "read" }"#;
 
 /// Configures three jobs: all services, services with a tag, and one service by name.
-fn settings(servers: &Cluster) -> String {
-    let server = |at: usize| format!("{}:8500", servers.servers[at].address());
+fn settings(servers: &Cluster, login: &Login) -> String {
+    let server = |at: usize| format!("{}:8501", servers.servers[at].address());
     let job = |name: &str, more: &str, at: usize| {
         format!(
             "- job_name: {name}\n  scrape_interval: 1h\n  consul_sd_configs:\n  \
-             - server: '{}'\n    refresh_interval: 1s\n{more}",
-            server(at)
+             - server: '{}'\n    scheme: https\n    token: {}\n    tls_config: {{ca_file: '{}'}}\n    \
+               refresh_interval: 1s\n{more}",
+            server(at),
+            Login::TOKEN,
+            login.ca_file().display()
         )
     };
     format!(
@@ -151,9 +158,9 @@ async fn vmagent_discovers_and_drops_targets() {
 
 async fn check_discovery(scraper: Scraper) {
     let _permit = beside_others().await;
-    let mut cluster = Cluster::start().await;
+    let (mut cluster, login) = Login::start_cluster(RULES).await;
     let address = SocketAddr::from((free_address(), 9090));
-    let _program = scraper.start(&settings(&cluster), address);
+    let _program = scraper.start(&settings(&cluster, &login), address);
     let http = Http::new(address);
     until("the scraper is ready", START_LIMIT, || async {
         http.try_get(scraper.ready).await.ok().filter(|reply| reply.status == 200)

@@ -1,8 +1,10 @@
 """Tests the common calls of python-consul and py-consul, which both provide the module `consul`.
 
-The arguments are the host and the port of a server. The exit code is 1 at the first failure.
+The arguments are the host and the port of a server. A third one names the file of an authority: then the
+calls use HTTPS and the token in $TOKEN. The exit code is 1 at the first failure.
 """
 
+import os
 import sys
 import threading
 import time
@@ -131,9 +133,22 @@ def other_endpoints(c):
     assert len(c.operator.raft_config()["Servers"]) == 3
 
 
+def refusals(c):
+    assert c.acl.token.read("self")["Policies"]
+    for call in (lambda: c.kv.put("other", "x"), lambda: c.kv.get("py/a", token="unknown")):
+        try:
+            call()
+            raise AssertionError("a call without the right has succeeded")
+        except consul.ACLPermissionDenied:
+            pass
+
+
 def main():
     host, port = sys.argv[1], int(sys.argv[2])
-    clients = [consul.Consul(host=host, port=port, consistency=mode) for mode in ("default", "consistent")]
+    login = {"scheme": "https", "verify": sys.argv[3], "token": os.environ["TOKEN"]} if sys.argv[3:] else {}
+    clients = [consul.Consul(host=host, port=port, consistency=mode, **login) for mode in ("default", "consistent")]
+    if login:
+        refusals(clients[0])
     for c in clients:
         keys(c)
         blocking_reads(c, clients[0])

@@ -17,9 +17,12 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::harness::{Agent, beside_few, is_consul, program, skip, until};
+use crate::harness::{
+    Agent, DENY_BY_DEFAULT, MANAGEMENT_TOKEN, beside_few, is_consul, program, skip, until,
+};
 use crate::real_clients::peers;
 
+use super::acl_lines::ACL_LINES;
 use super::lines::{Differs, FILES, LINES, Line};
 
 /// How long one command may take.
@@ -35,7 +38,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         (r"\b[0-9a-f]{8}\b", "<short-id>"),
         (r"\d{4}-\d\d-\d\d[T ][0-9:.]+(Z| [+]0000 UTC)?", "<time>"),
         (r#"((?:Create|Modify)Index"?:?\s+)\d+"#, "${1}<index>"),
-        (r"(index )\d+", "${1}<index>"),
+        (r"([iI]ndex:? +)\d+", "${1}<index>"),
+        (r"\b[0-9a-f]{64}\b", "<hash>"),
         (r"[A-Za-z0-9+/]{43}=", "<key>"),
         (r"/tmp/[A-Za-z0-9._/-]+", "<path>"),
         (r"\b\d+\.\d{3} ms", "<ms>"),
@@ -51,6 +55,8 @@ struct Side {
     program: PathBuf,
     server: Agent,
     folder: TempDir,
+    /// The value of `CONSUL_HTTP_TOKEN`.
+    token: &'static str,
 }
 
 /// The result of a command.
@@ -62,10 +68,22 @@ struct CommandResult {
 }
 
 impl Side {
+    /// Replaces `{policy/NAME}` or `{role/NAME}` by the beginning of that record's id.
+    async fn with_id(&self, word: &str) -> String {
+        let parts = word.strip_prefix("-id=").or_else(|| word.strip_prefix("-policy-id="));
+        let Some(record) = parts.filter(|it| it.starts_with('{')) else { return word.to_owned() };
+        let path = format!("/v1/acl/{}", record.trim_matches(['{', '}']).replace('/', "/name/"));
+        let found = self.server.http().get(&path).await.json();
+        word.replace(record, found["ID"].as_str().and_then(|id| id.get(..8)).expect("an id"))
+    }
+
     async fn run(&self, line: &Line) -> CommandResult {
         let mut command = Command::new(&self.program);
+        for word in line.args() {
+            command.arg(self.with_id(word).await);
+        }
         command
-            .args(line.args())
+            .env("CONSUL_HTTP_TOKEN", self.token)
             .current_dir(self.folder.path())
             .env("CONSUL_HTTP_ADDR", format!("{}:8500", self.server.address()))
             .env("HOME", self.folder.path())
@@ -81,7 +99,14 @@ impl Side {
         let ended = tokio::time::timeout(LINE_LIMIT, child.wait_with_output()).await;
         let ended = ended.unwrap_or_else(|_| panic!("{} timed out", line.text));
         let ended = ended.expect("its output can be read");
-        let text = |bytes: &[u8]| masked(&String::from_utf8_lossy(bytes));
+        let text = |bytes: &[u8]| {
+            let text = masked(&String::from_utf8_lossy(bytes));
+            let mut lines: Vec<_> = text.lines().collect();
+            if line.is_unordered() {
+                lines.sort_unstable();
+            }
+            lines.join("\n")
+        };
         CommandResult {
             code: ended.status.code(),
             out: text(&ended.stdout),
@@ -142,12 +167,20 @@ async fn missing_routes(server: &Agent) -> BTreeSet<&'static str> {
 
 #[tokio::test]
 async fn the_command_line_matches_consuls() {
+    assert!(LINES.len() >= LINES_MIN, "{} lines are too few", LINES.len());
+    compare("the_command_line_matches_consuls", LINES, &[], "").await;
+}
+
+#[tokio::test]
+async fn the_acl_commands_match_consuls() {
+    compare("the_acl_commands_match_consuls", ACL_LINES, &[DENY_BY_DEFAULT], MANAGEMENT_TOKEN)
+        .await;
+}
+
+async fn compare(test: &str, lines: &[Line], settings: &[&str], token: &'static str) {
     let real = peers().join("usr/bin/consul");
     if !real.exists() || is_consul() {
-        return skip(
-            "the_command_line_matches_consuls",
-            "the real Consul is missing, or is itself under test",
-        );
+        return skip(test, "the real Consul is missing, or is itself under test");
     }
     let _permit = beside_few().await;
     let links = TempDir::new().expect("a temporary folder");
@@ -159,13 +192,13 @@ async fn the_command_line_matches_consuls() {
         }
         folder
     };
-    let side = |program: PathBuf, server| Side { program, server, folder: folder() };
-    let real_side = side(real.clone(), Agent::dev_of(real.clone(), &[]).await);
-    let our_side = side(as_consul(links.path()), Agent::dev().await);
-    let mixed_side = side(real, Agent::dev().await);
+    let side = |program: PathBuf, server| Side { program, server, folder: folder(), token };
+    let real_side = side(real.clone(), Agent::dev_of(real.clone(), settings).await);
+    let our_side = side(as_consul(links.path()), Agent::dev_with(settings).await);
+    let mixed_side = side(real, Agent::dev_with(settings).await);
     let absent = missing_routes(&our_side.server).await;
     let mut failures = Vec::new();
-    for line in LINES.iter().filter(|line| !absent.contains(&line.needs)) {
+    for line in lines.iter().filter(|line| !absent.contains(&line.needs)) {
         let sides = (real_side.run(line), our_side.run(line), mixed_side.run(line));
         let (real, ours, mixed) = join3(sides.0, sides.1, sides.2).await;
         let checked =
@@ -187,9 +220,8 @@ async fn the_command_line_matches_consuls() {
             }
         }
     }
-    let (failed, all) = (failures.len(), LINES.len());
+    let (failed, all) = (failures.len(), lines.len());
     assert!(failures.is_empty(), "{failed} of {all} lines differ\n{}\n", failures.join("\n"));
-    assert!(all >= LINES_MIN, "{all} lines are too few");
 }
 
 /// An event watch passes each new event to its handler once. This runs the real CLI and ours
@@ -243,7 +275,7 @@ fn calls(seen: &Path) -> Vec<String> {
 
 #[test]
 fn a_reason_is_a_sentence() {
-    let differing = LINES.iter().filter_map(|line| match line.differs {
+    let differing = LINES.iter().chain(ACL_LINES).filter_map(|line| match line.differs {
         Differs::No => None,
         Differs::Ours(reason) | Differs::Both(reason) => Some(reason),
     });

@@ -44,13 +44,18 @@ impl Line {
     pub(super) fn args(&self) -> Vec<&'static str> {
         self.text.split(' ').filter(|word| !word.is_empty()).collect()
     }
+
+    /// Whether the order of the output depends on random ids.
+    pub(super) fn is_unordered(&self) -> bool {
+        matches!(*self.args(), ["acl", _, "list", ..])
+    }
 }
 
-const fn line(text: &'static str) -> Line {
+pub(super) const fn line(text: &'static str) -> Line {
     Line { text, input: "", differs: Differs::No, needs: "" }
 }
 
-const fn with(text: &'static str, input: &'static str) -> Line {
+pub(super) const fn with(text: &'static str, input: &'static str) -> Line {
     Line { input, ..line(text) }
 }
 
@@ -58,11 +63,11 @@ const fn needs(text: &'static str, needs: &'static str) -> Line {
     Line { needs, ..line(text) }
 }
 
-const fn ours(text: &'static str, reason: &'static str) -> Line {
+pub(super) const fn ours(text: &'static str, reason: &'static str) -> Line {
     Line { differs: Differs::Ours(reason), ..line(text) }
 }
 
-const fn both(text: &'static str, reason: &'static str) -> Line {
+pub(super) const fn both(text: &'static str, reason: &'static str) -> Line {
     Line { differs: Differs::Both(reason), ..line(text) }
 }
 
@@ -75,6 +80,11 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("svc/b.json", "{\"service\":{\"name\":\"fc\",\"tags\":[\"x\"]}}"),
     ("svc/note.txt", "no definition"),
     ("bad.hcl", "bogus = 1"),
+    (
+        "rules.hcl",
+        "key_prefix \"app/\" { policy = \"write\" }\nsession \"n1\" { policy = \"write\" }\n",
+    ),
+    ("token", "22222222-2222-2222-2222-222222222222\n"),
 ];
 
 #[rustfmt::skip]
@@ -329,8 +339,7 @@ pub(super) static LINES: &[Line] = &[
     line(""),
     line("--help"),
     ours("version", "each program prints its own name"),
-    ours("acl token list", "we do not support access control"),
-    ours("acl", "we do not support access control"),
+    line("acl token list"),
     ours("tls ca create", "we have no certificate authority"),
     ours("login", "we do not support access control"),
     ours("logout", "we do not support access control"),

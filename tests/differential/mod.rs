@@ -1,6 +1,7 @@
 //! Differential tests: the real Consul 1.8.7 and our program get the same input, and their outputs
 //! are compared. `tests/peers/get` fetches Consul into `$PEERS`.
 
+mod acl_lines;
 mod cli;
 mod config;
 mod dns;

@@ -19,6 +19,7 @@ const ANSWER_LIMIT: Duration = Duration::from_mins(1);
 pub(crate) struct Http {
     at: SocketAddr,
     client: reqwest::Client,
+    token: Option<&'static str>,
 }
 
 /// An HTTP response.
@@ -47,7 +48,12 @@ impl Http {
             .timeout(limit)
             .build()
             .expect("a client without TLS can be built");
-        Self { at, client }
+        Self { at, client, token: None }
+    }
+
+    /// The same client, which sends this token with each request of [`Http::send`].
+    pub(crate) fn with_token(self, token: Option<&'static str>) -> Self {
+        Self { token, ..self }
     }
 
     /// The address of the agent.
@@ -65,6 +71,10 @@ impl Http {
     ) -> Result<Reply, reqwest::Error> {
         let method = Method::from_bytes(method.as_bytes()).expect("the HTTP method is valid");
         let mut request = self.client.request(method, format!("http://{}{path}", self.at));
+        // `X-Consul-Token` in `headers` takes precedence over this.
+        if let Some(token) = self.token {
+            request = request.bearer_auth(token);
+        }
         for (name, value) in headers {
             request = request.header(*name, *value);
         }

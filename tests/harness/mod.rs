@@ -11,6 +11,7 @@ mod engine;
 mod http;
 mod network;
 mod process;
+mod tokens;
 mod wait;
 mod writes;
 
@@ -23,5 +24,6 @@ pub(crate) use network::{Host, Network, on_network};
 pub(crate) use process::{
     Agent, Role, command, free_address, is_consul, print_uncaptured, program, setting, skip,
 };
+pub(crate) use tokens::{DENY_BY_DEFAULT, Login, MANAGEMENT_TOKEN, create_token};
 pub(crate) use wait::{Permit, alone, back_off, beside_few, beside_others, until, within};
 pub(crate) use writes::{Load, Outcome, decoded, is_definite_refusal, write};

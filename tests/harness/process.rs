@@ -11,7 +11,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Child;
 
-use super::{Host, Http, until};
+use super::{DENY_BY_DEFAULT, Host, Http, MANAGEMENT_TOKEN, until};
 
 /// How many of the last lines of a log are shown when a test fails.
 const LOG_LINES_SHOWN: usize = 60;
@@ -304,7 +304,9 @@ impl Agent {
 
     /// A client for its HTTP API.
     pub(crate) fn http(&self) -> Http {
-        Http::new(SocketAddr::from((self.address, 8500)))
+        let has_acls = self.arguments.iter().any(|argument| argument == DENY_BY_DEFAULT);
+        let http = Http::new(SocketAddr::from((self.address, 8500)));
+        http.with_token(has_acls.then_some(MANAGEMENT_TOKEN))
     }
 
     /// Whether the child is running.

@@ -221,7 +221,7 @@ async fn a_new_token_works_everywhere_at_once_and_a_deleted_one_ends_each_wait()
     first.ask("DELETE", &format!("/v1/acl/policy/{}", orphan.policy), &json!({})).await;
     let refused = agent.send(&orphan.secret, "GET", "/v1/kv/app/a", "").await.text();
     assert!(refused.ends_with("Its policy \"gone\" was deleted"), "{refused}");
-    secrets.extend([app.secret, orphan.secret]);
+    secrets.extend([app.secret.clone(), orphan.secret]);
     for member in [&second, &agent] {
         let shown = [
             member.agent.log(),

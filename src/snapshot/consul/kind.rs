@@ -19,6 +19,16 @@ pub(super) enum Kind {
     Session,
     /// A prepared query.
     Query,
+    /// An ACL token.
+    Token,
+    /// An ACL policy.
+    Policy,
+    /// An ACL role.
+    Role,
+    /// The mark that ACLs were bootstrapped, as old versions wrote it.
+    Bootstrap,
+    /// The last index of a table. One of them is that mark.
+    Index,
     /// An internal record of Consul. It is ignored, because this cluster has its own internal
     /// records.
     Bookkeeping,
@@ -54,6 +64,14 @@ pub(super) const INVALID_KEY: Kind =
 pub(super) const INVALID_SESSION: Kind =
     Kind::LeftOut("session without a UUID", "sessions without a UUID");
 
+/// A token of the system before Consul 1.4, which has its own rules.
+pub(super) const LEGACY_TOKEN: Kind = Kind::LeftOut("legacy ACL token", "legacy ACL tokens");
+/// A token, policy or role without a valid id, secret or time.
+pub(super) const INVALID_ACL: Kind = Kind::LeftOut("invalid ACL record", "invalid ACL records");
+/// The rules of a policy that can't be read. The policy itself is imported.
+pub(super) const INVALID_RULES: Kind =
+    Kind::LeftOut("unreadable text of a policy", "unreadable texts of policies");
+
 /// Returns the kind for the type byte of a record, or `None` if the type is unknown. Source:
 /// Consul, `structs.MessageType`.
 pub(super) fn kind(byte: u8) -> Option<Kind> {
@@ -62,20 +80,21 @@ pub(super) fn kind(byte: u8) -> Option<Kind> {
         2 => Kind::Key,
         3 => Kind::Session,
         7 => Kind::Query,
-        // Tombstones, coordinates, indexes, chunks of large commands, system metadata, and names of
-        // services by kind.
-        5 | 6 | 16 | 29 | 31 | 34 => Kind::Bookkeeping,
-        4 => Kind::LeftOut("legacy ACL token", "legacy ACL tokens"),
+        11 => Kind::Bootstrap,
+        16 => Kind::Index,
+        17 => Kind::Token,
+        19 => Kind::Policy,
+        23 => Kind::Role,
+        // Tombstones, coordinates, chunks of large commands, system metadata, and names of services
+        // by kind.
+        5 | 6 | 29 | 31 | 34 => Kind::Bookkeeping,
+        4 => LEGACY_TOKEN,
         9 => Kind::LeftOut("autopilot configuration", "autopilot configurations"),
-        11 => Kind::LeftOut("ACL bootstrap", "ACL bootstraps"),
         12 => Kind::LeftOut("intention", "intentions"),
         13 => Kind::LeftOut("CA root", "CA roots"),
         14 => Kind::LeftOut("CA provider state", "CA provider states"),
         15 => Kind::LeftOut("CA configuration", "CA configurations"),
-        17 => Kind::LeftOut("ACL token", "ACL tokens"),
-        19 => Kind::LeftOut("ACL policy", "ACL policies"),
         22 => Kind::LeftOut("config entry", "config entries"),
-        23 => Kind::LeftOut("ACL role", "ACL roles"),
         25 => Kind::LeftOut("ACL binding rule", "ACL binding rules"),
         27 => Kind::LeftOut("ACL auth method", "ACL auth methods"),
         30 => Kind::LeftOut("federation state", "federation states"),
@@ -125,7 +144,7 @@ impl LeftOut {
     }
 }
 
-/// Writes a text such as `3 ACL tokens, 1 config entry`.
+/// Writes a text such as `3 intentions, 1 config entry`.
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let part = |((one, several), Records { count, named }): (&(&str, &str), &Records)| {

@@ -17,6 +17,7 @@ mod mesh;
 pub(crate) mod msgpack;
 mod read;
 mod record;
+mod tokens;
 
 pub(crate) use kind::LeftOut;
 pub(crate) use read::StateError;

@@ -7,14 +7,14 @@ use discovery::definitions::{RecordFormat, decode_check, decode_service};
 use serde_json::Value;
 
 use super::kind::{
-    ENDED_SESSION, INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_SERVICE, INVALID_SESSION,
-    INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, kind,
+    ENDED_SESSION, INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_RULES, INVALID_SERVICE,
+    INVALID_SESSION, INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, kind,
 };
-use super::mesh;
 use super::msgpack::{self, Packed, PackedExt as _, Unreadable};
 use super::record::{indexes, key, prepared_query, session, template_error};
+use super::{mesh, tokens};
 use crate::limits::BODY_BYTES_MAX;
-use crate::model::{AGENT_CHECK, Backup, Index, Node, SERVER_SERVICE};
+use crate::model::{AGENT_CHECK, Backup, Index, KvEntry, Node, SERVER_SERVICE};
 
 /// The fields of a service that are imported. The others are internal to Consul.
 const SERVICE_FIELDS: &[&str] = &[
@@ -126,10 +126,27 @@ impl Import {
                 },
                 None => self.left_out.add(INVALID_QUERY),
             },
+            Kind::Token => self.acl(tokens::token(record)),
+            Kind::Policy => {
+                self.acl(tokens::policy(record));
+                if let Some(why) = tokens::rules_error(record) {
+                    self.left_out.add_named(INVALID_RULES, &why);
+                }
+            }
+            Kind::Role => self.acl(tokens::role(record)),
+            Kind::Bootstrap => self.backup.kv.push(tokens::bootstrap(record)),
+            Kind::Index => self.backup.kv.extend(tokens::bootstrap_of_index(record)),
             Kind::Bookkeeping => {}
             Kind::LeftOut(..) => self.left_out.add(kind),
         }
         Ok(())
+    }
+
+    fn acl(&mut self, converted: Result<KvEntry, tokens::Refused>) {
+        match converted {
+            Ok(entry) => self.backup.kv.push(entry),
+            Err((kind, name)) => self.left_out.add_named(kind, &name),
+        }
     }
 
     /// Adds a node, an instance or a check. Consul writes each node first, and repeats it in the
@@ -335,8 +352,8 @@ mod tests {
                 {"Type": "name_prefix_match", "Regexp": regexp}, "Service": {"Service": "web"}})
         };
         let (backup, left_out) = read(&state(&[
-            (17, empty()),
-            (17, empty()),
+            (27, empty()),
+            (27, empty()),
             (22, json!("packed again")),
             (5, json!({"Key": "gone"})),
             (16, json!({"Key": "kvs", "Value": 3})),
@@ -348,7 +365,7 @@ mod tests {
             (0, with(node("old"), "Check", agent)),
         ]))
         .unwrap();
-        let want = "2 ACL tokens, 1 config entry, 1 instance of \"consul\", 1 prepared query template that \
+        let want = "2 ACL auth methods, 1 config entry, 1 instance of \"consul\", 1 prepared query template that \
              can't be compiled (\"q\": Bad Regexp: error parsing regexp: missing closing )), \
              1 session without a UUID";
         assert_eq!((left_out.to_string().as_str(), backup.prepared.len()), (want, 1));

@@ -222,13 +222,14 @@ fn is_generated_id(bytes: &[u8]) -> bool {
     shaped && digits.len() > 2
 }
 
-/// Masks the index in the error text of a transaction.
+/// Masks the index in the error text of a transaction or a bootstrap.
 fn without_index(text: &str) -> String {
-    let Some((before, after)) = text.split_once("current modify index ") else {
-        return text.to_owned();
-    };
-    let rest = after.trim_start_matches(|sign: char| sign.is_ascii_digit());
-    format!("{before}current modify index #{rest}")
+    let masked = ["current modify index ", "reset index: "].into_iter().find_map(|words| {
+        let (before, after) = text.split_once(words)?;
+        let rest = after.trim_start_matches(|sign: char| sign.is_ascii_digit());
+        Some(format!("{before}{words}#{rest}"))
+    });
+    masked.unwrap_or_else(|| text.to_owned())
 }
 
 #[cfg(test)]

@@ -7,6 +7,9 @@
 //! fails if it disappears. If `PORTOLAN_TEST_BINARY` is the real Consul too, it is compared with
 //! itself, which shows what the masks miss.
 
+mod acl_intended;
+mod acl_records;
+mod acl_rights;
 mod agent;
 mod ask;
 mod catalog;

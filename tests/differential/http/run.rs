@@ -179,7 +179,7 @@ impl Pair {
             }
         }
         if !lines.is_empty() {
-            let head = format!("  {} {}{}", row.method, row.path, display(row.body));
+            let head = format!("  {} {}{} {:?}", row.method, row.path, display(row.body), row.sent);
             self.failures.push(format!("{head}\n{}", lines.join("\n")));
         }
     }
@@ -273,6 +273,8 @@ impl Side {
         let own = http.get("/v1/agent/self").await.json();
         let id = own["Config"]["NodeID"].as_str().expect("the node has an id");
         saved.insert("node-id".to_owned(), id.to_owned());
+        // A row has only the token that it names.
+        let http = Http::new(http.address());
         Self { agent, http, saved, _server: server }
     }
 
