@@ -83,3 +83,5 @@ mod secure;
 mod tidy;
 #[cfg(test)]
 mod tls;
+#[cfg(test)]
+mod tokens;

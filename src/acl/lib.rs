@@ -51,6 +51,7 @@ pub use import::import;
 pub use lookup::look_up;
 pub use manage::{Actor, Plan, plan};
 pub use messages::{Answered, Change, Mode, Question, Selector, TokenDraft, Told, ask, change};
+pub use parse::rules_error;
 pub use records::{ANONYMOUS_ID, ANONYMOUS_SECRET, DNS_ID, HIDDEN, MANAGEMENT_ID};
 pub use records::{Entry, Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity, Stamped};
 pub use records::{Templated, Token, entry};

@@ -79,6 +79,11 @@ impl Parsed {
     }
 }
 
+/// Why the stored rules of a policy can't be read, if that is so.
+pub fn rules_error(text: &str) -> Option<String> {
+    parse(text).err().map(|why| why.to_string())
+}
+
 /// Reads a policy.
 pub(super) fn parse(text: &str) -> Result<Parsed, BadRules> {
     let text = text.trim_start_matches('\u{feff}');

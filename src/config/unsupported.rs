@@ -71,9 +71,8 @@ mod tests {
 
     #[test]
     fn missing_protection_prevents_the_start() {
-        let table = [
-            ("auto_config { enabled = false authorization { enabled = true } }", "auto_config"),
-        ];
+        let table =
+            [("auto_config { enabled = false authorization { enabled = true } }", "auto_config")];
         for (hcl, key) in table {
             let message =
                 format!("{key} is not supported yet. Remove it to start without this protection");

@@ -123,8 +123,12 @@ fn sec1(key: &KeyPair) -> Result<String, rcgen::Error> {
     /// The name of the curve, and the head of the 65 public bytes.
     const PUBLIC: [u8; 17] = [160, 10, 6, 8, 42, 134, 72, 206, 61, 3, 1, 7, 161, 68, 3, 66, 0];
     let mut parts = key.serialized_der().windows(SECRET.len() + 32);
-    let secret = parts.find(|it| it.starts_with(&SECRET)).ok_or(rcgen::Error::CouldNotParseKeyPair)?;
-    Ok(labelled_pem("EC PRIVATE KEY", &[&[48, 119], secret, &PUBLIC, key.public_key_raw()].concat()))
+    let secret =
+        parts.find(|it| it.starts_with(&SECRET)).ok_or(rcgen::Error::CouldNotParseKeyPair)?;
+    Ok(labelled_pem(
+        "EC PRIVATE KEY",
+        &[&[48, 119], secret, &PUBLIC, key.public_key_raw()].concat(),
+    ))
 }
 
 /// Signs with a key that rustls has read. rcgen itself reads only PKCS #8, and Consul writes SEC 1.

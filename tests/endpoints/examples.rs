@@ -6,41 +6,49 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::harness::{Agent, Engine, Http, Role, beside_others, free_address, is_consul, skip};
+use crate::harness::{
+    Agent, Engine, Http, Reply, Role, beside_others, free_address, is_consul, skip,
+};
 
+use super::acl_requests::{POLICY_ID, ROLE_ID};
 use super::requests::{Completion, KEY, QUERY_ID, REQUESTS, Request, SESSION_ID};
 
 /// The client, and the values that later examples take from earlier responses.
 struct Run {
     http: Http,
-    session: String,
-    query: String,
+    /// The ids that the examples show, and the real ones.
+    ids: Vec<(&'static str, String)>,
     archive: Vec<u8>,
+    token: String,
 }
 
 impl Run {
     /// Sends an example, and returns an error text if its response is wrong.
     async fn send(&mut self, request: &Request) -> Option<String> {
         let address = self.http.address().ip().to_string();
-        let path =
-            request.example.replace(SESSION_ID, &self.session).replace(QUERY_ID, &self.query);
+        let real = |path: String, (shown, id): &(&str, String)| path.replace(shown, id);
+        let path = self.ids.iter().fold(request.example.to_owned(), real);
         let path = path.replace("127.0.0.1", &address);
         if request.completion == Completion::Streams {
             return self.head(&path).await;
         }
-        let body = if request.body.starts_with('@') {
-            self.archive.clone()
+        let reply = if request.body.starts_with('@') {
+            self.http.send_bytes(request.method, &path, self.archive.clone()).await
         } else {
-            request.body.as_bytes().to_vec()
+            let token = [("X-Consul-Token", self.token.as_str())];
+            let reply = self.http.send(request.method, &path, &token, request.body).await;
+            reply.expect("the server answers")
         };
-        let reply = self.http.send_bytes(request.method, &path, body).await;
         let wanted = if let Completion::Status(status) = request.completion { status } else { 200 };
         if reply.status != wanted {
             return Some(format!("{} instead of {wanted}: {}", reply.status, reply.text()));
         }
         match (request.method, request.path) {
-            ("PUT", "/v1/session/create") => self.session = id_of(&reply.json()),
-            ("POST", "/v1/query") => self.query = id_of(&reply.json()),
+            ("PUT", "/v1/session/create") => self.ids.insert(0, (SESSION_ID, field(&reply, "ID"))),
+            ("POST", "/v1/query") => self.ids.push((QUERY_ID, field(&reply, "ID"))),
+            ("PUT", "/v1/acl/policy") => self.ids.push((POLICY_ID, field(&reply, "ID"))),
+            ("PUT", "/v1/acl/role") => self.ids.push((ROLE_ID, field(&reply, "ID"))),
+            ("PUT", "/v1/acl/bootstrap") => self.token = field(&reply, "SecretID"),
             ("GET", "/v1/snapshot") => self.archive = reply.body,
             _ => {}
         }
@@ -59,8 +67,8 @@ impl Run {
     }
 }
 
-fn id_of(answer: &serde_json::Value) -> String {
-    answer["ID"].as_str().expect("the answer has an id").to_owned()
+fn field(reply: &Reply, name: &str) -> String {
+    reply.json()[name].as_str().expect("the answer has the field").to_owned()
 }
 
 #[tokio::test]
@@ -75,18 +83,19 @@ async fn the_examples_work() {
     let mut agent = agent.with_variable("DOCKER_HOST", engine.address());
     agent.start();
     agent.wait_until_ready().await;
-    let mut run = Run {
+    let with_tokens = Agent::dev_with(&["acl { enabled = true }"]).await;
+    let mut runs = [&agent, &with_tokens].map(|agent| Run {
         http: agent.http(),
-        session: String::new(),
-        query: String::new(),
+        ids: Vec::new(),
         archive: Vec::new(),
-    };
+        token: String::new(),
+    });
     let mut failures = Vec::new();
     let requests = || REQUESTS.iter().flat_map(|(_, requests)| *requests);
-    let (last, first): (Vec<_>, Vec<_>) =
+    let (last, first): (Vec<&Request>, Vec<_>) =
         requests().partition(|request| request.completion == Completion::StopsServer);
     for request in first.into_iter().chain(last) {
-        if let Some(why) = run.send(request).await {
+        if let Some(why) = runs[usize::from(request.is_about_tokens())].send(request).await {
             failures.push(format!("{} {}: {why}", request.method, request.example));
         }
     }

@@ -2,6 +2,7 @@
 //! supported row has a route, tests that mention it, and requests in `docs/http-api.md` whose
 //! examples work.
 
+mod acl_requests;
 mod examples;
 mod page;
 mod requests;

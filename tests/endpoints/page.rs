@@ -58,6 +58,9 @@ fn command(request: &Request) -> String {
     if request.path == "/v1/snapshot" && request.method == "GET" {
         command.push_str(" -o backup.snap");
     }
+    if request.is_about_tokens() && request.path != "/v1/acl/bootstrap" {
+        command.push_str(r#" -H "X-Consul-Token: $TOKEN""#);
+    }
     if request.method != "GET" {
         command.push_str(" -X ");
         command.push_str(request.method);

@@ -39,7 +39,7 @@ pub(crate) struct Request {
     pub(crate) completion: Completion,
 }
 
-const fn request(
+pub(super) const fn request(
     method: &'static str,
     path: &'static str,
     example: &'static str,
@@ -58,25 +58,37 @@ const fn request(
     }
 }
 
-const fn get(path: &'static str, example: &'static str, description: &'static str) -> Request {
+pub(super) const fn get(
+    path: &'static str,
+    example: &'static str,
+    description: &'static str,
+) -> Request {
     request("GET", path, example, description)
 }
 
 /// A GET that takes the parameters of reads.
-const fn read(path: &'static str, example: &'static str, description: &'static str) -> Request {
+pub(super) const fn read(
+    path: &'static str,
+    example: &'static str,
+    description: &'static str,
+) -> Request {
     Request { reads: true, ..get(path, example, description) }
 }
 
-const fn put(path: &'static str, example: &'static str, description: &'static str) -> Request {
+pub(super) const fn put(
+    path: &'static str,
+    example: &'static str,
+    description: &'static str,
+) -> Request {
     request("PUT", path, example, description)
 }
 
 impl Request {
-    const fn with(self, parameters: &'static [Parameter]) -> Self {
+    pub(super) const fn with(self, parameters: &'static [Parameter]) -> Self {
         Self { parameters, ..self }
     }
 
-    const fn body(self, body: &'static str) -> Self {
+    pub(super) const fn body(self, body: &'static str) -> Self {
         Self { body, ..self }
     }
 
@@ -110,6 +122,7 @@ pub(crate) const REQUESTS: &[(&str, &[Request])] = &[
     ("Prepared queries", QUERIES),
     ("Coordinates", COORDINATES),
     ("Status and operation", OPERATION),
+    ("Access control", super::acl_requests::ACCESS),
     ("Networks of containers", NETWORKS),
 ];
 

@@ -92,10 +92,9 @@ impl Endpoint {
 }
 
 /// The planned features that will bring the missing endpoints of tiers 1 and 2.
-pub(crate) const LATER_PARTS: [&str; 3] = [ACL, DATACENTERS, TLS];
-const ACL: &str = "access control";
+pub(crate) const LATER_PARTS: [&str; 1] = [DATACENTERS];
 const DATACENTERS: &str = "several data centers";
-const TLS: &str = "TLS";
+const LOGIN: &str = "there is no login by JWT or OIDC";
 const MESH: &str = "there is no service mesh";
 
 const KV: &str = "api::kv differential::http::kv";
@@ -112,6 +111,7 @@ const COORDINATE: &str = "api::coordinate differential::http::status";
 const OPERATOR: &str = "differential::http::operator";
 const EVENT: &str = "differential::http::event";
 const QUERY: &str = "differential::http::query";
+const ACL: &str = "differential::http::acl_records";
 
 /// All sections, in the order of Consul's reference.
 pub(crate) const SECTIONS: &[Section] = &[
@@ -201,7 +201,7 @@ const AGENT_ROWS: &[Endpoint] = &[
     yes("PUT", "/v1/agent/force-leave/<node>", T2, AGENT),
     yes("PUT", "/v1/agent/reload", T2, AGENT),
     yes("GET", "/v1/agent/host", T2, AGENT),
-    later("PUT", "/v1/agent/token/<kind>", T2, ACL),
+    yes("PUT", "/v1/agent/token/<kind>", T2, "secure::tokens"),
     yes("GET", "/v1/agent/version", T2, "api::agent_own").newer(),
     yes("GET", "/v1/agent/metrics/stream", T2, "api::agent_own").newer(),
     no("GET", "/v1/agent/connect/ca/roots", MESH),
@@ -228,25 +228,25 @@ const OPERATOR_ROWS: &[Endpoint] = &[
 ];
 
 const ACL_ROWS: &[Endpoint] = &[
-    later("PUT", "/v1/acl/bootstrap", T2, ACL),
-    later("GET", "/v1/acl/tokens", T2, ACL),
-    later("PUT", "/v1/acl/token", T2, ACL),
-    later("GET PUT DELETE", "/v1/acl/token/<accessor>", T2, ACL),
-    later("GET", "/v1/acl/token/self", T2, ACL),
-    later("PUT", "/v1/acl/token/<accessor>/clone", T2, ACL),
-    later("GET", "/v1/acl/policies", T2, ACL),
-    later("PUT", "/v1/acl/policy", T2, ACL),
-    later("GET PUT DELETE", "/v1/acl/policy/<id>", T2, ACL),
-    later("GET", "/v1/acl/policy/name/<name>", T2, ACL),
-    later("GET", "/v1/acl/roles", T2, ACL),
-    later("PUT", "/v1/acl/role", T2, ACL),
-    later("GET PUT DELETE", "/v1/acl/role/<id>", T2, ACL),
-    later("GET", "/v1/acl/role/name/<name>", T2, ACL),
-    later("GET", "/v1/acl/replication", T2, ACL),
-    later("GET", "/v1/acl/auth-methods", T3, ACL),
-    later("GET", "/v1/acl/binding-rules", T3, ACL),
-    later("POST", "/v1/acl/login", T3, ACL),
-    later("POST", "/v1/acl/logout", T3, ACL),
+    yes("PUT", "/v1/acl/bootstrap", T2, ACL),
+    yes("GET", "/v1/acl/tokens", T2, ACL),
+    yes("PUT", "/v1/acl/token", T2, ACL),
+    yes("GET PUT DELETE", "/v1/acl/token/<accessor>", T2, ACL),
+    yes("GET", "/v1/acl/token/self", T2, ACL),
+    yes("PUT", "/v1/acl/token/<accessor>/clone", T2, ACL),
+    yes("GET", "/v1/acl/policies", T2, ACL),
+    yes("PUT", "/v1/acl/policy", T2, ACL),
+    yes("GET PUT DELETE", "/v1/acl/policy/<id>", T2, ACL),
+    yes("GET", "/v1/acl/policy/name/<name>", T2, ACL),
+    yes("GET", "/v1/acl/roles", T2, ACL),
+    yes("PUT", "/v1/acl/role", T2, ACL),
+    yes("GET PUT DELETE", "/v1/acl/role/<id>", T2, ACL),
+    yes("GET", "/v1/acl/role/name/<name>", T2, ACL),
+    yes("GET", "/v1/acl/replication", T2, ACL),
+    no("GET", "/v1/acl/auth-methods", LOGIN),
+    no("GET", "/v1/acl/binding-rules", LOGIN),
+    no("POST", "/v1/acl/login", LOGIN),
+    no("POST", "/v1/acl/logout", LOGIN),
     no("PUT", "/v1/acl/create", "removed in Consul 1.11, like the other legacy ACL endpoints"),
 ];
 

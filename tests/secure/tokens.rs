@@ -166,10 +166,9 @@ async fn a_new_token_works_everywhere_at_once_and_a_deleted_one_ends_each_wait()
     let trace = r#"log_level = "trace""#;
     let first = Member::create("s1").await;
     let line = first.line().await;
-    let (second, agent) = tokio::join!(
-        Member::join("s2", &line, &[SERVER, trace]),
-        Member::join("a1", &line, &[trace])
-    );
+    let (of_server, of_agent) = ([SERVER, trace], [trace]);
+    let (second, agent) =
+        tokio::join!(Member::join("s2", &line, &of_server), Member::join("a1", &line, &of_agent));
     first.run(&["secure", "-acl", "-yes"]).await;
     agent.wait_for_deny().await;
     let mut secrets = Vec::new();

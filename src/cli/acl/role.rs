@@ -154,13 +154,12 @@ impl Update {
 
 /// Reads the selected role. The agent answers an unknown one like an unknown key.
 async fn read(api: &Api, selection: &Selection) -> Result<Role> {
-    let (path, field, value) = match (given(selection.id.as_ref()), given(selection.name.as_ref()))
-    {
-        (None, Some(name)) => (ApiPath::named("acl/role/name/", name), "name", name.to_owned()),
-        _ => {
-            let id = ROLE.select(api, selection).await?;
-            (ROLE.path(&id), "ID", id)
-        }
+    let name = given(selection.name.as_ref()).filter(|_| given(selection.id.as_ref()).is_none());
+    let (path, field, value) = if let Some(name) = name {
+        (ApiPath::named("acl/role/name/", name), "name", name.to_owned())
+    } else {
+        let id = ROLE.select(api, selection).await?;
+        (ROLE.path(&id), "ID", id)
     };
     let failed = || format!("Error reading role {value:?}");
     let answer = api.send(Method::GET, path, &[], Vec::new()).await.with_context(failed)?;

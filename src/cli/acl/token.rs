@@ -19,7 +19,7 @@ const NO_ID_TO_UPDATE: &str = "Cannot update a token without specifying the -id 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum Command {
     Clone(Duplicate),
-    Create(Create),
+    Create(Box<Create>),
     Delete(Delete),
     List(List),
     Read(Read),

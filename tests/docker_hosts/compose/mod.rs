@@ -10,6 +10,7 @@ mod ingress;
 mod load;
 mod one_host;
 mod shop;
+mod tokens;
 mod updates;
 mod upkeep;
 mod usage;
