@@ -243,6 +243,9 @@ impl<T: Transport> Follower<T> {
 
     /// A known cause stays, because it may be the reason why no server answers.
     fn note_failure(&self, error: &Unavailable) {
+        if let Unavailable::Denied(why) = error {
+            return self.report(vec![Problem::Unconfirmed(why.clone())]);
+        }
         let mut problems = self.identity.inner.problems.lock();
         problems.retain(|problem| !matches!(problem, Problem::Unconfirmed(_)));
         if let Unavailable::NotApplied(why) = error

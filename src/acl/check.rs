@@ -4,6 +4,7 @@
 //! so that a new action, command or query does not compile until it is decided here.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use base::codec;
@@ -156,6 +157,7 @@ impl Checker<'_> {
             }
             Query::KvChanges { .. } => Err(of_servers()),
             Query::Backup => self.write(Resource::Acl, ""),
+            Query::NodeCoordinates(node) => self.rights.require(Resource::Node, node, Read),
             Query::Autopilot => self.rights.require(Resource::Operator, "", Read),
             Query::KvTree(_)
             | Query::KvKeys { .. }
@@ -179,14 +181,33 @@ impl Checker<'_> {
             | Query::Resolve(_)
             | Query::Execute { .. }
             | Query::Coordinates
-            | Query::NodeCoordinates(_)
             | Query::CoordinatesOf(_) => Ok(()),
         }
     }
 
     fn transaction(&self, operations: &[TxnOp]) -> Vec<TxnError> {
-        let refused = |(op, operation)| {
-            let Denied(why) = self.operation(operation).err()?;
+        // A check may belong to an instance that an earlier operation writes, as in a registration.
+        let mut written = HashSet::new();
+        let refused = |(op, operation): (usize, &TxnOp)| {
+            let decision = match operation {
+                TxnOp::Check { verb: RecordVerb::Set | RecordVerb::Cas(_), check }
+                    if written.contains(&(check.node.clone(), check.service_id.clone())) =>
+                {
+                    self.replaced_check(&check.node, &check.id)
+                }
+                TxnOp::Kv(_)
+                | TxnOp::Node { .. }
+                | TxnOp::Service { .. }
+                | TxnOp::Check { .. }
+                | TxnOp::InvalidOperation(_) => self.operation(operation),
+            };
+            if let TxnOp::Service { verb: RecordVerb::Set | RecordVerb::Cas(_), service } =
+                operation
+                && !service.id.is_empty()
+            {
+                written.insert((service.node.clone(), service.id.clone()));
+            }
+            let Denied(why) = decision.err()?;
             Some(TxnError { op, what: Refusal::InvalidOperation(why) })
         };
         operations.iter().enumerate().filter_map(refused).collect()

@@ -51,7 +51,11 @@ pub fn filter(rights: &Rights, query: &Query, answer: &Answer) -> Result<Option<
             shown.retain(|name, _| reads(Resource::Service, name));
             (shown.len() < services.len()).then_some(Answer::ServiceTags(shown))
         }
-        Answer::Instances(all) => kept(all, |it| rights.sees_instance(it)).map(Answer::Instances),
+        Answer::Instances(all) => {
+            let is_hidden =
+                matches!(query, Query::ConnectService(it) if !reads(Resource::Service, it));
+            kept(all, |it| !is_hidden && rights.sees_instance(it)).map(Answer::Instances)
+        }
         Answer::NodeServices(Some(found)) if !reads(Resource::Node, &found.node.name) => {
             Some(Answer::NodeServices(None))
         }
@@ -87,6 +91,15 @@ pub fn filter(rights: &Rights, query: &Query, answer: &Answer) -> Result<Option<
         | Answer::Autopilot(_)
         | Answer::KvChanges { .. } => None,
     })
+}
+
+/// An answer without the tokens of its prepared queries; `None` if it has none.
+pub fn without_tokens(answer: &Answer) -> Option<Answer> {
+    if let Answer::Resolved(Ok(found)) = answer {
+        return without_token(found).map(|it| Answer::Resolved(Ok(it)));
+    }
+    let Answer::Prepared(found) = answer else { return None };
+    redacted(found).map(Answer::Prepared)
 }
 
 impl Rights {

@@ -46,7 +46,7 @@ mod tests;
 pub use agent_tokens::{AgentToken, AgentTokens};
 pub use callers::{Seen, Sighting};
 pub use check::{Facts, check, is_hosts_own};
-pub use filter::{filter, unabridged};
+pub use filter::{filter, unabridged, without_tokens};
 pub use import::import;
 pub use lookup::look_up;
 pub use manage::{Actor, Plan, plan};

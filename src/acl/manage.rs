@@ -1,7 +1,5 @@
 //! Plans the changes of tokens, policies and roles (pure but for new ids). The texts of errors are Consul's.
 
-use std::time::Duration;
-
 use base::go_format::quoted;
 use base::limits::ACL_RECORD_BYTES_MAX;
 use base::model::{ACL_PREFIX, Index, KvOp, KvVerb};
@@ -361,7 +359,7 @@ impl Planner<'_> {
             let changed = if policy.datacenters.is_empty() { "Rules" } else { "Datacenters" };
             if !policy.datacenters.is_empty() || policy.rules != old.record.rules {
                 return Err(format!(
-                    "Changing the {changed} of the builtin {MANAGEMENT} policy is not permitted"
+                    "Changing the {changed} for the builtin {MANAGEMENT} policy is not permitted"
                 ));
             }
         }
@@ -401,6 +399,12 @@ fn own_id<'a>(
     } else if !is_name(name, most) {
         return invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed");
     }
+    // Consul's texts differ between a new record and a changed one.
+    let named = if id.is_empty() {
+        format!("{kind} with Name")
+    } else {
+        format!("{} with name", kind.to_lowercase())
+    };
     let id = match id {
         id if id.is_empty() => random_id(),
         id if !is_uuid(&id) => return Err(format!("{kind} ID invalid UUID")),
@@ -410,7 +414,7 @@ fn own_id<'a>(
         }
     };
     if find(&Selector::Name(name.to_owned())).is_some_and(|other| *other != id) {
-        return invalid(&format!("A {kind} with Name {} already exists", quoted(name)));
+        return invalid(&format!("A {named} {} already exists", quoted(name)));
     }
     Ok(id)
 }
@@ -429,7 +433,7 @@ fn link<'a>(
                 format!("No such ACL {kind} with name {}", quoted(&name)),
             )
         } else {
-            (Selector::Id(id.clone()), format!("No such {kind} with ID: {id}"))
+            (Selector::Id(id.clone()), format!("No such ACL {kind} with ID {}", quoted(&id)))
         };
         let (id, name) = find(&selector).ok_or(missing)?;
         if ids.insert(id) {
@@ -453,5 +457,5 @@ fn is_uuid(text: &str) -> bool {
 }
 
 fn span(millis: u64) -> String {
-    format!("{:?}", Duration::from_millis(millis))
+    base::go_format::format_duration(millis)
 }

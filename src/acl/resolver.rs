@@ -267,11 +267,10 @@ impl Resolver {
         };
         let (asked_in, rights) = self.0.cache.read().get(credential)?.rights.lock().clone();
         let contact = *self.0.contact.lock();
-        if !contact.is_lost {
-            return (asked_in == generation).then_some(rights);
-        }
         let Settings { down_policy, token_ttl, .. } = &self.0.settings;
-        let counts = *down_policy == DownPolicy::ExtendCache || contact.at.elapsed() < *token_ttl;
+        let counts = !contact.is_lost
+            || *down_policy == DownPolicy::ExtendCache
+            || contact.at.elapsed() < *token_ttl;
         let has_expired = rights.expires.is_some_and(|at| at <= time::wall_millis());
         (counts && asked_in == generation && !has_expired).then_some(rights)
     }
@@ -370,7 +369,9 @@ impl Resolver {
     /// Keeps the mode equal to that of the servers. Never returns.
     pub async fn follow(self) {
         loop {
-            if !self.0.client.supports(Feature::Tokens) {
+            // Any member can announce an old server, so that alone must not end the following.
+            let is_upgraded = self.0.client.supports(Feature::Tokens);
+            if !is_upgraded && !self.mode().is_on && !self.0.client.has_identity() {
                 tokio::time::sleep(UPGRADE_ROUND).await;
                 continue;
             }
@@ -381,8 +382,8 @@ impl Resolver {
                     self.0.contact.lock().is_lost = true;
                     // Requests that wait have to notice when the down policy begins to apply.
                     self.0.known.send_if_modified(|known| known.mode.is_on);
-                    tokio::time::sleep(RETRY_PAUSE + time::jitter(RETRY_PAUSE, 1, time::random()))
-                        .await;
+                    let pause = if is_upgraded { RETRY_PAUSE } else { UPGRADE_ROUND };
+                    tokio::time::sleep(pause + time::jitter(pause, 1, time::random())).await;
                 }
             }
         }

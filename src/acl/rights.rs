@@ -99,6 +99,24 @@ impl Rights {
         self.accessor == ANONYMOUS_ID
     }
 
+    /// The same rights, but for those that lead to a deployment.
+    #[must_use]
+    pub fn harmless(mut self: Arc<Self>) -> Arc<Self> {
+        let powerful = [Resource::Acl, Resource::Deploy];
+        if powerful.iter().any(|it| self.allows(*it, "", Level::Read)) {
+            let mut rules = Rules::default();
+            for resource in powerful {
+                rules.add(resource, Reach::Exact, "", Level::Deny);
+            }
+            let rights = Arc::make_mut(&mut self);
+            rights.policies.push(Arc::new(rules));
+            rights
+                .notes
+                .push("In a secure cluster, it has no right to tokens or deployments".to_owned());
+        }
+        self
+    }
+
     fn named(&self, resource: Resource) -> impl Iterator<Item = &Named> {
         self.policies.iter().filter_map(move |rules| rules.of(resource))
     }

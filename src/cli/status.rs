@@ -159,12 +159,17 @@ struct Agent {
     #[serde(default)]
     refused_agents: Vec<String>,
     #[serde(default)]
-    certificate_warnings: Vec<String>,
+    problems: OwnProblems,
     identity: Option<OwnIdentity>,
     #[serde(default)]
     debug_config: serde_json::Value,
-    #[serde(default, rename = "ACLProblems")]
-    acl_problems: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct OwnProblems {
+    tokens: Vec<String>,
+    certificates: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -285,8 +290,8 @@ impl Report {
             join_error: agent.join_error,
             is_key_refused: agent.join_key_refused,
             refused: agent.refused_agents,
-            of_tokens: agent.acl_problems,
-            of_certificates: agent.certificate_warnings,
+            of_tokens: agent.problems.tokens,
+            of_certificates: agent.problems.certificates,
             identity: agent.identity,
             runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })

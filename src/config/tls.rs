@@ -88,8 +88,14 @@ fn read_settings(
             "{suites}: invalid tls cipher suites: unsupported cipher {name:?}"
         ))
     })?;
+    let incoming = key("verify_incoming");
+    let is_weaker = incoming.starts_with("verify_incoming_") && !layer.switch(&incoming);
     let obsolete = cipher_suites.as_ref().map(|it| it.obsolete.join(", ")).unwrap_or_default();
     for (applies, warning) in [
+        (
+            is_weaker && layer.switch("verify_incoming"),
+            format!("{incoming} = false overrides verify_incoming, unlike in Consul before 1.12"),
+        ),
         (
             min_version == Version::Obsolete,
             format!("{version}: the oldest version here is TLS 1.2"),
@@ -105,7 +111,7 @@ fn read_settings(
         ca_path: layer.path(&key("ca_path")),
         cert_file: layer.path(&key("cert_file")),
         key_file: layer.path(&key("key_file")),
-        verify_incoming: layer.switch(&key("verify_incoming")),
+        verify_incoming: layer.switch(&incoming),
         min_version,
         cipher_suites,
     })

@@ -127,6 +127,7 @@ pub(super) async fn register_service(mut call: Call) -> Outcome {
         }
         may_change_service(&call, if service.id.is_empty() { &service.name } else { &service.id })?;
         checks.iter().try_for_each(|spec| may_change_check(&call, &spec.check.id))?;
+        checks.iter().try_for_each(|spec| may_follow(&call, spec))?;
     }
     let with_sidecar = has_sidecar(&value).then(|| service.id.clone());
     call.backends.agent.register_service(service, checks, replace).await?;
@@ -146,6 +147,20 @@ fn may_change_service(call: &Call, id: &str) -> Result<(), Failure> {
 fn may_change_check(call: &Call, id: &str) -> Result<(), Failure> {
     let found = call.rights.as_ref().and_then(|_| call.backends.agent.check_spec(id));
     found.map_or(Ok(()), |spec| may_own_check(call, &spec.check.service_id))
+}
+
+/// An alias check shows the health of another node or instance, which the agent reads with its own rights.
+/// The name of an instance elsewhere is not known yet, so its id has to do.
+fn may_follow(call: &Call, spec: &crate::agent::CheckSpec) -> Result<(), Failure> {
+    let (node, id) = (&spec.how.alias_node, &spec.how.alias_service);
+    if !node.is_empty() {
+        call.require(Resource::Node, node, Level::Read)?;
+    }
+    if id.is_empty() {
+        return Ok(());
+    }
+    let local = call.backends.agent.service(id).filter(|_| node.is_empty());
+    call.require(Resource::Service, local.as_ref().map_or(id, |it| &it.name), Level::Read)
 }
 
 /// A check belongs to the instance with this id, or to the node if the id is empty.
@@ -236,6 +251,7 @@ pub(super) async fn register_check(mut call: Call) -> Outcome {
     }
     let service = spec.check.service_id.clone();
     may_own_check(&call, &service)?;
+    may_follow(&call, &spec)?;
     may_change_check(
         &call,
         if spec.check.id.is_empty() { &spec.check.name } else { &spec.check.id },

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use access::{Identity, Problem};
+use axum::http::HeaderValue;
+use axum::http::header::USER_AGENT;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -75,11 +77,18 @@ pub(super) async fn own(call: Call) -> Outcome {
     let warnings = call.common.guards.certificates.iter().flat_map(tls::Credentials::warnings);
     let warnings: BTreeSet<_> = warnings.collect();
     if !warnings.is_empty() {
-        shown["CertificateWarnings"] = json!(warnings);
+        shown["Problems"]["Certificates"] = json!(warnings);
     }
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {
         shown["UnappliedOptions"] = unapplied.into();
+    }
+    // Consul's client for Go fails at a field that is no object.
+    let program = call.headers.get(USER_AGENT).map(HeaderValue::as_bytes);
+    if let Some(fields) = shown.as_object_mut()
+        && program.is_some_and(|it| it.starts_with(b"Go-http-client"))
+    {
+        fields.retain(|_, value| value.is_object() || value.is_null());
     }
     Ok(call.json(&shown))
 }

@@ -136,7 +136,17 @@ async fn read(call: &Call, query: Query) -> Result<(Read, ReadPlan), Failure> {
     let plan = call.read_plan(Discovery::No)?;
     call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())?;
-    Ok((read, plan))
+    Ok((without_secrets(call, read), plan))
+}
+
+/// The token of a query may be one that deploys, and no default leads to that.
+fn without_secrets(call: &Call, mut read: Read) -> Read {
+    if call.lacks_secret()
+        && let Some(answer) = acl::without_tokens(&read.answer)
+    {
+        read.answer = answer.into();
+    }
+    read
 }
 
 /// Reads without waiting for a change. The index of the result is 0.
@@ -146,7 +156,7 @@ async fn read_without_index(call: &Call, query: Query) -> Result<(Read, ReadPlan
     let plan = ReadPlan { options, ..plan };
     call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())?;
-    Ok((Read { index: Index(0), ..read }, plan))
+    Ok((Read { index: Index(0), ..without_secrets(call, read) }, plan))
 }
 
 /// Runs a query, or takes its result from the cache with `?cached`. If the cached result is an

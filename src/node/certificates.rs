@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use access::{Configured, Identity, Stage};
+use acl::{AgentToken, Resolver};
 use rustls::pki_types::ServerName;
 use tls::{Credentials, Prepared, TlsError};
 
@@ -21,6 +22,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(super) struct Certificates {
     pub(super) https: Credentials,
     pub(super) between_nodes: Credentials,
+    /// Has the token for `auto_encrypt`. It starts after the identity that needs it.
+    pub(super) acl: Arc<OnceLock<Resolver>>,
 }
 
 impl From<TlsError> for NodeError {
@@ -35,7 +38,7 @@ impl Certificates {
         let https = Credentials::for_clients(config.tls.https.clone())?;
         let between_nodes = Credentials::between_nodes(config.tls.internal_rpc.clone())?;
         check(config)?;
-        Ok(Self { https, between_nodes })
+        Ok(Self { https, between_nodes, acl: Arc::default() })
     }
 
     /// Reads the files of a changed configuration.
@@ -76,6 +79,7 @@ impl Certificates {
                  certificates for {text}, and set verify_server_hostname"
             );
         }
+        let acl = Arc::clone(&self.acl);
         Ok(Some(Configured {
             credentials: self.between_nodes.clone(),
             server_name,
@@ -83,7 +87,10 @@ impl Certificates {
             verify_incoming: config.server && settings.verify_incoming,
             verify_outgoing: tls.verify_outgoing || tls.auto_encrypt || vouches,
             auto_encrypt: tls.auto_encrypt || tls.allow_auto_encrypt,
-            token: Arc::new(|| None),
+            token: Arc::new(move || {
+                let acl = acl.get()?;
+                acl.token(AgentToken::Agent).or_else(|| acl.token(AgentToken::Default))
+            }),
         }))
     }
 

@@ -46,7 +46,9 @@ impl Definitions {
     /// program that is not allowed. The same error is returned if the node's metadata is not valid,
     /// or if there are watches but no HTTP API.
     pub(super) fn read(config: &Config, scripts: Scripts) -> Result<Self, NodeError> {
-        if !config.watches.is_empty() && config.ports.http.is_none() {
+        if !config.watches.is_empty()
+            && config.ports.http.or(config.tls.https_addresses.port()).is_none()
+        {
             let why = "watch plans require an HTTP or HTTPS endpoint";
             return Err(NodeError::Config(why.to_owned()));
         }

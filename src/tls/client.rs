@@ -23,7 +23,7 @@ pub enum Expect {
     Anything,
 }
 
-/// Reads the files of a client that also trusts the authorities in `public`.
+/// Reads the files of a client. If they name no authority, it trusts those in `public`.
 ///
 /// # Errors
 ///
@@ -37,7 +37,9 @@ pub fn client_config(
     if settings.ca_file.is_some() {
         trusted.extend(Settings { ca_file: None, ..settings.clone() }.read_authorities()?);
     }
-    trusted.extend_from_slice(public);
+    if !settings.has_authority() {
+        trusted.extend_from_slice(public);
+    }
     let servers = Servers { trust: Trust::new(trusted), expect };
     Ok(configure(settings, servers, settings.read_pair()?)?)
 }

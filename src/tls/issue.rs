@@ -77,7 +77,7 @@ pub fn authority(subject: &Subject) -> Result<Issued, TlsError> {
             .collect(),
         excluded_subtrees: Vec::new(),
     });
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(Issued { certificate: all.self_signed(&key)?.pem(), key: sec1(&key)? })
 }
 
@@ -111,7 +111,7 @@ pub fn certificate(subject: &Subject, ca_file: &Path, key_file: &Path) -> Result
     all.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     all.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(Issued { certificate: all.signed_by(&key, &issuer)?.pem(), key: sec1(&key)? })
 }
 

@@ -1,8 +1,8 @@
 //! Decides whether the certificate of a peer counts.
 //!
 //! webpki decides, with two additions, because Go accepts them and people have such files: a certificate
-//! that is itself among the trusted ones (`openssl req -x509`), and one of X.509 version 1 that a trusted
-//! authority has signed directly (`openssl x509 -req`).
+//! that is itself among the trusted ones (`openssl req -x509`), and one that a trusted authority has signed
+//! directly, with X.509 version 1 (`openssl x509 -req`) or marked as an authority (`openssl req -x509 -CA`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,10 +61,21 @@ fn version_1(certificate: &[u8]) -> Option<X509Certificate<'_>> {
     parse(certificate).filter(|parsed| parsed.version() == X509Version::V1)
 }
 
+fn may_sign(certificate: &X509Certificate<'_>) -> bool {
+    certificate.is_ca() || certificate.version() == X509Version::V1
+}
+
+fn has_any_purpose(certificate: &X509Certificate<'_>) -> bool {
+    let usage = certificate.extended_key_usage();
+    usage.is_ok_and(|usage| usage.is_none_or(|it| it.value.client_auth && it.value.server_auth))
+}
+
 impl Trust {
     pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().cloned());
+        // webpki would let any trusted certificate sign others.
+        let signers = certificates.iter().filter(|it| parse(it).is_some_and(|it| may_sign(&it)));
+        roots.add_parsable_certificates(signers.cloned());
         let algorithms = ring::default_provider().signature_verification_algorithms;
         Arc::new(Self { certificates, roots: Arc::new(roots), algorithms })
     }
@@ -75,7 +86,7 @@ impl Trust {
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
             let algorithm = &parsed.signature_algorithm.algorithm;
             let is_weak = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm);
-            if parsed.version() != X509Version::V1 || is_weak {
+            if !may_sign(&parsed) || !has_any_purpose(&parsed) || is_weak {
                 let is_self_signed = parsed.subject().as_raw() == parsed.issuer().as_raw();
                 return Err(if is_self_signed {
                     CertificateError::UnknownIssuer.into()
@@ -84,7 +95,8 @@ impl Trust {
                 });
             }
             let has_signed = |issuer: X509Certificate<'_>| {
-                (issuer.is_ca() || issuer.version() == X509Version::V1)
+                may_sign(&issuer)
+                    && (!parsed.is_ca() || issuer.name_constraints().is_ok_and(|it| it.is_none()))
                     && issuer.subject().as_raw() == parsed.issuer().as_raw()
                     && parsed.verify_signature(Some(issuer.public_key())).is_ok()
             };
@@ -131,17 +143,19 @@ impl Trust {
 #[derive(Debug)]
 pub(crate) struct Clients {
     trust: Arc<Trust>,
-    strict: Arc<dyn ClientCertVerifier>,
+    /// `None` if no trusted certificate is an authority.
+    strict: Option<Arc<dyn ClientCertVerifier>>,
     is_mandatory: bool,
 }
 
 impl Clients {
-    /// `None` if there is no authority.
+    /// `None` if no certificate is trusted.
     pub(crate) fn new(trust: &Arc<Trust>, is_mandatory: bool) -> Option<Self> {
         let provider = Arc::new(ring::default_provider());
         let strict =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider);
-        Some(Self { trust: Arc::clone(trust), strict: strict.build().ok()?, is_mandatory })
+        let clients = Self { trust: Arc::clone(trust), strict: strict.build().ok(), is_mandatory };
+        (!trust.certificates.is_empty()).then_some(clients)
     }
 }
 
@@ -161,7 +175,8 @@ impl ClientCertVerifier for Clients {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.strict.verify_client_cert(own, chain, now).or_else(|error| {
+        let strict = self.strict.as_ref().ok_or(CertificateError::UnknownIssuer.into());
+        strict.and_then(|it| it.verify_client_cert(own, chain, now)).or_else(|error| {
             self.trust.excuse(own, now, error).map(|()| ClientCertVerified::assertion())
         })
     }

@@ -33,10 +33,10 @@ impl Peer {
     pub(super) async fn new(server: &Member, key: Option<&str>, host: Option<&Member>) -> Self {
         let folder = TempDir::new().unwrap();
         let mut id = String::new();
-        if let Some(Member { agent, .. }) = host {
+        if let Some(member @ Member { agent, .. }) = host {
             let file = agent.data_dir().join(IDENTITY_FILE);
             std::fs::copy(file, folder.path().join(IDENTITY_FILE)).unwrap();
-            let own = agent.http().get("/v1/agent/self").await.json();
+            let own = member.ask("GET", "/v1/agent/self", &serde_json::json!({})).await;
             own["Config"]["NodeID"].as_str().unwrap().clone_into(&mut id);
         }
         let keyring = Keyring::load(key, None).unwrap();

@@ -45,11 +45,9 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
         "/v1/agent/checks",
     ];
     match *method {
-        _ if FLEET_ROUTES.contains(path)
-            || is(&["/v1/acl/bootstrap", "/v1/internal/network-attach/"]) =>
-        {
-            Nobody
-        }
+        _ if FLEET_ROUTES.contains(path) || is(&["/v1/acl/bootstrap"]) => Nobody,
+        // It needs the right to use Docker, which the user of this test has.
+        _ if is(&["/v1/internal/network-attach/"]) => Wrong,
         "OPTIONS" => Wrong,
         _ if is(&of_the_mesh)
             || is(&["/v1/status/", "/v1/agent/version", "/v1/acl/replication"])
@@ -57,7 +55,8 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
         {
             Wrong
         }
-        _ if is(&["/v1/acl/token/self", "/v1/internal/acl/authorize"]) => Without,
+        _ if is(&["/v1/internal/acl/authorize"]) => Without,
+        _ if is(&["/v1/acl/token/self", "/v1/coordinate/node/"]) => Reading,
         _ if is(&["/v1/acl/", "/v1/snapshot"]) => Managing,
         "GET" if is(&lists) || *path == "/v1/query" => Without,
         "GET" => Reading,
@@ -155,7 +154,9 @@ async fn each_token_gives_only_its_rights_on_each_route() {
     let mut all: Vec<_> = routes().collect();
     // What removes a record comes after its other routes, and the agent ends after the last one.
     all.sort_by_key(|it| {
-        (it.path == "/v1/agent/leave", it.method == "DELETE" || it.path.contains("deregister"))
+        let removes = ["deregister", "destroy"].iter().any(|word| it.path.contains(word));
+        let is_service = it.path == "/v1/agent/service/deregister/";
+        (it.path == "/v1/agent/leave", is_service, removes || it.method == "DELETE")
     });
     let mut wrong = Vec::new();
     // The last caller of each host stops it.

@@ -101,10 +101,32 @@ async fn turning_tokens_on_names_the_callers_and_keeps_dns_and_hosts_working() {
 
     assert_a_restore_keeps_tokens_on(&server).await;
     assert_hosts_need_a_token_for_data(&server, &agent, &app.secret).await;
+    assert_no_default_leads_to_a_secret(&server).await;
     server.run(&["secure", "-no-acl", "-yes"]).await;
     let is_open =
         || async { (agent.send("", "GET", "/v1/kv/app/a", "").await.status == 200).then_some(()) };
     until("no token is needed", LIMIT, is_open).await;
+}
+
+/// The anonymous token and an agent's default token may write tokens here.
+async fn assert_no_default_leads_to_a_secret(server: &Member) {
+    let root = server.token("root", r#"acl = "write" query_prefix "" { policy = "write" }"#).await;
+    let query = json!({"Name": "q", "Token": root.secret, "Service": {"Service": "web"}});
+    server.ask("POST", "/v1/query", &query).await;
+    server.run(&["acl", "token", "update", "-id=anonymous", "-policy-name=root"]).await;
+    let guest = Peer::new(server, Some(gossip_key(&server.line().await)), None).await;
+    let backup = Request::Read(Query::Backup, ReadOptions::default());
+    let refused = format!("{:?}", guest.send(&backup).await);
+    assert!(refused.contains("no right to tokens"), "{refused}");
+    for default in ["", &root.secret] {
+        server.ask("PUT", "/v1/agent/token/default", &json!({"Token": default})).await;
+        for path in ["/v1/acl/token/self", "/v1/query", "/v1/query/q/explain", "/v1/acl/tokens"] {
+            let text = server.send("", "GET", path, "").await.text();
+            assert!(!text.contains(&root.secret), "{path}: {text}");
+        }
+        assert_eq!(server.send("", "GET", "/v1/snapshot", "").await.status, 403);
+    }
+    assert!(server.send(&root.secret, "GET", "/v1/query", "").await.text().contains(&root.secret));
 }
 
 async fn assert_a_restore_keeps_tokens_on(server: &Member) {
@@ -196,6 +218,7 @@ async fn a_new_token_works_everywhere_at_once_and_a_deleted_one_ends_each_wait()
     let far = "index=999999";
     let mut waits = vec![(&agent, by_hash), (&agent, "/v1/event/list?index=1".to_owned())];
     for member in [&first, &second, &agent] {
+        member.send(&app.secret, "GET", "/v1/health/service/web?cached", "").await;
         waits.push((member, format!("/v1/kv/app/a?{far}&token={}", app.secret)));
         waits.push((member, format!("/v1/health/service/web?cached&{far}")));
         waits.push((member, format!("/v1/acl/token/self?{far}")));

@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::files::{Authority, LIMIT, over_https, until_logged};
-use crate::harness::{Agent, Cluster, Role, beside_few, command, free_address, until};
+use crate::harness::{
+    Agent, Cluster, DENY_BY_DEFAULT, Role, beside_few, command, create_token, free_address, until,
+};
 
 const VERIFY: &str = "verify_incoming = true verify_outgoing = true verify_server_hostname = true";
 const KEY: &str = "encrypt = \"cG9ydG9sYW4gdGVzdCBrZXkgbnVtYmVyIG9uZSAhISE=\"";
@@ -96,4 +98,26 @@ async fn an_agent_trusts_only_the_name_of_a_server_and_needs_no_gossip_key() {
     agent.wait_until_ready().await;
     until_logged(&auto, "auto_encrypt.allow_tls is off").await;
     assert!(!server.has_ended());
+}
+
+#[tokio::test]
+async fn with_acls_only_a_token_for_the_node_gets_a_certificate() {
+    let _permit = beside_few().await;
+    let ca = Authority::new("ours");
+    let (trust, own) = (ca.option(), ca.issue("own", "server.dc1.consul", 9));
+    let allow = "auto_encrypt { allow_tls = true }";
+    let server = Agent::dev_with(&[VERIFY, &trust, &own, allow, DENY_BY_DEFAULT]).await;
+    let secret = "11111111-1111-1111-1111-111111111111";
+    create_token(&server, secret, r#"node "right" { policy = "write" }"#).await;
+    let role = Role::Client { join: vec![server.address()] };
+    let auto = "auto_encrypt { tls = true }";
+    let token = format!(r#"acl {{ tokens {{ agent = "{secret}" }} }}"#);
+    let right = start("right", &role, &[&trust, auto, &token]);
+    let refused =
+        [start("wrong", &role, &[&trust, auto, &token]), start("bare", &role, &[&trust, auto])];
+    until_logged(&right, "this host has a new certificate").await;
+    for agent in &refused {
+        until_logged(agent, "lacks permission 'node:write'").await;
+        assert!(!agent.log().contains("new certificate") && !agent.log().contains(secret));
+    }
 }

@@ -141,6 +141,7 @@ impl Setup {
     }
 
     /// A key in PKCS #1, and a certificate without extensions, which OpenSSL before 3.2 gives version 1.
+    /// `req -x509` marks its certificate as an authority.
     async fn files_of_openssl_are_accepted(&self) {
         let other = Authority::new("ours");
         for (ca, code) in [(&self.ca, 0), (&other, 1)] {
@@ -148,14 +149,18 @@ impl Setup {
                 "genrsa -traditional -out rsa.key 2048",
                 "req -new -key rsa.key -subj /CN=a -out rsa.csr",
                 "x509 -req -in rsa.csr -CA ca.pem -CAkey ca.key -set_serial 2 -out rsa.pem",
+                "req -x509 -key rsa.key -subj /CN=b -CA ca.pem -CAkey ca.key -out marked.pem",
+                "pkey -in rsa.key -out marked.key",
             ] {
                 let Some((true, _)) = run("openssl", &ca.path(""), line) else {
                     return skip("the files of OpenSSL", "OpenSSL 3 is not installed");
                 };
             }
-            let flags = format!("{} {} a", self.trust, ca.login("rsa"));
-            let printed = over_https(&self.agent, "kv get", &flags).await;
-            assert_eq!(printed.0, code, "{printed:?}");
+            for name in ["rsa", "marked"] {
+                let flags = format!("{} {} a", self.trust, ca.login(name));
+                let printed = over_https(&self.agent, "kv get", &flags).await;
+                assert_eq!(printed.0, code, "{name}: {printed:?}");
+            }
         }
     }
 

@@ -74,7 +74,7 @@ impl Survey {
         }
         if !self.silent.is_empty() {
             console.print(format_args!(
-                "The callers of these hosts are not known: {}",
+                "These hosts have not answered. One with an earlier release stays partly open: {}",
                 shown(&self.silent.join(", "))
             ))?;
         }

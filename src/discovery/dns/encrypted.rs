@@ -38,6 +38,11 @@ const QUESTIONS_MAX: usize = 128;
 const CREDIT_BYTES: usize = 64 * 1024;
 /// What the headers and records around a question may need. Each answer gives this credit back.
 const OVERHEAD_BYTES: usize = 384;
+/// How many bytes of answers may wait for a client of HTTP/2 that opens no window. Further questions get
+/// `SERVFAIL`.
+const OWED_BYTES_MAX: usize = 1024 * 1024;
+/// After so many questions a connection with HTTP/2 ends, because hickory keeps each unread answer.
+const HTTPS_QUESTIONS_MAX: usize = 10_000;
 
 /// How a port is encrypted.
 #[derive(Clone)]
@@ -60,6 +65,11 @@ struct Connection<C> {
 struct Load {
     questions: usize,
     unanswered_bytes: usize,
+    /// Whether the connection has HTTP/2, which alone needs the next two.
+    is_https: bool,
+    /// The length of the answers that have not left, at least.
+    owed_bytes: usize,
+    all_questions: usize,
 }
 
 struct Handler<C>(Arc<Connection<C>>);
@@ -72,7 +82,8 @@ pub(super) async fn serve_connection<C: Catalog>(
     slot: Slot,
     encryption: Encryption,
 ) {
-    let connection = Arc::new(Connection { server, from, slot, load: Mutex::default() });
+    let load = Mutex::new(Load { is_https: encryption.is_https, ..Load::default() });
+    let connection = Arc::new(Connection { server, from, slot, load });
     tokio::select! {
         ended = connection.relay(stream, &encryption) => {
             if let Err(error) = ended {
@@ -132,7 +143,7 @@ impl<C: Catalog> Connection<C> {
         let ((from_client, to_client), (from_inner, to_inner)) = (client.split(), inner.split());
         tokio::select! {
             ended = self.pass_questions(from_client, to_inner) => ended,
-            ended = pass_answers(from_inner, to_client) => ended,
+            ended = pass_answers(from_inner, to_client, &self.load) => ended,
         }
     }
 
@@ -154,6 +165,9 @@ impl<C: Catalog> Connection<C> {
             if self.spend(count) > CREDIT_BYTES {
                 return Err(io::Error::other("too many bytes without a question"));
             }
+            if self.load.lock().all_questions >= HTTPS_QUESTIONS_MAX {
+                return Err(io::Error::other("too many questions on one connection"));
+            }
             to.write_all(&buffer[..count]).await?;
             // A client that sends many questions at once must not outrun their answers.
             tokio::task::yield_now().await;
@@ -169,16 +183,30 @@ impl<C: Catalog> Connection<C> {
     async fn resolve(&self, request: &[u8]) -> Option<Message> {
         let _question = Question::begin(self, request.len())?;
         let response = self.server.respond(request, Transport::Tcp, self.from).await?;
+        let mut load = self.load.lock();
+        if load.is_https && load.owed_bytes > OWED_BYTES_MAX {
+            return None;
+        }
+        load.owed_bytes += response.len();
+        drop(load);
         Message::from_vec(&response).ok()
     }
 }
 
-async fn pass_answers(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+async fn pass_answers(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    load: &Mutex<Load>,
+) -> io::Result<()> {
     let mut buffer = vec![0; REQUEST_BYTES_MAX];
     loop {
         match from.read(&mut buffer).await? {
             0 => return Ok(()),
-            count => timeout(DNS_TCP_IDLE, to.write_all(&buffer[..count])).await??,
+            count => {
+                timeout(DNS_TCP_IDLE, to.write_all(&buffer[..count])).await??;
+                let mut load = load.lock();
+                load.owed_bytes = load.owed_bytes.saturating_sub(count);
+            }
         }
     }
 }
@@ -192,6 +220,7 @@ impl<'a, C> Question<'a, C> {
         if load.questions >= QUESTIONS_MAX || bytes > REQUEST_BYTES_MAX {
             return None;
         }
+        load.all_questions += usize::from(load.is_https);
         load.questions += 1;
         load.unanswered_bytes = load.unanswered_bytes.saturating_sub(OVERHEAD_BYTES + 2 * bytes);
         connection.slot.client_waits();

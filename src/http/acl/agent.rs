@@ -101,7 +101,7 @@ pub(super) async fn authorize(mut call: Call) -> Outcome {
     Ok(call.json(&questions.iter().map(answer).collect::<Result<Vec<_>, Failure>>()?))
 }
 
-/// Adds the state of access control to the answer of `/v1/agent/self`. `ACLProblems` is an extension.
+/// Adds the state of access control to the answer of `/v1/agent/self`. `Problems` is an extension.
 pub(in crate::http) async fn describe(call: &Call, acl: &Resolver, shown: &mut Value) {
     let (mode, guards) = (acl.mode(), &call.common.guards);
     shown["DebugConfig"]["ACLsEnabled"] = mode.is_on.into();
@@ -129,7 +129,7 @@ pub(in crate::http) async fn describe(call: &Call, acl: &Resolver, shown: &mut V
         problems.push("this token sees only a part of the cluster. It needs \"read\" for operator and for all nodes and services".to_owned());
     }
     if !problems.is_empty() {
-        shown["ACLProblems"] = problems.into();
+        shown["Problems"]["Tokens"] = problems.into();
     }
 }
 

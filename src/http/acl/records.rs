@@ -55,13 +55,16 @@ fn about(output: Output, answered: &Answered) -> Output {
 }
 
 async fn one(call: &Call, client: &Client, question: Question) -> Outcome {
-    let answered = ask(call, client, question).await?;
+    first(call, &ask(call, client, question).await?)
+}
+
+fn first(call: &Call, answered: &Answered) -> Outcome {
     let output = match (records(&answered.told).first(), &answered.told) {
         (Some(record), _) => call.json(record),
         (None, Told::Roles(_)) => Output::empty().status(StatusCode::NOT_FOUND),
         (None, _) => return Err(not_found().indexed()),
     };
-    Ok(about(output, &answered))
+    Ok(about(output, answered))
 }
 
 async fn list(call: &Call, question: Question) -> Outcome {
@@ -154,8 +157,14 @@ pub(super) async fn tokens(call: Call) -> Outcome {
 /// `GET /v1/acl/token/self`. This one reads the token of the request on the admin socket too.
 pub(super) async fn own_token(call: Call) -> Outcome {
     let credential = call.common.guards.acl.as_ref().map(|acl| acl.credential(call.token()));
-    let client = call.backends.client.on_behalf_of(credential.unwrap_or(Credential::Anonymous));
-    one(&call, &client, Question::OwnToken).await
+    let credential = credential.filter(|it| *it != Credential::Anonymous);
+    let client =
+        call.backends.client.on_behalf_of(credential.ok_or_else(|| not_found().indexed())?);
+    let mut answered = ask(&call, &client, Question::OwnToken).await?;
+    if let (Told::Tokens(own), true) = (&mut answered.told, call.lacks_secret()) {
+        own.iter_mut().for_each(|it| acl::HIDDEN.clone_into(&mut it.record.secret.0));
+    }
+    first(&call, &answered)
 }
 
 /// `GET /v1/acl/token/<accessor>`.

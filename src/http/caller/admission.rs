@@ -18,6 +18,9 @@ use crate::limits::TOKEN_BYTES_MAX;
 /// The routes whose paths name keys, services and nodes, and so no secret.
 const WITH_NAMES: [&str; 3] = ["/v1/kv/", "/v1/catalog/", "/v1/health/"];
 
+const NEEDS_SECRET: &str =
+    "Permission denied: this needs a token with an 'acl' rule in the request, or sudo on a server";
+
 /// How a request goes on.
 pub(in crate::http) enum Admitted {
     /// Its handler may run.
@@ -38,6 +41,10 @@ pub(in crate::http) fn admit(
         Right::Deploy if call.common.guards.fleet().is_ok() => return Ok(Admitted::Now),
         Right::Deploy => may_deploy(call).map(|()| Some((Resource::Deploy, Level::Write)))?,
         Right::Rule(resource) => Some((resource, level)),
+        // A snapshot has the tokens of prepared queries.
+        Right::Manager if call.lacks_secret() && !call.is_admin() => {
+            return Err(forbidden(NEEDS_SECRET));
+        }
         Right::Manager => Some((Resource::Acl, Level::Write)),
         Right::Records => may_reach_records(call).map(|()| None)?,
         Right::Store | Right::Handler => None,
@@ -96,14 +103,11 @@ fn may_reach_records(call: &Call) -> Result<(), Failure> {
     if guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
         return Err(Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
     }
-    let is_secure = guards.identity.as_ref().is_some_and(|it| it.stage() != access::Stage::Open);
     let is_harmless =
         matches!(call.route, "/v1/acl/token/self" | "/v1/acl/bootstrap" | "/v1/acl/replication")
             || !call.route.starts_with("/v1/acl/");
-    if is_secure && !is_harmless && !call.has_own_token() {
-        return Err(forbidden(
-            "Permission denied: this needs a token with an 'acl' rule in the request, or sudo on a server",
-        ));
+    if !is_harmless && call.lacks_secret() {
+        return Err(forbidden(NEEDS_SECRET));
     }
     Ok(())
 }

@@ -98,6 +98,16 @@ impl Call {
         self.token().is_some_and(|token| token != ANONYMOUS_SECRET)
     }
 
+    /// Whether the caller has only the rights of a default, in a cluster in which a token can deploy. Such a
+    /// caller must learn no secret of a token.
+    pub(in crate::http) fn lacks_secret(&self) -> bool {
+        let guards = &self.common.guards;
+        guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on)
+            && guards.identity.as_ref().is_some_and(|it| it.stage() != access::Stage::Open)
+            && !self.has_own_token()
+            && !(guards.fleet().is_ok() && self.is_admin())
+    }
+
     /// Whether the caller acts as the administrator of this host, and not with a token.
     pub(in crate::http) fn is_admin(&self) -> bool {
         let guards = &self.common.guards;

@@ -36,7 +36,7 @@ pub(in crate::http) async fn nodes(call: Call) -> Outcome {
 
 /// `GET /v1/catalog/services`. The filter applies to instances: a service is listed with the tags
 /// of its matching instances, as in Consul 1.17 and later.
-pub(in crate::http) async fn services(call: Call) -> Outcome {
+pub(in crate::http) async fn services(mut call: Call) -> Outcome {
     let selection = Selection::of(&call.params);
     let (read, plan, filter) =
         read_discovery_or_cached(&call, Query::Services, filter::catalog_service).await?;
@@ -45,12 +45,16 @@ pub(in crate::http) async fn services(call: Call) -> Outcome {
         return Ok(call.read_json(&read, || tags).consistency(&plan));
     }
     offload::costly().await; // reads all nodes or all services, one after the other
-    let narrowed = if filter.keeps_all() {
+    // As in Consul, this needs no right to nodes. `tags` has the services that the caller may see.
+    let acting = call.acting.take();
+    let mut narrowed = if filter.keeps_all() {
         services_of_nodes(&call, &selection).await?
     } else {
         let chosen = |one: &Instance| selection.node(&one.node) && filter.keeps(one);
         services_of_instances(&call, tags.keys(), &chosen).await?
     };
+    narrowed.retain(|name, _| acting.is_none() || tags.contains_key(name));
+    call.acting = acting;
     // Don't use `read_json` here. It shares the encoded answer between requests with the same read,
     // but this answer is the result of several reads.
     Ok(call.json(&narrowed).about(&read).consistency(&plan))

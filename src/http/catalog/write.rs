@@ -85,7 +85,7 @@ pub(in crate::http) fn registration(
     let many = fields.list("Checks").map_err(decode_failure)?;
     let checks = one.into_iter().chain(many).map(|value| decode_check(value, &node.name, format));
     let checks: Vec<Check> = checks.collect::<Result<_, _>>().map_err(decode_failure)?;
-    fields.string("Token").map_err(decode_failure)?; // without effect: there is no access control
+    fields.string("Token").map_err(decode_failure)?; // as in Consul, only the request has a token
     for index in ["CreateIndex", "ModifyIndex"] {
         fields.unsigned(index).map_err(decode_failure)?; // without effect: the store assigns them
     }

@@ -1,12 +1,14 @@
 //! One connection with HTTP/2. Each request is a task, which ends when the client resets its stream.
 //!
 //! The connection is idle while the client waits for nothing from this server. So it also counts as idle
-//! while the client reads none of its answers, and one time limit covers both cases.
+//! while the client reads none of its answers. Large answers that it doesn't read end it even if it waits
+//! for another one, because they hold reserved memory.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -24,11 +26,15 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use super::activity::Activity;
 use super::connection::DRAIN_MAX;
 use crate::lifecycle::Tasks;
-use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX};
+use crate::limits::{
+    HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
+};
 use crate::time;
 
 /// Maximum number of requests at the same time. Source: Go's server.
 const STREAMS_MAX: u32 = 250;
+/// A larger answer is handed over in pieces of this size, which shows whether the client reads it.
+const PIECE_BYTES: usize = 64 * 1024;
 
 /// What the requests of a connection do.
 #[derive(Default)]
@@ -36,6 +42,10 @@ struct Streams {
     /// For how many of them the client waits, and when the last wait has ended.
     waits: Mutex<(usize, Option<Instant>)>,
     connection: AtomicWaker,
+    /// How many large answers wait for the client.
+    unread: AtomicUsize,
+    /// Whether the client has taken a piece since the last look.
+    has_read: AtomicBool,
 }
 
 /// Exists while the client waits for this server.
@@ -60,7 +70,35 @@ impl Drop for Wait {
     }
 }
 
+/// The rest of a large answer.
+struct Unread(Arc<Streams>, Bytes);
+
+impl Unread {
+    fn new(streams: &Arc<Streams>, bytes: Bytes) -> Self {
+        if streams.unread.fetch_add(1, Relaxed) == 0 {
+            streams.has_read.store(true, Relaxed);
+        }
+        Self(Arc::clone(streams), bytes)
+    }
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        self.0.unread.fetch_sub(1, Relaxed);
+    }
+}
+
 impl Streams {
+    /// Ends when large answers have waited for a whole round, and the client has taken nothing of them.
+    async fn stalled(&self) {
+        loop {
+            sleep(HTTP_WRITE_SILENCE_MAX).await;
+            if !self.has_read.swap(false, Relaxed) && self.unread.load(Relaxed) > 0 {
+                return;
+            }
+        }
+    }
+
     /// Is ready when the connection has been idle for too long, or has to make room. `timer` begins with
     /// the time for the first request.
     fn poll_idle(
@@ -93,6 +131,32 @@ struct Answer {
     body: Body,
     streams: Arc<Streams>,
     wait: Option<Wait>,
+    unread: Option<Unread>,
+}
+
+impl Answer {
+    fn new(body: Body, streams: Arc<Streams>, wait: Wait) -> Self {
+        let is_large = body.size_hint().lower() > PIECE_BYTES as u64;
+        let unread = is_large.then(|| Unread::new(&streams, Bytes::new()));
+        Self { body, streams, wait: Some(wait), unread }
+    }
+
+    fn rest(&self) -> usize {
+        self.unread.as_ref().map_or(0, |unread| unread.1.len())
+    }
+
+    fn piece(&mut self) -> Option<Bytes> {
+        let rest = &mut self.unread.as_mut()?.1;
+        let piece = match rest.len() {
+            0 => return None,
+            // The last piece must not keep the whole answer.
+            1..=PIECE_BYTES => Bytes::copy_from_slice(&std::mem::take(rest)),
+            _ => rest.split_to(PIECE_BYTES),
+        };
+        self.streams.has_read.store(true, Relaxed);
+        self.unread.take_if(|unread| unread.1.is_empty());
+        Some(piece)
+    }
 }
 
 impl HttpBody for Answer {
@@ -103,18 +167,29 @@ impl HttpBody for Answer {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if let Some(piece) = self.piece() {
+            return Poll::Ready(Some(Ok(Frame::data(piece))));
+        }
         let wait = self.wait.take().unwrap_or_else(|| Wait::begin(&self.streams));
         let frame = Pin::new(&mut self.body).poll_frame(context);
         self.wait = frame.is_pending().then_some(wait);
-        frame
+        self.unread = None;
+        let split = |bytes: Bytes| {
+            if bytes.len() <= PIECE_BYTES {
+                return bytes;
+            }
+            self.unread = Some(Unread::new(&self.streams, bytes));
+            self.piece().unwrap_or_default()
+        };
+        frame.map_ok(|frame| frame.map_data(split))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.rest() == 0 && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        if self.rest() == 0 { self.body.size_hint() } else { SizeHint::default() }
     }
 }
 
@@ -141,7 +216,7 @@ where
         let response = Box::pin(answer(with_host(request).map(Body::new)));
         async move {
             let response = response.await.map(|body| if has_body { body } else { Body::empty() });
-            Ok::<_, Infallible>(response.map(|body| Answer { body, streams, wait: Some(wait) }))
+            Ok::<_, Infallible>(response.map(|body| Answer::new(body, streams, wait)))
         }
     });
     let mut builder = http2::Builder::new(Spawner(tasks));
@@ -154,6 +229,7 @@ where
         biased; // a request that has just arrived ends the idle time
         _ = connection.as_mut() => return,
         () = poll_fn(|context| streams.poll_idle(&activity, timer.as_mut(), context)) => {}
+        () = streams.stalled() => return,
         () = shutdown.wait() => {}
     }
     connection.as_mut().graceful_shutdown();
@@ -167,4 +243,35 @@ fn with_host(mut request: Request<Incoming>) -> Request<Incoming> {
         request.headers_mut().insert(HOST, host);
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper_util::rt::TokioExecutor;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_answer_arrives_whole_and_an_unread_one_ends_a_connection_that_waits() {
+        let large: Bytes = (0..1_000_000_u32).flat_map(u32::to_le_bytes).collect();
+        let sent = large.clone();
+        let answer = move |request: Request<Body>| {
+            let (waits, body) = (request.uri().path() == "/wait", Body::from(sent.clone()));
+            async move { if waits { std::future::pending().await } else { Response::new(body) } }
+        };
+        let (client, server) = tokio::io::duplex(PIECE_BYTES);
+        let served = tokio::spawn(serve(server, Activity::default(), answer, Tasks::new()));
+        let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+        let opened = builder.initial_stream_window_size(65_535).handshake(TokioIo::new(client));
+        let (mut sender, connection) = opened.await.unwrap();
+        tokio::spawn(connection);
+        let mut get = |url| sender.send_request(Request::get(url).body(Body::empty()).unwrap());
+        let _waiting = get("https://a/wait");
+        let body = Body::new(get("https://a/large").await.unwrap().into_body());
+        assert!(axum::body::to_bytes(body, usize::MAX).await.unwrap() == large);
+        sleep(HTTP_WRITE_SILENCE_MAX * 3).await;
+        assert!(!served.is_finished());
+        let _unread = get("https://a/large").await.unwrap();
+        timeout(HTTP_WRITE_SILENCE_MAX * 3, served).await.unwrap().unwrap();
+    }
 }

@@ -51,9 +51,9 @@ const POLICIES: &[Request] = &[
     put("/v1/acl/policy", r#"{"Name":"a b"}"#),
     put("/v1/acl/policy", r#"{"Name":"x","ID":"{p}"}"#),
     put("/v1/acl/policy", r#"{"Name":"x","Bogus":1}"#),
-    put("/v1/acl/policy", r#"{"Name":"x","Rules":"key \"a\" { policy = \"all\" }"}"#),
-    put("/v1/acl/policy", r#"{"Name":"x","Rules":"service \"a\" { policy = \"list\" }"}"#),
-    put("/v1/acl/policy", r#"{"Name":"x","Rules":"key {"}"#),
+    put("/v1/acl/policy", r#"{"Name":"x","Rules":"key \"a\" { policy = \"all\" }"}"#).differs(&[&INVALID_TEXT]),
+    put("/v1/acl/policy", r#"{"Name":"x","Rules":"service \"a\" { policy = \"list\" }"}"#).differs(&[&INVALID_TEXT]),
+    put("/v1/acl/policy", r#"{"Name":"x","Rules":"key {"}"#).differs(&[&INVALID_TEXT]),
     put("/v1/acl/policy/{p}", r#"{"Name":"reads"}"#),
     put("/v1/acl/policy/{p}", r#"{"Name":"x","ID":"{reads}"}"#),
     put("/v1/acl/policy/x", r#"{"Name":"x"}"#),
@@ -70,8 +70,8 @@ const ROLES: &[Request] = &[
     put("/v1/acl/role", r#"{"Name":"empty"}"#).saves("empty", "/ID"),
     get("/v1/acl/role/{r}"),
     get("/v1/acl/role/name/r"),
-    get("/v1/acl/role/name/none"),
-    get("/v1/acl/role/99999999-9999-9999-9999-999999999999"),
+    get("/v1/acl/role/name/none").differs(&[&INDEXED_ROLE]),
+    get("/v1/acl/role/99999999-9999-9999-9999-999999999999").differs(&[&INDEXED_ROLE]),
     get("/v1/acl/roles").unordered(),
     get("/v1/acl/roles?policy={p}"),
     put("/v1/acl/role/{empty}", r#"{"Name":"other","Description":"d"}"#),
@@ -111,7 +111,7 @@ const TOKENS: &[Request] = &[
     put("/v1/acl/token/00000000-0000-0000-0000-000000000002", r#"{"Description":"a","Roles":[{"ID":"{r}"}]}"#),
     put("/v1/acl/token/44444444-4444-4444-4444-444444444444", r#"{"Local":true,"Description":"keeps its end"}"#),
     put("/v1/acl/token", r#"{"Bogus":1}"#),
-    put("/v1/acl/token", r#"{"AccessorID":"x"}"#),
+    put("/v1/acl/token", r#"{"AccessorID":"x"}"#).differs(&[&INVALID_TEXT]),
     put("/v1/acl/token", r#"{"SecretID":"x"}"#),
     put("/v1/acl/token", r#"{"AccessorID":"{t}"}"#),
     put("/v1/acl/token", r#"{"SecretID":"{t}"}"#),
@@ -124,10 +124,10 @@ const TOKENS: &[Request] = &[
     put("/v1/acl/token", r#"{"ExpirationTTL":"-1h"}"#),
     put("/v1/acl/token", r#"{"ExpirationTime":"2001-01-01T00:00:00Z"}"#),
     put("/v1/acl/token", r#"{"ExpirationTTL":"1h","ExpirationTime":"2099-01-01T00:00:00Z"}"#),
-    put("/v1/acl/token", r#"{"ServiceIdentities":[{"ServiceName":"a\"b"}]}"#),
+    put("/v1/acl/token", r#"{"ServiceIdentities":[{"ServiceName":"a\"b"}]}"#).differs(&[&INVALID_TEXT]),
     put("/v1/acl/token", r#"{"Local":true,"ServiceIdentities":[{"ServiceName":"a","Datacenters":["x"]}]}"#),
-    put("/v1/acl/token", r#"{"NodeIdentities":[{"NodeName":"a b","Datacenter":"dc1"}]}"#),
-    put("/v1/acl/token", r#"{"Rules":"key \"\" { policy = \"read\" }"}"#),
+    put("/v1/acl/token", r#"{"NodeIdentities":[{"NodeName":"a b","Datacenter":"dc1"}]}"#).differs(&[&INVALID_TEXT]),
+    put("/v1/acl/token", r#"{"Rules":"key \"\" { policy = \"read\" }"}"#).differs(&[&LEGACY]),
     put("/v1/acl/token", r#"{"AuthMethod":"m"}"#),
     put("/v1/acl/token/{t}", r#"{"AccessorID":"44444444-4444-4444-4444-444444444444"}"#),
     put("/v1/acl/token/{t}", r#"{"SecretID":"66666666-6666-6666-6666-666666666666"}"#),
@@ -150,7 +150,7 @@ const TOKENS: &[Request] = &[
 
 #[tokio::test]
 async fn acl_records() {
-    let global = &[&WRITE_INDEX, &DEFAULT_POLICY, &REFUSAL_TEXT];
+    let global = &[&WRITE_INDEX, &DEFAULT_POLICY, &REFUSAL_TEXT, &LEADER, &LISTED_SECRET];
     let Some(mut pair) = Pair::start("acl_records", global, &[SETTINGS]).await else { return };
     let masked =
         |row: Request| if row.masked_fields.is_empty() { row.masking(VOLATILE) } else { row };

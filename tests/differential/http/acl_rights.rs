@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::acl_intended::*;
 use super::ask::{Request, delete, get, post, put};
-use super::intended::{CHECK_FIELDS, WRITE_INDEX};
+use super::intended::{CHECK_FIELDS, KnownDifference, LOCAL_CHECKS, QUERY_BACKEND, WRITE_INDEX};
 use super::run::Pair;
 use crate::harness::{DENY_BY_DEFAULT, MANAGEMENT_TOKEN, Transport, create_token, dns_query};
 
@@ -76,10 +76,11 @@ const READS: &[Request] = &[
     get("/v1/kv/?keys&separator=/"), get("/v1/kv/app/list/?keys"), get("/v1/kv/tree/?recurse"),
     get("/v1/kv/app/?recurse&index=1&wait=10ms"),
     put("/v1/txn", r#"[{"KV":{"Verb":"get","Key":"app/a"}},{"KV":{"Verb":"get","Key":"app/secret"}}]"#),
-    put("/v1/txn", r#"[{"KV":{"Verb":"get-tree","Key":""}}]"#),
+    put("/v1/txn", r#"[{"KV":{"Verb":"get-tree","Key":"app"}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"check-not-exists","Key":"none"}},{"KV":{"Verb":"check-index","Key":"app/secret","Index":1}}]"#),
     put("/v1/txn", r#"[{"Node":{"Verb":"get","Node":{"Node":"h1"}}},{"Service":{"Verb":"get","Node":"h1","Service":{"ID":"db1"}}},{"Check":{"Verb":"get","Check":{"Node":"h1","CheckID":"of-web"}}}]"#),
-    get("/v1/catalog/datacenters"), get("/v1/catalog/nodes"), get("/v1/catalog/services"), get("/v1/catalog/services?cached"),
+    get("/v1/catalog/datacenters"), get("/v1/catalog/nodes"), get("/v1/catalog/services"), get("/v1/catalog/services?node-meta=consul-network-segment:"),
+    get("/v1/catalog/services?cached"),
     get("/v1/catalog/service/web"), get("/v1/catalog/service/db"), get("/v1/catalog/service/web?cached"), get("/v1/catalog/connect/web"),
     get("/v1/catalog/node/h1"), get("/v1/catalog/node/h2"), get("/v1/catalog/node-services/h1"), get("/v1/catalog/node-services/h2"),
     get("/v1/health/node/h1"), get("/v1/health/checks/web"), get("/v1/health/checks/db"), get("/v1/health/state/any"),
@@ -92,7 +93,7 @@ const READS: &[Request] = &[
     get("/v1/agent/service/none"), get("/v1/agent/health/service/name/db"), get("/v1/agent/health/service/id/own-web"),
     get("/v1/agent/members").masking(&["Tags"]),
     get("/v1/status/leader"), get("/v1/status/peers"), get("/v1/coordinate/node/h2"),
-    get("/v1/operator/autopilot/configuration"), get("/v1/acl/policies"),
+    get("/v1/operator/autopilot/configuration"), get("/v1/acl/policies").masking(&["Hash"]),
 ];
 
 /// Only the status is compared here. Other sections compare the bodies.
@@ -115,7 +116,7 @@ const WRITES: &[Request] = &[
     put("/v1/txn", r#"[{"KV":{"Verb":"set","Key":"app/t"}},{"KV":{"Verb":"delete","Key":"top"}},{"KV":{"Verb":"delete-tree","Key":"app/"}}]"#),
     put("/v1/txn", r#"[{"KV":{"Verb":"set","Key":"app/t"}},{"KV":{"Verb":"get-tree","Key":"top"}}]"#),
     put("/v1/txn", r#"[{"Node":{"Verb":"set","Node":{"Node":"h2","Address":"10.0.0.2"}}}]"#),
-    put("/v1/txn", r#"[{"Service":{"Verb":"set","Node":"h1","Service":{"ID":"db1","Service":"web"}}}]"#),
+    put("/v1/txn", r#"[{"Service":{"Verb":"set","Node":"h1","Service":{"ID":"web9","Service":"web"}}},{"Check":{"Verb":"set","Check":{"Node":"h1","CheckID":"of-9","Name":"c","ServiceID":"web9","ServiceName":"web"}}}]"#),
     put("/v1/txn", r#"[{"Check":{"Verb":"set","Check":{"Node":"h1","CheckID":"of-node","Name":"c","Status":"passing"}}}]"#),
     put("/v1/session/create", r#"{"Node":"h1","NodeChecks":[],"Checks":[]}"#), put("/v1/session/create", "{}"),
     put("/v1/session/renew/{session}", ""), put("/v1/session/destroy/{session}", ""),
@@ -123,7 +124,6 @@ const WRITES: &[Request] = &[
     put("/v1/catalog/register", r#"{"Node":"h1","Address":"10.0.0.1","Service":{"ID":"web1","Service":"web","Port":90}}"#),
     put("/v1/catalog/register", r#"{"Node":"h1","Address":"10.0.0.9","SkipNodeUpdate":true,"Service":{"ID":"web3","Service":"web"}}"#),
     put("/v1/catalog/register", r#"{"Node":"h1","Address":"10.0.0.9","Service":{"ID":"web1","Service":"web"}}"#),
-    put("/v1/catalog/register", r#"{"Node":"h1","SkipNodeUpdate":true,"Service":{"ID":"db1","Service":"web"}}"#),
     put("/v1/catalog/register", r#"{"Node":"h1","SkipNodeUpdate":true,"Check":{"CheckID":"of-db","Name":"c","ServiceID":"db1"}}"#),
     put("/v1/catalog/register", r#"{"Node":"h1","SkipNodeUpdate":true,"Check":{"CheckID":"of-node","Name":"c"}}"#),
     put("/v1/catalog/register", r#"{"Node":"h3","Address":"10.0.0.3"}"#),
@@ -140,13 +140,22 @@ const WRITES: &[Request] = &[
     post("/v1/query", r#"{"Name":"new","Service":{"Service":"db"}}"#), post("/v1/query", r#"{"Service":{"Service":"db"},"Session":"99999999-9999-9999-9999-999999999999"}"#),
     put("/v1/query/{plain}", r#"{"Name":"now-mine","Service":{"Service":"web"}}"#), put("/v1/query/{named}", r#"{"Name":"taken","Service":{"Service":"web"}}"#),
     delete("/v1/query/{plain}"),
-    put("/v1/operator/autopilot/configuration?cas=1", r#"{"CleanupDeadServers":true}"#),
+    put("/v1/operator/autopilot/configuration?cas=999999", r#"{"CleanupDeadServers":true}"#),
     put("/v1/acl/token", "{}"),
 ];
 
+#[rustfmt::skip]
+const TAKEOVERS: &[Request] = &[
+    put("/v1/txn", r#"[{"Service":{"Verb":"set","Node":"h1","Service":{"ID":"db1","Service":"web"}}}]"#).differs(&[&TAKEOVER]),
+    put("/v1/catalog/register", r#"{"Node":"h1","SkipNodeUpdate":true,"Service":{"ID":"db1","Service":"web"}}"#).differs(&[&TAKEOVER]),
+];
+
 /// Starts both programs, and gives them the tokens and the data.
-async fn prepared(section: &'static str, settings: &[&str]) -> Option<Pair> {
-    let global = &[&WRITE_INDEX, &DEFAULT_POLICY, &REFUSAL_TEXT, &FILTERED, &CHECK_FIELDS];
+async fn prepared(
+    section: &'static str,
+    global: &'static [&'static KnownDifference],
+    settings: &[&str],
+) -> Option<Pair> {
     let mut pair = Pair::start(section, global, settings).await?;
     for agent in pair.agents() {
         for (headers, rules) in TOKENS {
@@ -158,13 +167,35 @@ async fn prepared(section: &'static str, settings: &[&str]) -> Option<Pair> {
 }
 
 async fn send_as(pair: &mut Pair, caller: Headers, rows: &[Request]) {
-    let rows: Vec<_> = rows.iter().map(|row| row.with_headers(caller).unordered()).collect();
+    let of_caller = |row: &Request| match row.path {
+        "/v1/catalog/node/h1" if caller == READER => row.differs(&[&BY_NAME]),
+        "/v1/query/named/execute" | "/v1/event/fire/deploy" | "/v1/event/fire/other"
+            if caller == UNKNOWN =>
+        {
+            row.differs(&[&UNKNOWN_TOKEN])
+        }
+        _ => *row,
+    };
+    let rows: Vec<_> =
+        rows.iter().map(|row| of_caller(row).with_headers(caller).unordered()).collect();
     pair.send_all(&rows).await;
 }
 
 #[tokio::test]
 async fn acl_rights() {
-    let Some(mut pair) = prepared("acl_rights", &[DENY_BY_DEFAULT]).await else { return };
+    let global = &[
+        &WRITE_INDEX,
+        &DEFAULT_POLICY,
+        &REFUSAL_TEXT,
+        &FILTERED,
+        &CHECK_FIELDS,
+        &QUERY_BACKEND,
+        &LOCAL_CHECKS,
+        &LEADER,
+        &SHARED_CACHE,
+        &NO_REPLICATION,
+    ];
+    let Some(mut pair) = prepared("acl_rights", global, &[DENY_BY_DEFAULT]).await else { return };
     // The first round fills the caches with answers that no later caller may get.
     send_as(&mut pair, ROOT, READS).await;
     for caller in CALLERS {
@@ -182,14 +213,17 @@ async fn acl_rights() {
         send_as(&mut pair, ROOT, DATA).await;
         send_as(&mut pair, caller, WRITES).await;
     }
+    send_as(&mut pair, ROOT, DATA).await;
+    send_as(&mut pair, WRITER, TAKEOVERS).await;
     pair.end();
 }
 
 /// With `enable_key_list_policy`, reading many keys needs the right `list` on their prefix.
 #[tokio::test]
 async fn acl_key_list() {
+    let global = &[&WRITE_INDEX, &DEFAULT_POLICY, &REFUSAL_TEXT, &FILTERED, &CHECK_FIELDS];
     let settings = [DENY_BY_DEFAULT, "acl { enable_key_list_policy = true }"];
-    let Some(mut pair) = prepared("acl_key_list", &settings).await else { return };
+    let Some(mut pair) = prepared("acl_key_list", global, &settings).await else { return };
     let rows = READS.iter().filter(|row| row.path.starts_with("/v1/kv") || row.path == "/v1/txn");
     let rows: Vec<_> = rows.copied().collect();
     for caller in CALLERS {
@@ -214,7 +248,8 @@ async fn compare_dns(pair: &mut Pair, token: &str) {
     ] {
         let [theirs, ours] = pair.agents().map(|agent| async move {
             let response = dns_query(agent.address(), name, kind, Transport::Tcp).await;
-            response.map(|response| (response.code(), response.answers()))
+            // Consul passes an address that it doesn't find to its recursors, and has none here.
+            response.map(|it| (it.code().replace("SERVFAIL", "NXDOMAIN"), it.answers()))
         });
         let (theirs, ours) = (theirs.await, ours.await);
         pair.same(&format!("{kind} {name} with the token {token:?}"), &theirs, &ours);

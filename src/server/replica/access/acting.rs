@@ -183,11 +183,14 @@ pub(in crate::replica) fn without_tokens(mut read: Read) -> Read {
 
 impl Inner {
     fn rights(&self, credential: &Credential) -> Result<Arc<Rights>, Denied> {
-        self.access.tokens.table.read().resolve(credential, time::wall_millis())
+        let rights = self.access.tokens.table.read().resolve(credential, time::wall_millis())?;
+        // The gossip key is enough to act as the anonymous token.
+        let is_limited = rights.is_anonymous() && self.access.registry.borrow().cluster().is_some();
+        Ok(if is_limited { rights.harmless() } else { rights })
     }
 
     /// The same, after this server has caught up if it doesn't know the token.
-    async fn fresh_rights(
+    pub(super) async fn fresh_rights(
         self: &Arc<Self>,
         credential: &Credential,
     ) -> Result<Arc<Rights>, Unavailable> {
@@ -292,12 +295,13 @@ impl Inner {
         if options.after.is_some() {
             self.tell(Some(&rights), &question)?;
         }
-        // Whatever revokes a token also ends this wait, but for its expiry.
-        let left = rights
-            .expires()
-            .map(|at| Duration::from_millis(at.saturating_sub(time::wall_millis()) + 1));
-        let wait = left.map(|left| left.min(self.wait_time(options.wait))).or(options.wait);
-        self.wait_for_news(&question, ReadOptions { wait, ..options }).await?;
+        let action = Action::Ask(Secret::default(), options);
+        // Both branches are cancel safe, because they change nothing.
+        tokio::select! {
+            biased;
+            waited = self.wait_for_news(&question, options) => waited?,
+            denied = self.revoked(sender, &action, Some(&rights)) => return Err(denied.into()),
+        }
         let rights = self.rights(&sender.credential)?;
         Ok(Response::Acl(self.tell(Some(&rights), &question)?.encode()))
     }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Identity, Presented, Registry, Step, enrol};
+use acl::{Level, Resource};
 use base::limits::ENROLMENT_WAIT;
 use base::model::Unavailable;
 use base::time;
-use client::{Enrolled, Enrolment, Standing};
+use client::{Credential, Enrolled, Enrolment, Secret, Standing};
 use tokio::time::timeout;
 
 use crate::replica::handle::{Inner, Replica};
@@ -47,7 +48,31 @@ impl Inner {
         let permit = self.access.enrolments.try_acquire();
         let _permit = permit.map_err(|_full| Unavailable::TooMany("enrolments".to_owned()))?;
         self.await_news(request).await?;
+        if let Presented::Applicant { token } = presented {
+            self.may_apply(token, &request.name).await?;
+        }
         self.standing(presented, request).await
+    }
+
+    /// While tokens count, `auto_encrypt` needs one that may write the node. Source: Consul.
+    async fn may_apply(self: &Arc<Self>, token: &Secret, name: &str) -> Result<(), Unavailable> {
+        self.barrier().await?;
+        if !self.access.tokens.is_on() {
+            return Ok(());
+        }
+        let credential = if token.0.is_empty() {
+            Credential::Anonymous
+        } else {
+            Credential::Token(token.clone())
+        };
+        let rights = self.fresh_rights(&credential).await;
+        let decided = rights.and_then(|it| Ok(it.require(Resource::Node, name, Level::Write)?));
+        decided.map_err(|why| match why {
+            Unavailable::Denied(why) => {
+                Unavailable::Denied(format!("auto_encrypt needs acl.tokens.agent: {why}"))
+            }
+            other => other,
+        })
     }
 
     fn certify(&self, identity: &Identity) -> Result<(), Unavailable> {
