@@ -89,7 +89,8 @@ pub(in crate::http) fn registration(
     for index in ["CreateIndex", "ModifyIndex"] {
         fields.unsigned(index).map_err(decode_failure)?; // without effect: the store assigns them
     }
-    fields.ignore(&["Partition", "PeerName", "Locality"]);
+    // py-consul repeats its token in `WriteRequest`.
+    fields.ignore(&["Partition", "PeerName", "Locality", "WriteRequest"]);
     fields.finish().map_err(decode_failure)?;
     let registration = Registration { node, skip_node_update, service, checks };
     validate(&registration).map_err(Failure::internal)?;
@@ -110,7 +111,7 @@ pub(in crate::http) fn deregistration(value: &Value) -> Result<(Deregistration, 
     for name in ["Address", "Token"] {
         fields.string(name).map_err(decode_failure)?; // without effect
     }
-    fields.ignore(&["Partition", "PeerName"]);
+    fields.ignore(&["Partition", "PeerName", "WriteRequest"]);
     fields.finish().map_err(decode_failure)?;
     Ok((removal, datacenter))
 }
