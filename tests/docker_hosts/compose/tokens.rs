@@ -101,7 +101,7 @@ fn deploy_over_https(site: &Project<'_>, server: &Host, agent: &Host) {
     let ci = Project { prelude: &login, ..site.clone() };
     ci.shell("VERSION=2 compose up -d --wait");
     ci.shell("compose logs web | grep 'version 2'; compose ps | grep site-web-5");
-    assert_eq!(ci.shell("compose exec -T web printenv VERSION").stdout, "2");
+    assert_eq!(ci.shell("compose exec -T web sh -c 'echo $VERSION'").stdout, "2");
     ci.fails(&format!("CONSUL_HTTP_TOKEN={APP} compose ps"), &["lacks permission 'deploy:write'"]);
     ci.fails("CONSUL_HTTP_TOKEN= compose ps", &["admin socket"]);
     ci.fails("portolan cluster token", &["admin socket"]);
