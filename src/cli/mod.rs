@@ -40,7 +40,6 @@ mod membership;
 mod monitor;
 mod network;
 mod operator;
-mod own_identity;
 mod path;
 mod recover;
 mod reference;
@@ -60,6 +59,7 @@ mod validate;
 mod version;
 mod volume;
 mod watch;
+mod web;
 
 #[cfg(test)]
 mod fake_agent;

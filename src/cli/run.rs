@@ -126,6 +126,7 @@ enum Command {
     /// Creates the authority and the certificates for TLS.
     #[command(subcommand)]
     Tls(Box<super::tls::Tls>),
+    Ui(super::web::Web),
     Validate(validate::Validate),
     Version(version::Version),
     /// Lists, backs up, restores and moves the named volumes of all hosts.
@@ -285,6 +286,7 @@ impl Command {
             Self::Validate(validate) => validate.run(console),
             Self::Version(version) => version.run(console),
             Self::Volume(volume) => plainly(volume.run(console).await, console),
+            Self::Ui(ui) => ui.run(console).await,
             Self::Watch(watch) => watch.run(console).await,
         }
     }

@@ -93,6 +93,11 @@ pub(super) fn build(
         bootstrap,
         bootstrap_expect,
         dev,
+        ui: layer.switch(if layer.get("ui_config.enabled").is_some() {
+            "ui_config.enabled"
+        } else {
+            "ui"
+        }),
         bind_addr,
         advertise: read_advertise(&layer)?,
         addresses: read_listen_addresses(&layer, &ports, &mut warnings)?,

@@ -120,10 +120,10 @@ mod tests {
     #[test]
     fn options_without_effect_are_warned_about_once() {
         let warnings = load(
-            "connect { enabled = true }\nui = true\nui = true\nports { grpc = 8502 }\n\
+            "connect { enabled = true }\nui_dir = \"a\"\nui_dir = \"b\"\nports { grpc = 8502 }\n\
              telemetry { statsd_address = \"x:1\" }\ndisable_update_check = true",
         );
-        let keys = ["connect", "ports.grpc", "telemetry.statsd_address", "ui"];
+        let keys = ["connect", "ports.grpc", "telemetry.statsd_address", "ui_dir"];
         let lines = keys.map(|key| format!("config key {key} is accepted but has no effect yet"));
         assert_eq!(warnings, Ok(lines.to_vec()));
     }

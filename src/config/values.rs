@@ -54,6 +54,8 @@ pub struct Config {
     pub bootstrap_expect: u32,
     /// True if the agent was started with `-dev`.
     pub dev: bool,
+    /// Whether the HTTP ports serve the web interface.
+    pub ui: bool,
     /// Address at which this agent listens for traffic between agents.
     pub bind_addr: IpAddr,
     /// Addresses that this agent advertises, as far as they are configured.

@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use scheduler::api::Manner;
+use scheduler::glance::Focus;
 use scheduler::{Admin, AdminError};
 use serde::de::DeserializeOwned;
 
@@ -44,6 +45,36 @@ pub(super) async fn change(mut call: Call) -> Outcome {
 pub(super) async fn usage(call: Call) -> Outcome {
     let wanted = call.params.get("project");
     Ok(call.json(&admin(&call)?.usage(|project| Some(project) == wanted).await?))
+}
+
+/// `GET /v1/internal/compose/glance/<what>`.
+pub(super) async fn glance(call: Call) -> Outcome {
+    admin(&call)?;
+    let none = || Failure::new(StatusCode::NOT_FOUND, "There is no such glance");
+    let mirror = call.common.guards.mirror.as_ref().ok_or_else(none)?;
+    let text = |name| call.params.get(name).unwrap_or_default().to_owned();
+    let focus = Focus {
+        project: text("project"),
+        service: text("service"),
+        host: text("host"),
+        container: text("container"),
+        search: text("search").to_lowercase(),
+        page: number(&call, "page")?.unwrap_or_default(),
+    };
+    offload::costly().await; // each answer looks at all containers or hosts
+    Ok(match call.rest.as_str() {
+        "fleet" => call.json(&mirror.fleet().await?),
+        "project" => call.json(&mirror.project(&focus).await?),
+        "differences" => {
+            let version = number(&call, "version")?.unwrap_or_default();
+            call.json(&mirror.differences(&focus.project, version).await?)
+        }
+        "hosts" => call.json(&mirror.hosts().await?),
+        "host" => call.json(&mirror.host(&focus).await?),
+        "volumes" => call.json(&mirror.volumes().await?),
+        "ingress" => call.json(&mirror.ingress().await?),
+        _ => return Err(none()),
+    })
 }
 
 /// `GET /v1/internal/compose/hosts`.

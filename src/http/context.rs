@@ -110,6 +110,10 @@ pub struct Guards {
     pub scheduler: Option<scheduler::Admin>,
     /// Connects administrators to the Docker Engines of all hosts.
     pub engines: Option<scheduler::tunnel::Relay>,
+    /// Gives short answers about projects and hosts, on a server.
+    pub mirror: Option<scheduler::glance::Mirror>,
+    /// The web interface, if this agent serves it.
+    pub ui: Option<ui::Ui>,
 }
 
 /// The modules that do the work of the handlers. Cheap to clone.

@@ -30,7 +30,7 @@ use crate::lifecycle::Tasks;
 use crate::time;
 
 /// The answer to an unknown path. Source: Consul since 1.11.
-const UNKNOWN_PATH: &str = "Invalid URL path: not a recognized HTTP API endpoint";
+pub(super) const UNKNOWN_PATH: &str = "Invalid URL path: not a recognized HTTP API endpoint";
 
 /// A socket at which clients connect.
 pub enum Listener {
@@ -96,6 +96,19 @@ impl Context {
     fn new(options: Arc<Options>, guards: Guards, backends: Backends) -> Self {
         Self { options, backends: Arc::new(backends), shared: Arc::new(ListenerState::new(guards)) }
     }
+}
+
+/// Answers a request that a handler makes, as if the client of `call` had sent it to the same listener.
+pub(super) fn answer_for(
+    call: &Call,
+    request: Request<Body>,
+) -> impl Future<Output = Response<Body>> + Send + use<> {
+    let context = Context {
+        options: Arc::clone(&call.options),
+        backends: Arc::clone(&call.backends),
+        shared: Arc::clone(&call.common),
+    };
+    answer(request, Arc::clone(&call.quota), call.peer, context)
 }
 
 /// Answers a request, and counts it in the metrics and in the log.

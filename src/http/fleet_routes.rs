@@ -109,6 +109,12 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
     ),
     deploy(
         GET,
+        "/v1/internal/compose/glance/",
+        Async(|call| Box::pin(compose::glance(call))),
+        "short answers for the web interface",
+    ),
+    deploy(
+        GET,
         "/v1/internal/compose/hosts",
         Async(|call| Box::pin(compose::hosts(call))),
         "the hosts that run containers",

@@ -52,6 +52,7 @@ mod snapshot;
 mod status;
 mod txn;
 mod unsupported;
+mod web;
 mod wire;
 
 pub use context::{Backends, Guards, LeaveRequest, Options, ReloadRequest};

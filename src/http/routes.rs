@@ -21,7 +21,7 @@ use super::fleet_routes::FLEET_ROUTES;
 use super::{
     agent_health, agent_host, agent_members, agent_registrations, agent_self, autopilot, catalog,
     coordinate, event, health, keyring, kv, metrics, monitor, network, operator, prepared, session,
-    snapshot, status, txn, unsupported,
+    snapshot, status, txn, unsupported, web,
 };
 use crate::gossip::KeyringOperation;
 
@@ -619,6 +619,18 @@ static ROUTES: &[Route] = &[
         "/v1/internal/state",
         Async(|call| Box::pin(status::state(call))),
         "a hash of this server's state",
+    ),
+    open(
+        GET,
+        "/ui/",
+        Async(|call| Box::pin(web::page(call, false))),
+        "a page of the web interface",
+    ),
+    open(
+        POST,
+        "/ui/",
+        Async(|call| Box::pin(web::page(call, true))),
+        "carries out one of its forms",
     ),
     agent(GET, "/metrics", Infallible(metrics::prometheus), "metrics for Prometheus"),
 ];

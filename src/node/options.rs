@@ -394,6 +394,8 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         is_dev: local.config.dev,
         scheduler: None,
         engines: None,
+        mirror: None,
+        ui: local.config.ui.then(ui::Ui::with_tokens),
         acl: None,
         replica: replica.cloned(),
         identity: Some(local.identity.clone()),

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use access::Follower;
+use scheduler::glance::Mirror;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -184,6 +185,7 @@ impl Node {
         guards.scheduler =
             scheduling::start_server(local, &core, (&networks, &tunnels), &api_tasks);
         guards.engines = Some(tunnels.relay());
+        guards.mirror = guards.scheduler.clone().map(|it| Mirror::new(it, api_tasks.clone()));
         let servers = Servers::new(local, (http, guards, backends), dns.clone());
         let watches = Watches::new(servers.own_api.for_watches(), api_tasks.clone());
         if let Some(admin) = admin {

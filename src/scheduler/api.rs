@@ -7,6 +7,7 @@
 //! | `PUT /v1/internal/compose/project/NAME`, also with [`Manner`] as parameters | [`Change`] | [`Accepted`] |
 //! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::Summary) |
 //! | `GET /v1/internal/compose/use`; with `?project=NAME` also its containers | | [`UseView`] |
+//! | `GET /v1/internal/compose/glance/…` | | see [`glance`](crate::glance) |
 //! | `GET /v1/internal/compose/hosts` | | [`FleetView`] |
 //! | `PUT /v1/internal/compose/host/NAME` | [`HostChange`] | [`HostView`] |
 //! | `GET` or `PUT /v1/internal/compose/options` | [`Options`](crate::Options) | the same |

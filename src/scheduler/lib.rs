@@ -33,6 +33,7 @@ mod check;
 mod cron;
 mod docker;
 mod engines;
+pub mod glance;
 mod host;
 pub mod images;
 pub mod ingress;
@@ -57,6 +58,7 @@ mod translate;
 pub mod tunnel;
 mod usage;
 pub mod volumes;
+mod words;
 
 pub use admin::{Admin, AdminError};
 pub use check::{Violation, check};

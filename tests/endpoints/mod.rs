@@ -18,7 +18,7 @@ use table::LATER_PARTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
-const OWN_ROUTES: [&str; 2] = ["/metrics", "/v1/internal/state"];
+const OWN_ROUTES: [&str; 3] = ["/metrics", "/ui/", "/v1/internal/state"];
 /// The routes of the networks. Consul doesn't have them either, but they have requests.
 const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network/",
@@ -27,7 +27,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/security.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 20] = [
+pub(crate) const FLEET_ROUTES: [&str; 21] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -43,6 +43,7 @@ pub(crate) const FLEET_ROUTES: [&str; 20] = [
     "/v1/internal/compose/projects",
     "/v1/internal/compose/project/",
     "/v1/internal/compose/summary",
+    "/v1/internal/compose/glance/",
     "/v1/internal/compose/hosts",
     "/v1/internal/compose/use",
     "/v1/internal/compose/host/",

@@ -50,7 +50,7 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
         _ if is(&["/v1/internal/network-attach/"]) => Wrong,
         "OPTIONS" => Wrong,
         _ if is(&of_the_mesh)
-            || is(&["/v1/status/", "/v1/agent/version", "/v1/acl/replication"])
+            || is(&["/ui/", "/v1/status/", "/v1/agent/version", "/v1/acl/replication"])
             || path.ends_with("/datacenters") =>
         {
             Wrong

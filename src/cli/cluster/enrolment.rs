@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use serde::Deserialize;
+use status::OwnIdentity;
 use tokio::time::{Instant, sleep};
 
 use super::servers::{ANSWER_MAX, PAUSE};
 use crate::cli::api::Api;
-use crate::cli::own_identity::OwnIdentity;
 use crate::client::Role;
 
 /// How long a refusal may last that has a passing cause, such as a predecessor that still seems alive.

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
 use scheduler::Version;
-use scheduler::api::{Change, ProjectView};
+use scheduler::api::Change;
 use serde_json::json;
 
 use super::fleet::not_deployed;
@@ -45,7 +45,7 @@ impl History {
         for version in &view.project.history {
             let at = DateTime::from_timestamp(version.at.try_into().unwrap_or_default(), 0);
             let created = at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
-            let state = state(&view, version);
+            let state = view.fate(version);
             if self.format == Format::Json {
                 console.print(json!({
                     "Version": version.number,
@@ -67,29 +67,6 @@ impl History {
         }
         Ok(DONE)
     }
-}
-
-fn state(view: &ProjectView, version: &Version) -> &'static str {
-    let changing = || view.project.services.iter().filter(|(_, it)| it.is_changing());
-    let is_last = view.project.history.last() == Some(version);
-    if is_last && changing().any(|(name, _)| view.progress.blocked.contains_key(name)) {
-        "paused"
-    } else if version.failure.is_some() {
-        "failed"
-    } else if !is_last && !is_back(view, version) {
-        "replaced"
-    } else if changing().next().is_some() {
-        "under way"
-    } else {
-        "current"
-    }
-}
-
-/// Whether the leader has rolled all later versions back.
-fn is_back(view: &ProjectView, version: &Version) -> bool {
-    let mut setbacks = view.project.services.values().filter_map(|it| it.setback.as_ref());
-    view.project.history.iter().rfind(|it| it.failure.is_none()) == Some(version)
-        && setbacks.any(|it| !it.has_gone_on)
 }
 
 fn changes(version: &Version) -> String {

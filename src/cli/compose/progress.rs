@@ -242,38 +242,6 @@ pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> R
     Ok(if decisions.iter().any(|it| it.action == Action::Unplaced) { FAILED } else { DONE })
 }
 
-/// The state of a container in a word or two.
-pub(super) fn state(ContainerView { instance, report, is_host_up, .. }: &ContainerView) -> String {
-    let is_done = report.order == instance.order;
-    let word = match (instance.wanted, report.phase, report.health) {
-        (Wanted::Keep, phase, _) if !phase.is_alive() => {
-            return format!("exited ({})", instance.ended.unwrap_or(report.exit_code));
-        }
-        _ if !is_host_up => "host is down",
-        _ if report.lacks_image => "getting the image",
-        _ if report.error.is_some() => "failing",
-        (Wanted::Remove | Wanted::Purge, ..) => "removing",
-        (Wanted::Retire, ..) => "moving away",
-        (Wanted::Stop, ..) if !is_done => "stopping",
-        (Wanted::Stop, ..) => "stopped",
-        (_, Phase::Pulling, _) => "pulling",
-        (Wanted::Run, ..) if !is_done && instance.verdict(report).is_some_and(Verdict::works) => {
-            "taking over"
-        }
-        (Wanted::Run, ..) if !is_done => "starting",
-        (_, Phase::Absent, _) => "creating",
-        (_, Phase::Created, _) => "created",
-        (_, Phase::Exited, _) => return format!("exited ({})", report.exit_code),
-        (_, Phase::Restarting, _) => "restarting",
-        (_, Phase::Paused, _) => "paused",
-        (_, Phase::Running, None) => "running",
-        (_, Phase::Running, Some(Health::Starting)) => "health: starting",
-        (_, Phase::Running, Some(Health::Healthy)) => "healthy",
-        (_, Phase::Running, Some(Health::Unhealthy)) => "unhealthy",
-    };
-    word.to_owned()
-}
-
 /// A line for each service: how many containers are in each state, and where.
 fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, String> {
     const HOSTS_MAX: usize = 5;
@@ -285,7 +253,7 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             .is_some_and(|it| it.is_changing() && it.template != container.instance.template)
             && container.instance.wanted == Wanted::Run;
         *states
-            .entry(if is_old { "to replace".to_owned() } else { state(container) })
+            .entry(if is_old { "to replace".to_owned() } else { container.state() })
             .or_default() += 1;
         hosts.insert(&container.host);
     }

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use overlay::kernel::HostPort;
 use scheduler::api::{ContainerView, ProjectView};
 use scheduler::{Phase, Trouble, Wanted};
 use serde_json::{Value, json};
 
 use super::containers::{Selection, check_services};
 use super::invocation::Invocation;
-use super::progress::state;
 use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
 
@@ -120,15 +118,15 @@ impl Ps {
             let mut rows =
                 vec![row(["NAME", "IMAGE", "SERVICE", "HOST", "STATUS", "PORTS", "WHY"])];
             for it in containers {
-                let (service, why) = (service_of(&view, it), reason(&view, it));
+                let (service, why) = (service_of(&view, it), view.reason(it));
                 rows.push(
                     [
                         &it.name,
                         image(&view, it),
                         service,
                         &it.host,
-                        &state(it),
-                        &ports(&view, it),
+                        &it.state(),
+                        &view.ports(it),
                         &why,
                     ]
                     .map(shown)
@@ -209,42 +207,6 @@ fn image<'a>(view: &'a ProjectView, container: &ContainerView) -> &'a str {
     view.project.services.get(&container.instance.service).map_or("", |service| &service.image.name)
 }
 
-/// What keeps a container from running or moving, or else why it is on its host.
-fn reason(view: &ProjectView, container: &ContainerView) -> String {
-    let (progress, instance) = (&view.progress, &container.instance);
-    let waiting = || {
-        let what = progress.waiting.get(&instance.service).map(|what| format!("waits for {what}"));
-        what.or_else(|| progress.blocked.get(&instance.service).cloned())
-    };
-    let why =
-        container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
-    why.or_else(waiting).unwrap_or_else(|| instance.reason.clone())
-}
-
-/// The published ports, with a host's address in place of "all addresses": that of the home host for the
-/// ports that stay there, and else that of the container's host.
-pub(super) fn ports(view: &ProjectView, container: &ContainerView) -> String {
-    let service = &container.instance.service;
-    let stays = |rest: &str| {
-        let (number, inside) = rest.strip_prefix(':')?.split_once("->")?;
-        let port = HostPort::of_binding("", number, inside.split_once('/')?.1)?;
-        let is_forwarded = view.project.services.get(service)?.reach.ports.contains(&port);
-        view.entrances.get(service).filter(|_| is_forwarded)
-    };
-    let ports = container
-        .report
-        .ports
-        .iter()
-        .filter(|port| !port.starts_with("[::]") && !port.starts_with(":::"));
-    let at_host = |port: &String| {
-        port.strip_prefix("0.0.0.0").map_or_else(
-            || port.clone(),
-            |rest| format!("{}{rest}", stays(rest).unwrap_or(&container.address)),
-        )
-    };
-    ports.map(at_host).collect::<Vec<_>>().join(", ")
-}
-
 /// Docker's fields, and those of the fleet.
 fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
     let report = &container.report;
@@ -264,15 +226,15 @@ fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
         "Project": view.name,
         "Service": service_of(view, container),
         "State": status_name(container),
-        "Status": state(container),
+        "Status": container.state(),
         "Health": report.health.map_or_else(|| json!(""), |health| json!(health)),
         "ExitCode": container.instance.ended.unwrap_or(report.exit_code),
-        "Ports": ports(view, container),
+        "Ports": view.ports(container),
         "Publishers": report.ports.iter().filter_map(publisher).collect::<Vec<_>>(),
         "StartedAt": report.started_at,
         "Host": container.host,
         "Address": container.address,
-        "Reason": reason(view, container),
+        "Reason": view.reason(container),
     })
 }
 

@@ -312,8 +312,7 @@ fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<
         console.print_error(shown(&format!("{service} is at {}", route.url())))?;
     }
     for container in own.filter(|it| it.is_host_up && !it.report.ports.is_empty()).take(LINES_MAX) {
-        let (name, host, ports) =
-            (&container.name, &container.host, super::ps::ports(view, container));
+        let (name, host, ports) = (&container.name, &container.host, view.ports(container));
         console.print_error(shown(&format!("{name} on {host} is at {ports}")))?;
     }
     let jobs =

@@ -52,17 +52,6 @@ struct Problem {
     cure: String,
 }
 
-/// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.
-pub(in crate::cli) async fn problems(api: &Api) -> Vec<String> {
-    let is_unknown = |error: &StatusError| error.status == 404;
-    let found: Vec<Problem> = match api.get_json("internal/network-problems", &[]).await {
-        Ok(found) => found,
-        Err(error) if error.downcast_ref().is_some_and(is_unknown) => Vec::new(),
-        Err(error) => return vec![format!("the state of the networks can't be read: {error:#}")],
-    };
-    found.iter().map(|Problem { problem, cure }| format!("{problem} {cure}")).collect()
-}
-
 impl Check {
     pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         if !self.args.is_empty() {

@@ -5,6 +5,5 @@ mod check;
 mod errors;
 mod networks;
 
-pub(super) use check::problems;
 pub(super) use errors::plain_error;
 pub(super) use networks::{Network, exists_any};

@@ -21,7 +21,7 @@ use crate::networks;
 use crate::plan::rehearse;
 use crate::records::{Options, Project, keys};
 use crate::state::State;
-use crate::summary::{PROBLEMS_MAX, Summary};
+use crate::summary::Summary;
 
 /// How often a command begins anew if others change the same record at the same moment.
 const ATTEMPTS_MAX: usize = 20;
@@ -86,16 +86,7 @@ impl Admin {
     /// See [`Self::state`].
     pub async fn summary(&self) -> Result<Summary> {
         let Snapshot { records, state } = self.read(|_| true).await?;
-        let mut summary = Summary::of(&state);
-        let of_ingress = ingress::problems(&state, time::wall_seconds());
-        summary.problems.extend(of_ingress.into_iter().take(PROBLEMS_MAX));
-        summary.problems.extend(crate::alerts::problems(&records));
-        if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
-            summary
-                .problems
-                .insert(0, "no server leads the scheduler; the servers' logs say why".to_owned());
-        }
-        Ok(summary)
+        Ok(views::summary(&state, &records))
     }
 
     /// All projects.

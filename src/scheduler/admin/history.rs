@@ -17,9 +17,14 @@ const CHANGES_MAX: usize = 20;
 /// The blob of a [`Version`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Edition {
-    services: BTreeMap<String, Service>,
+pub(crate) struct Edition {
+    pub(crate) services: BTreeMap<String, Service>,
     volumes: BTreeMap<String, Volume>,
+}
+
+/// Decodes the blob of a version.
+pub(crate) fn edition(blob: &Raw) -> Option<Edition> {
+    Edition::decode(&blob.0).ok()
 }
 
 /// A service without what commands have asked of it.

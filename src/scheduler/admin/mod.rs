@@ -11,3 +11,5 @@ pub use change::AdminError;
 #[cfg(test)]
 pub(crate) use change::{Given, apply};
 pub use handle::Admin;
+pub(crate) use history::edition;
+pub(crate) use views::{fleet, outline, summary};

@@ -2,10 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{ContainerView, FleetView, HostView, ProjectView};
-use crate::state::{Standing, State};
+use client::{Raw, Stored};
 
-pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
+use crate::api::{ContainerView, FleetView, HostView, ProjectView};
+use crate::records::keys;
+use crate::state::{Standing, State};
+use crate::summary::{PROBLEMS_MAX, Summary};
+use crate::{alerts, ingress};
+
+/// A project without its containers.
+pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectView> {
     let mut view = ProjectView {
         index,
         name: name.to_owned(),
@@ -17,6 +23,11 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
     view.project.salt.clear();
     add_ports(state, &mut view);
     view.project.kept_blobs.clear();
+    Some(view)
+}
+
+pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
+    let mut view = outline(state, name, index)?;
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         let address =
@@ -40,6 +51,18 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
     Some(view)
 }
 
+/// What is wrong in the fleet.
+pub(crate) fn summary(state: &State, records: &BTreeMap<String, Stored<Raw>>) -> Summary {
+    let mut summary = Summary::of(state);
+    summary.problems.extend(ingress::problems(state, state.now).into_iter().take(PROBLEMS_MAX));
+    summary.problems.extend(alerts::problems(records));
+    if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
+        let why = "no server leads the scheduler; the servers' logs say why";
+        summary.problems.insert(0, why.to_owned());
+    }
+    summary
+}
+
 fn add_ports(state: &State, view: &mut ProjectView) {
     for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up) {
         let problems = host.port_problems(name).filter(|(project, _)| *project == view.name);
@@ -54,7 +77,7 @@ fn add_ports(state: &State, view: &mut ProjectView) {
     }
 }
 
-pub(super) fn fleet(state: &State, server: &str) -> FleetView {
+pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
     let mut counts = BTreeMap::<_, usize>::new();
     for (host, assignment) in state.assignments.values().flatten() {
         let active = assignment.instances.values().filter(|instance| instance.wanted.is_active());

@@ -51,5 +51,5 @@ pub use records::{Bundle, Records, Settings};
 pub use route::{Route, Tls};
 pub(crate) use route::{check_claims, is_host, is_path};
 pub use view::{IngressView, RouteView};
-pub(crate) use view::{endings, problems};
+pub(crate) use view::{endings, problems, view};
 pub(crate) use x509::inspect;

@@ -44,7 +44,7 @@ pub struct RouteView {
     pub certificate: String,
 }
 
-pub(super) fn view(state: &State, now: u64) -> IngressView {
+pub(crate) fn view(state: &State, now: u64) -> IngressView {
     let mut routes = Vec::new();
     for (name, site) in &sites(state) {
         let ready = ready(state, name, site);

@@ -192,6 +192,11 @@ impl Relay {
         Self { open: Arc::new(open), permits }
     }
 
+    /// Opens a stream to the Engine of a host, for a caller in this process.
+    pub fn engine(&self, host: &str) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> {
+        (self.open)(host.to_owned(), Purpose::Engine)
+    }
+
     /// Serves a connection until it ends.
     pub async fn serve(self, socket: impl Socket, pings: Pings) {
         let handshake = h2::server::Builder::new()

@@ -43,5 +43,6 @@ pub use records::{Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers};
 pub use remote::Remote;
 #[cfg(test)]
 pub(crate) use steps::{Facts, advance};
+pub(crate) use view::volumes;
 pub use view::{Role, VolumeView};
 pub use wire::{Inspection, VolumeError};

@@ -40,7 +40,7 @@ pub enum Role {
     Incoming,
 }
 
-pub(super) fn volumes(state: &State) -> Vec<VolumeView> {
+pub(crate) fn volumes(state: &State) -> Vec<VolumeView> {
     // Each host has its own volume for a global service, and reaches that of a file server.
     let mut users = BTreeMap::<&str, Vec<(String, bool)>>::new();
     for (project, record) in &state.projects {

@@ -237,7 +237,6 @@ const PATHS: &[Request] = &[
     get("/v1/kv/a").with_headers(&[("cache-control", "no-cache")]),
     get("/v1/catalog/services?pretty"),
     get("/v1/catalog/services?pretty=false"),
-    get("/ui/").differs(&[&NO_UI]),
 ];
 
 #[tokio::test]

@@ -267,8 +267,8 @@ pub(super) const NO_NAME_REDIRECT: KnownDifference = KnownDifference {
 
 /// The web interface.
 pub(super) const NO_UI: KnownDifference = KnownDifference {
-    name: "no web interface",
-    reason: "there is none yet, so no path redirects to it",
+    name: "no redirect to the web interface",
+    reason: "programs probe this path, and people open /ui",
     locations: ANSWER,
     ours: "Invalid URL path",
     theirs: "",

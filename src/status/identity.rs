@@ -1,32 +1,35 @@
 //! What an agent of a secure cluster reports about its own identity, in `/v1/agent/self`.
 
+use client::Role;
 use serde::Deserialize;
 
-use crate::client::Role;
-
+/// The identity of an agent.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct OwnIdentity {
+pub struct OwnIdentity {
     /// The role in its certificate, if it has one.
-    pub(super) role: Option<Role>,
+    pub role: Option<Role>,
     /// The fingerprint of its key.
-    pub(super) key: String,
+    pub key: String,
     /// Whether a server has confirmed it.
-    pub(super) confirmed: bool,
-    pub(super) problems: Vec<IdentityProblem>,
+    pub confirmed: bool,
+    /// What is wrong with it.
+    pub problems: Vec<IdentityProblem>,
 }
 
+/// Something that is wrong with an identity.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct IdentityProblem {
-    /// See [`access::Problem::kind`].
-    pub(super) kind: String,
+pub struct IdentityProblem {
+    /// A word for programs, such as `removed`.
+    pub kind: String,
     /// The cause and the cure.
-    pub(super) text: String,
+    pub text: String,
 }
 
 impl OwnIdentity {
-    pub(super) fn problem(&self, kind: &str) -> Option<&IdentityProblem> {
+    /// The problem of this kind.
+    pub fn problem(&self, kind: &str) -> Option<&IdentityProblem> {
         self.problems.iter().find(|problem| problem.kind == kind)
     }
 }

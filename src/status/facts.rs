@@ -1,0 +1,94 @@
+//! What a report says besides the problems.
+
+use serde_json::json;
+
+use super::answers::Member;
+use super::problems::{Problem, Urgency};
+use super::report::Report;
+
+impl Report {
+    /// The name of the datacenter.
+    pub fn datacenter(&self) -> &str {
+        &self.datacenter
+    }
+
+    /// The address of the leader, if there is one.
+    pub fn leader(&self) -> Option<&str> {
+        Some(self.leader.as_str()).filter(|it| !it.is_empty())
+    }
+
+    /// The number of members that are alive, and of those that have failed.
+    pub fn hosts(&self) -> (usize, usize) {
+        let count = |is: fn(&Member) -> bool| self.members.iter().filter(|it| is(it)).count();
+        (count(Member::is_alive), count(Member::is_gone))
+    }
+
+    /// The names of the servers that are alive.
+    pub fn server_names(&self) -> Vec<&str> {
+        self.servers().map(|it| it.name.as_str()).collect()
+    }
+
+    /// The number of services.
+    pub fn services(&self) -> usize {
+        self.services
+    }
+
+    /// Whether any check is critical.
+    pub fn has_critical_checks(&self) -> bool {
+        self.checks.iter().any(|check| check.status == "critical")
+    }
+
+    /// Whether the problems include those of Compose projects.
+    pub fn covers_projects(&self) -> bool {
+        self.of_projects.is_some()
+    }
+
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.is_server() && member.is_alive())
+    }
+
+    /// The name of the leader, or `none`.
+    pub fn leader_name(&self) -> &str {
+        self.servers().find(|it| it.is_at(&self.leader)).map_or("none", |member| &member.name)
+    }
+
+    /// The cluster in one line.
+    pub fn summary(&self) -> String {
+        let alive = self.members.iter().filter(|member| member.is_alive()).count();
+        let count = |number: usize, what: &str| {
+            format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+        };
+        format!(
+            "{}: {} with {}, leader {}; {}",
+            self.datacenter,
+            count(alive, "host"),
+            count(self.servers().count(), "server"),
+            self.leader_name(),
+            count(self.services, "service"),
+        )
+    }
+
+    /// The report as `status -json` prints it.
+    pub fn json(&self, problems: &[Problem]) -> String {
+        let problems: Vec<_> = problems
+            .iter()
+            .map(|problem| {
+                let is_critical = problem.urgency == Urgency::Critical;
+                let urgency = if is_critical { "critical" } else { "warning" };
+                json!({"Urgency": urgency, "Problem": problem.what})
+            })
+            .collect();
+        let names = |members: Vec<&Member>| -> Vec<String> {
+            members.into_iter().map(|member| member.name.clone()).collect()
+        };
+        let value = json!({
+            "Datacenter": self.datacenter,
+            "Leader": self.leader_name(),
+            "Servers": names(self.servers().collect()),
+            "Hosts": names(self.members.iter().filter(|member| member.is_alive()).collect()),
+            "Services": self.services,
+            "Problems": problems,
+        });
+        format!("{value:#}")
+    }
+}

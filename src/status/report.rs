@@ -1,0 +1,144 @@
+//! Asks an agent for all that the judgement needs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use serde::de::DeserializeOwned;
+
+use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
+use super::identity::OwnIdentity;
+
+/// How long the agent may take for its first answer, for which it needs no other agent.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// The parameters that select the checks which don't pass.
+const FAILING: &[(&str, &str)] = &[("stale", ""), ("filter", "Status != passing")];
+
+/// A client of an agent's HTTP API.
+pub trait Source: Sync {
+    /// Reads a route below `/v1/`. A status other than 200 is an error.
+    fn json<T: DeserializeOwned>(
+        &self,
+        route: &'static str,
+        query: &[(&str, &str)],
+    ) -> impl Future<Output = Result<T>> + Send;
+
+    /// Whether an error of [`Self::json`] is the status 404.
+    fn is_missing(error: &anyhow::Error) -> bool;
+
+    /// What is wrong in Compose projects; `None` if this client may not know.
+    fn problems_of_projects(&self) -> impl Future<Output = Option<Vec<String>>> + Send;
+}
+
+/// What the agents of the cluster report.
+#[derive(Debug)]
+pub struct Report {
+    pub(crate) datacenter: String,
+    /// The address of the leader; empty if there is none.
+    pub(crate) leader: String,
+    pub(crate) members: Vec<Member>,
+    pub(crate) services: usize,
+    pub(crate) checks: Vec<Check>,
+    pub(crate) nodes: Vec<Node>,
+    /// Why the catalog can't be read, if so.
+    pub(crate) unreadable: Option<String>,
+    /// Why the agent can't join its cluster, if so.
+    pub(crate) join_error: Option<String>,
+    /// Whether that is because the cluster has another key.
+    pub(crate) is_key_refused: bool,
+    /// The servers in Raft. They are only read if there is no leader, or if there are two.
+    pub(crate) peers: Vec<Peer>,
+    /// A sentence about each agent that this one has refused.
+    pub(crate) refused: Vec<String>,
+    /// The agent's certificates that expire soon, or can't be read.
+    pub(crate) of_certificates: Vec<String>,
+    /// What hosts report to be wrong with the networks, each with its cure.
+    pub(crate) of_networks: Vec<String>,
+    /// What is wrong in Compose projects. `None` if this caller may not know.
+    pub(crate) of_projects: Option<Vec<String>>,
+    /// The agent's identity, in a secure cluster.
+    pub(crate) identity: Option<OwnIdentity>,
+    /// Whether every client of the agent's HTTP port may register a check that runs a program.
+    pub(crate) runs_scripts: bool,
+    /// What the agent finds wrong with access control.
+    pub(crate) of_tokens: Vec<String>,
+}
+
+impl Report {
+    /// Asks the agent. Any server may answer, so that the report also works without a leader.
+    ///
+    /// # Errors
+    ///
+    /// If the agent doesn't describe itself and the members.
+    pub async fn read(api: &impl Source) -> Result<Self> {
+        let stale: &[(&str, &str)] = &[("stale", "")];
+        let agent = tokio::time::timeout(ANSWER_MAX, api.json("agent/self", &[])).await;
+        let agent =
+            agent.with_context(|| format!("The agent does not answer within {ANSWER_MAX:?}"))?;
+        let agent: Agent = agent.context("Error asking the agent")?;
+        let members = api.json("agent/members", &[]).await;
+        let leader = api.json("status/leader", &[]).await;
+        let catalog = async {
+            let services: BTreeMap<String, Vec<String>> =
+                api.json("catalog/services", stale).await?;
+            let checks = api.json("health/state/any", FAILING).await?;
+            anyhow::Ok((services.len(), checks, api.json("catalog/nodes", stale).await?))
+        };
+        let catalog = catalog.await;
+        let unreadable = catalog.as_ref().err().map(|error| format!("{error:#}"));
+        let (services, checks, nodes) = catalog.unwrap_or_default();
+        let leader: String = leader.unwrap_or_default();
+        let members: Vec<Member> = members.context("Error reading the members")?;
+        // A server that has left still has the leader of its last log, who no longer serves it.
+        let is_outside = matches!(members.as_slice(), [own] if !own.is_at(&leader));
+        let leader = if is_outside { String::new() } else { leader };
+        let servers = members.iter().filter(|member| member.is_server() && member.is_alive());
+        let peers: Peers = if leader.is_empty() || servers.count() == 2 {
+            api.json("operator/raft/configuration", stale).await.unwrap_or_default()
+        } else {
+            Peers::default()
+        };
+        let is_guest = agent.identity.as_ref().is_some_and(|identity| identity.role.is_none());
+        let of_networks = if leader.is_empty() || is_guest {
+            Vec::new()
+        } else {
+            problems_of_networks(api).await
+        };
+        let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
+        let of_projects = if may_deploy && !leader.is_empty() {
+            api.problems_of_projects().await
+        } else {
+            Some(Vec::new())
+        };
+        Ok(Self {
+            of_networks,
+            of_projects,
+            datacenter: agent.config.datacenter,
+            leader,
+            members,
+            peers: peers.servers,
+            services,
+            checks,
+            nodes,
+            unreadable,
+            join_error: agent.join_error,
+            is_key_refused: agent.join_key_refused,
+            refused: agent.refused_agents,
+            of_tokens: agent.problems.tokens,
+            of_certificates: agent.problems.certificates,
+            identity: agent.identity,
+            runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
+        })
+    }
+}
+
+/// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.
+async fn problems_of_networks<S: Source>(api: &S) -> Vec<String> {
+    let found: Vec<NetworkProblem> = match api.json("internal/network-problems", &[]).await {
+        Ok(found) => found,
+        Err(error) if S::is_missing(&error) => Vec::new(),
+        Err(error) => return vec![format!("the state of the networks can't be read: {error:#}")],
+    };
+    found.iter().map(|NetworkProblem { problem, cure }| format!("{problem} {cure}")).collect()
+}

@@ -1,0 +1,54 @@
+// @ts-check
+// Keeps a page current: asks for it again, and changes only what differs, so that focus and selection stay.
+"use strict";
+
+const SEEN = "X-Portolan-Seen";
+/** The times in milliseconds: between two requests, for one answer, and until old content is called so. */
+const PAUSE = 500;
+const PATIENCE = 12000;
+const STALE = 5000;
+
+/** @param {HTMLElement} page @param {HTMLElement} banner */
+async function follow(page, banner) {
+  let confirmed = Date.now();
+  /** @param {string} problem */
+  const show = (problem) => {
+    const text = problem && `${problem} This page shows the state of ${new Date(confirmed).toLocaleTimeString()}.`;
+    if (banner.textContent !== text) banner.textContent = text;
+  };
+  for (;;) {
+    await new Promise((done) => setTimeout(done, PAUSE));
+    if (document.hidden) continue;
+    const stop = new AbortController();
+    const late = setTimeout(() => show("There is no answer."), STALE);
+    const limit = setTimeout(() => stop.abort(), PATIENCE);
+    try {
+      const answer = await fetch(location.href, { headers: { [SEEN]: page.dataset.seen ?? "" }, signal: stop.signal });
+      const seen = answer.headers.get(SEEN);
+      if (seen === null) throw new Error(answer.statusText);
+      if (seen === "later") {
+        show(Date.now() - confirmed > STALE ? "Many pages are open, so changes come late." : "");
+        continue;
+      }
+      if (seen !== page.dataset.seen) {
+        /** @param {Element} old */
+        const beforeNodeMorphed = (old) => old.id !== "search";
+        Idiomorph.morph(page, await answer.text(), { morphStyle: "innerHTML", callbacks: { beforeNodeMorphed } });
+        page.dataset.seen = seen;
+      }
+      confirmed = Date.now();
+      show("");
+    } catch {
+      show("The connection is lost.");
+    } finally {
+      clearTimeout(late);
+      clearTimeout(limit);
+    }
+  }
+}
+
+{
+  const page = document.getElementById("page");
+  const banner = document.getElementById("connection");
+  if (page?.dataset.seen && banner) follow(page, banner);
+}

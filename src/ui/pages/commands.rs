@@ -1,0 +1,146 @@
+//! The commands for projects and hosts. Each asks first, and names what it changes.
+
+use axum::http::Method;
+use scheduler::api::{Change, HostChange};
+use scheduler::glance::HostGlance;
+use serde::Serialize;
+
+use super::project;
+use super::table::{Done, Fields, Made, field};
+use crate::api::{ApiError, Question, Visit};
+use crate::text::{ago, count, list, named, url};
+use crate::view::{Body, Field, Form, Link, Page};
+
+fn back_to_project(visit: &Visit<'_>) -> String {
+    named("project", visit.param("project"))
+}
+
+pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
+    let (name, service) = (visit.param("project"), visit.param("service"));
+    let glance = project::read(visit, name, "").await?;
+    let record = &glance.view.project;
+    let whose = if service.is_empty() { name.to_owned() } else { format!("{service} of {name}") };
+    let no_service = || ApiError::missing(format!("{name} has no service {service}."));
+    let mut form = Form { back: back_to_project(visit), destroys: true, ..Form::default() };
+    let title = match visit.page {
+        "scale" => {
+            let found = record.services.get(service).ok_or_else(no_service)?;
+            let rule = found
+                .upkeep
+                .autoscale
+                .map(|it| format!(" It scales by its load from {} to {}.", it.min, it.max));
+            form.text = format!(
+                "The number of copies is {}. A lower one stops and removes the last containers of {service}.{}",
+                found.replicas,
+                rule.unwrap_or_default()
+            )
+            .into();
+            let value = found.replicas.to_string();
+            form.fields.push(Field { label: "Copies", name: "copies", kind: "number", value });
+            form.destroys = false;
+            format!("Scale {whose}")
+        }
+        "restart" if !service.is_empty() && !record.services.contains_key(service) => {
+            return Err(no_service());
+        }
+        "restart" => {
+            let containers = count(glance.listing.count, "container");
+            form.text = format!(
+                "This stops and starts {containers} of {whose}, by the rules of an update."
+            )
+            .into();
+            format!("Restart {whose}")
+        }
+        _ => {
+            let number = visit.param("version");
+            let found = record.history.iter().find(|it| it.number.to_string() == number);
+            let found = found
+                .ok_or_else(|| ApiError::missing(format!("{name} has no version {number}.")))?;
+            let later = record.history.iter().filter(|it| it.number > found.number);
+            let changed: std::collections::BTreeSet<_> =
+                later.flat_map(|it| it.changes.keys()).collect();
+            form.text = format!(
+                "Version {number} was deployed {}. Volumes keep their data, and migrations don't run. \
+                 The containers of these services are replaced or removed where they differ from it: {}.",
+                ago(found.at),
+                list(changed)
+            )
+            .into();
+            format!("Roll {name} back to version {number}")
+        }
+    };
+    form.button = title.as_str().into();
+    let mut page = Page::below("Projects", title);
+    page.crumbs.push(Link::new(name, back_to_project(visit)));
+    page.add("", Body::Form(form));
+    Ok(page)
+}
+
+pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<Done, ApiError> {
+    let service = visit.param("service").to_owned();
+    let no_number = |text: &str| ApiError {
+        status: 400,
+        text: format!("{text:?} is not a whole number from 0."),
+    };
+    let change = match (visit.page, field(form, "copies").trim(), visit.param("version")) {
+        ("scale", copies, _) => {
+            Change::Scale([(service, copies.parse().map_err(|_invalid| no_number(copies))?)].into())
+        }
+        ("restart", ..) => {
+            Change::Restart(Some(service).filter(|it| !it.is_empty()).into_iter().collect())
+        }
+        (_, _, version) => {
+            Change::Rollback(Some(version.parse().map_err(|_invalid| no_number(version))?))
+        }
+    };
+    put(visit, "internal/compose/project/", visit.param("project"), &change).await?;
+    Ok(Done::Go(back_to_project(visit)))
+}
+
+pub(super) async fn ask_for_host(visit: &Visit<'_>) -> Made {
+    let (name, destroys) = (visit.param("name"), visit.page == "drain");
+    let host: HostGlance = visit.glance("host", &[("host", name)]).await?;
+    let (title, text) = if destroys {
+        let containers = count(host.view.containers, "container");
+        let text = format!(
+            "This moves the {containers} of projects on {name} to other hosts, and {name} gets no new ones. \
+             A container whose data is on {name} stays."
+        );
+        (format!("Drain {name}"), text)
+    } else {
+        (format!("Activate {name}"), format!("{name} gets containers again."))
+    };
+    let back = url("host", &[("name", name)]);
+    let mut page = Page::below("Hosts", &title);
+    page.crumbs.push(Link::new(name, back.clone()));
+    page.add(
+        "",
+        Body::Form(Form {
+            text: text.into(),
+            button: title.into(),
+            destroys,
+            back,
+            ..Form::default()
+        }),
+    );
+    Ok(page)
+}
+
+pub(super) async fn change_host(visit: &Visit<'_>) -> Result<Done, ApiError> {
+    let change = HostChange { is_drained: Some(visit.page == "drain"), ..HostChange::default() };
+    put(visit, "internal/compose/host/", visit.param("name"), &change).await?;
+    Ok(Done::Go(named("host", visit.param("name"))))
+}
+
+async fn put(
+    visit: &Visit<'_>,
+    route: &'static str,
+    name: &str,
+    body: &(impl Serialize + Sync),
+) -> Result<(), ApiError> {
+    let body = serde_json::to_vec(body).map_err(ApiError::unreachable)?;
+    visit
+        .send(Question { method: Method::PUT, name, body, ..Question::read(route) })
+        .await
+        .map(drop)
+}

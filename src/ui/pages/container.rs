@@ -1,0 +1,138 @@
+//! One container of a project: its state, why it fails, and its log.
+
+use bollard::models::ContainerInspectResponse;
+use scheduler::api::ContainerView;
+use scheduler::glance::{ProjectGlance, Row};
+use scheduler::{Health, Phase, Resources, Trouble, Wanted};
+use tokio::time::timeout;
+
+use super::logs::{self, ENGINE_MAX};
+use super::table::Made;
+use crate::api::{ApiError, Visit};
+use crate::text::{Text, ago, bytes, list, named, processor, url, without_colours};
+use crate::view::{Body, Cell, Link, Notice, Page, Tone};
+
+/// Maximum length of the output of a health check, in characters.
+const OUTPUT_CHARS_MAX: usize = 2000;
+
+pub(super) fn link(project: &str, name: &str) -> String {
+    url("container", &[("project", project), ("name", name)])
+}
+
+pub(super) fn trouble(it: &ContainerView) -> Option<Notice> {
+    let ContainerView { name, host, instance, report, .. } = it;
+    let text = if !it.is_host_up && instance.wanted == Wanted::Run {
+        format!("{name} waits for its host {host}, which is down")
+    } else {
+        let memory = if report.is_out_of_memory { ": it has run out of memory" } else { "" };
+        format!("{name} on {host} {}{memory}", Trouble::of(instance, report)?)
+    };
+    Some(Notice::new(Tone::Bad, &text))
+}
+
+fn state(it: &ContainerView) -> Cell {
+    let is_settled =
+        it.report.order == it.instance.order && it.report.health != Some(Health::Starting);
+    let tone = match it.report.phase {
+        _ if trouble(it).is_some() => Tone::Bad,
+        Phase::Running if is_settled && it.is_host_up => Tone::Good,
+        _ if is_settled || it.instance.wanted == Wanted::Keep => Tone::Off,
+        _ => Tone::Busy,
+    };
+    Cell::badge(tone, it.state())
+}
+
+/// The name, the state, the processor and the memory.
+pub(super) fn cells(Row { project, container, used }: &Row) -> Vec<Cell> {
+    let memory = used
+        .as_ref()
+        .map(|it| Cell::share(it.memory, it.memory_limit.unwrap_or(0), bytes(it.memory)));
+    vec![
+        Cell::link(&container.name, link(project, &container.name)),
+        state(container),
+        used.as_ref().map(|it| Cell::new(processor(it.millicpus))).unwrap_or_default(),
+        memory.unwrap_or_default(),
+    ]
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Made {
+    let (project, name) = (visit.param("project"), visit.param("name"));
+    let glance: ProjectGlance =
+        visit.glance("project", &[("project", project), ("container", name)]).await?;
+    let missing = || ApiError::missing(format!("{project} has no container {name} on any host."));
+    let Row { container: it, used, .. } =
+        glance.listing.rows.first().filter(|_| !name.is_empty()).ok_or_else(missing)?;
+    let mut page = Page::below("Projects", name);
+    let of_service = url("project", &[("name", project), ("service", &it.instance.service)]);
+    page.crumbs.extend([
+        Link::new(project, named("project", project)),
+        Link::new(&it.instance.service, of_service),
+    ]);
+    page.badge = Some(state(it));
+    let host = (!it.is_host_up).then(|| Link::new("Open the host", named("host", &it.host)));
+    page.add(
+        "",
+        Body::Notices(
+            trouble(it).map(|notice| Notice { link: host, ..notice }).into_iter().collect(),
+        ),
+    );
+    let details = timeout(ENGINE_MAX, inspect(visit, it)).await.ok().flatten().unwrap_or_default();
+    let health = details.state.as_ref().and_then(|it| it.health.as_ref()?.log.as_ref()?.last());
+    if let Some(check) = health.filter(|it| it.exit_code != Some(0)) {
+        let output = without_colours(check.output.as_deref().unwrap_or_default().trim());
+        let title = format!(
+            "The last health check has ended with code {}",
+            check.exit_code.unwrap_or_default()
+        );
+        let output = if output.is_empty() { "It has printed nothing." } else { &output };
+        page.add(title, Body::Pre(Text::lines(output, OUTPUT_CHARS_MAX)));
+    }
+    page.add("", Body::Facts(facts(&glance, it, &details)));
+    if let Some(used) = used {
+        let used = Resources { millicpus: used.millicpus, memory: used.memory };
+        page.add("", visit.plots.show(format!("container {name}"), used));
+    }
+    logs::add(&mut page, visit, &glance.listing, "Log").await;
+    Ok(page)
+}
+
+/// The log says why if this fails.
+async fn inspect(visit: &Visit<'_>, it: &ContainerView) -> Option<ContainerInspectResponse> {
+    if !it.is_host_up || it.report.id.is_empty() {
+        return None;
+    }
+    let engine = visit.api.engine(&it.host, visit.token).await.ok()?;
+    engine.inspect_container(&it.report.id, None).await.ok()
+}
+
+fn facts(
+    glance: &ProjectGlance,
+    it: &ContainerView,
+    details: &ContainerInspectResponse,
+) -> Vec<(&'static str, Cell)> {
+    let (view, report) = (&glance.view, &it.report);
+    let image = view.project.services.get(&it.instance.service).map_or("", |it| &it.image.name);
+    let started = chrono::DateTime::parse_from_rfc3339(&report.started_at).ok();
+    let started = started.and_then(|at| u64::try_from(at.timestamp()).ok()).map(ago);
+    // Only the names, because a value may be a secret.
+    let variables = details.config.iter().flat_map(|it| it.env.iter().flatten());
+    let variables = list(variables.filter_map(|it| Some(it.split_once('=')?.0)));
+    let hidden = if variables.is_empty() { "" } else { "The values are hidden." };
+    let limit = details
+        .host_config
+        .as_ref()
+        .and_then(|it| u64::try_from(it.memory?).ok())
+        .filter(|it| *it > 0);
+    let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
+    vec![
+        ("Host", Cell::link(&it.host, named("host", &it.host)).note(view.reason(it))),
+        ("Image", Cell::code(image)),
+        ("Started", Cell::new(started.unwrap_or_default())),
+        ("Restarts in a row", when(report.restarts > 0, report.restarts.to_string())),
+        ("Last exit code", when(report.exit_code != 0, report.exit_code.to_string())),
+        ("Memory limit", Cell::new(limit.map(bytes).unwrap_or_default())),
+        ("Ports", Cell::code(view.ports(it))),
+        ("Id", Cell::code(report.id.get(..12).unwrap_or(&report.id))),
+        ("Environment", Cell::code(variables).note(hidden)),
+    ]
+}

@@ -1,0 +1,91 @@
+//! The versions of a project with their differences, and what the fleet has done for it by itself.
+
+use futures::future::try_join_all;
+use scheduler::api::ProjectView;
+use scheduler::glance::Difference;
+
+use super::overview::event;
+use crate::api::{ApiError, Visit, optional};
+use crate::text::{ago, url};
+use crate::view::{Body, Cell, Link, Page, ROWS_MAX, Table, Tone};
+
+/// Maximum number of differences of each version.
+const DIFFERENCES_MAX: usize = 15;
+
+pub(super) fn rollback(project: &str, number: u64) -> Link {
+    let to = url("rollback", &[("project", project), ("version", &number.to_string())]);
+    Link::new("Roll back", to).on(format!("to version {number}"))
+}
+
+pub(super) async fn add(
+    page: &mut Page,
+    visit: &Visit<'_>,
+    view: &ProjectView,
+) -> Result<(), ApiError> {
+    let versions = || view.project.history.iter().rev();
+    let rows = versions().map(|version| {
+        let fate = view.fate(version);
+        let tone = match fate {
+            "current" => Tone::Good,
+            "under way" => Tone::Busy,
+            "replaced" => Tone::Off,
+            _ => Tone::Warn,
+        };
+        let restores = version.restores.map(|number| format!("back to version {number}"));
+        vec![
+            Cell::new(format!("Version {}", version.number)).note(restores.unwrap_or_default()),
+            Cell::badge(tone, fate).note(version.failure.as_deref().unwrap_or_default()),
+            Cell::new(ago(version.at)),
+            Cell::tags(version.changes.keys()),
+            Cell::actions(
+                (fate == "replaced")
+                    .then(|| rollback(&view.name, version.number))
+                    .into_iter()
+                    .collect(),
+            ),
+        ]
+    });
+    page.add(
+        "",
+        Body::Table(Table::new(
+            &["Version", "State", "Deployed", "Changed services", "Actions"],
+            rows,
+        )),
+    );
+    // The oldest one has nothing to be compared with.
+    let compared = versions().take(view.project.history.len().saturating_sub(1));
+    let read = compared.map(|version| async move {
+        let query = [("project", view.name.as_str()), ("version", &version.number.to_string())];
+        let all = optional(visit.glance::<Vec<Difference>>("differences", &query).await)?;
+        Ok::<_, ApiError>((version.number, all.unwrap_or_default()))
+    });
+    for (number, mut all) in try_join_all(read.collect::<Vec<_>>()).await? {
+        all.retain(|it| visit.param("service").is_empty() || visit.param("service") == it.service);
+        let part =
+            if all.len() > DIFFERENCES_MAX { "The first differences" } else { "Differences" };
+        let value = |text: String| {
+            if text.is_empty() { Cell::default().note("none") } else { Cell::code(text) }
+        };
+        let rows = all.into_iter().take(DIFFERENCES_MAX);
+        let rows = rows.map(|it| {
+            vec![Cell::new(it.service), Cell::new(it.what), value(it.before), value(it.after)]
+        });
+        page.add(
+            format!("{part} in version {number}"),
+            Body::Table(Table::new(&["Service", "Setting", "Before", "After"], rows)),
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn add_events(page: &mut Page, view: &ProjectView, service: &str) {
+    let entries =
+        view.journal.iter().rev().filter(|it| service.is_empty() || it.service == service);
+    let rows: Vec<_> =
+        entries.take(ROWS_MAX).map(|it| vec![event(it), Cell::new(ago(it.at))]).collect();
+    if rows.is_empty() {
+        let text = "This lists what the fleet does by itself: it scales, moves and heals containers, and runs jobs.";
+        page.add("", Body::Empty("Nothing has happened yet", text.into(), ""));
+    }
+    page.add("", Body::Table(Table::new(&["Event", "When"], rows)));
+}

@@ -1,0 +1,271 @@
+//! The members of the cluster, with what the scheduler knows of them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use scheduler::Resources;
+use scheduler::glance::{HostGlance, HostLine};
+use serde::Deserialize;
+
+use super::container;
+use super::services::{Check, NodeServices, STALE, add_outputs, health};
+use super::table::Made;
+use crate::api::{ApiError, Visit, optional};
+use crate::text::{bytes, count, named};
+use crate::view::{Body, Cell, Link, Notice, Page, ROWS_MAX, Table, Tone};
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Member {
+    name: String,
+    addr: String,
+    tags: BTreeMap<String, String>,
+    status: u8,
+}
+
+/// What gossip and the scheduler know of one host. Either may not know it.
+#[derive(Clone, Copy, Default)]
+struct Host<'a> {
+    member: Option<&'a Member>,
+    line: Option<&'a HostLine>,
+}
+
+impl<'a> Host<'a> {
+    fn state(self) -> (Tone, &'static str) {
+        match (self.member.map(|it| it.status), self.line) {
+            (Some(2 | 3), _) => (Tone::Off, "has left"),
+            (Some(4), _) => (Tone::Bad, "no answer"),
+            (_, Some(HostLine { problem: Some(_), .. })) => (Tone::Bad, "can't run containers"),
+            (_, Some(HostLine { is_up: false, .. })) => (Tone::Bad, "down"),
+            (_, Some(HostLine { is_drained: true, .. })) => (Tone::Off, "drained"),
+            _ => (Tone::Good, "up"),
+        }
+    }
+
+    fn tag(self, name: &str) -> &'a str {
+        self.member.and_then(|it| it.tags.get(name)).map_or("", String::as_str)
+    }
+
+    fn role(self) -> &'static str {
+        if self.tag("role") == "consul" { "server" } else { "agent" }
+    }
+
+    fn address(self) -> &'a str {
+        self.member
+            .map(|it| &it.addr)
+            .or(self.line.map(|it| &it.address))
+            .map_or("", String::as_str)
+    }
+
+    fn labels(self) -> Vec<String> {
+        self.line
+            .iter()
+            .flat_map(|it| &it.labels)
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
+    }
+}
+
+/// The processor and the memory.
+fn shares(used: Resources, capacity: Resources) -> [Cell; 2] {
+    let percent = used.millicpus.saturating_mul(100).checked_div(capacity.millicpus).unwrap_or(0);
+    [
+        Cell::share(used.millicpus, capacity.millicpus, format!("{percent} %")),
+        Cell::share(used.memory, capacity.memory, bytes(used.memory)),
+    ]
+}
+
+pub(super) async fn list(visit: &Visit<'_>) -> Made {
+    let lines = async { optional(visit.glance::<BTreeMap<String, HostLine>>("hosts", &[]).await) };
+    let (members, lines) =
+        futures::try_join!(visit.get::<Vec<Member>>("agent/members", "", &[]), lines)?;
+    let mut all = BTreeMap::<&str, Host<'_>>::new();
+    for member in &members {
+        all.entry(&member.name).or_default().member = Some(member);
+    }
+    for (name, line) in lines.iter().flatten() {
+        all.entry(name).or_default().line = Some(line);
+    }
+    let is_found = |(name, it): &(&str, Host<'_>)| {
+        visit.finds([*name, it.address(), it.role(), it.state().1])
+            || visit.finds(it.labels().iter().map(String::as_str))
+    };
+    let mut found: Vec<_> = all.into_iter().filter(is_found).collect();
+    found.sort_by_key(|(_, it)| Reverse((it.state().0 == Tone::Bad, it.role() == "server")));
+    let row = |(name, it): (&str, Host<'_>)| {
+        let (tone, state) = it.state();
+        let mut cells = vec![
+            Cell::link(name, named("host", name)),
+            Cell::badge(tone, state),
+            Cell::new(it.role()),
+            Cell::code(it.address()),
+            Cell::new(it.tag("portolan")),
+            Cell::new(it.line.map(|it| it.containers.to_string()).unwrap_or_default()),
+        ];
+        cells.extend(
+            it.line
+                .filter(|it| it.is_up)
+                .map(|it| shares(it.used, it.capacity))
+                .unwrap_or_default(),
+        );
+        cells.push(Cell::tags(it.labels()));
+        cells
+    };
+    let columns = &[
+        "Host",
+        "State",
+        "Role",
+        "Address",
+        "Version",
+        "Containers",
+        "Processor",
+        "Memory",
+        "Labels",
+    ];
+    let columns = if lines.is_some() { columns } else { &columns[..5] };
+    let none = Body::Empty(
+        "You may see no host",
+        "A token needs this rule for that:".into(),
+        r#"node_prefix "" { policy = "read" }"#,
+    );
+    let mut page = Page::section("Hosts");
+    page.list(
+        visit,
+        "Name, address, role, state or label",
+        Table::paged(visit, columns, found, row),
+        none,
+    );
+    Ok(page)
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Made {
+    let (name, number) = (visit.param("name"), visit.page_number().to_string());
+    let (members, glance, checks, services) = futures::try_join!(
+        visit.get::<Vec<Member>>("agent/members", "", &[]),
+        async {
+            // Without a leader there is no glance, and the rest is most needed then.
+            Ok(visit.glance::<HostGlance>("host", &[("host", name), ("page", &number)]).await)
+        },
+        visit.get::<Vec<Check>>("health/node/", name, STALE),
+        visit.get::<Option<NodeServices>>("catalog/node/", name, STALE),
+    )?;
+    let member = members.iter().find(|it| it.name == name);
+    let (glance, unread) =
+        optional(glance).map_or_else(|error| (None, Some(error)), |it| (it, None));
+    if member.is_none() && glance.is_none() && services.is_none() {
+        return Err(ApiError::missing(format!("There is no host {name} that you may see.")));
+    }
+    let line = glance.as_ref().map(|HostGlance { view, .. }| HostLine {
+        is_up: view.is_up,
+        is_drained: view.settings.is_drained,
+        address: view.host.address.clone(),
+        labels: view.settings.labels.clone(),
+        problem: view.host.problem.clone(),
+        ..HostLine::default()
+    });
+    let (host, mut page) = (Host { member, line: line.as_ref() }, Page::below("Hosts", name));
+    let (tone, state) =
+        if member.is_none() && line.is_none() { (Tone::Off, "has no agent") } else { host.state() };
+    page.badge = Some(Cell::badge(tone, state));
+    let silent = "This host does not answer. It may be off or cut off, or its agent has stopped. If it runs, \
+                  \"portolan status\" there says why.";
+    let mut notices = Vec::from_iter(
+        matches!(state, "no answer" | "down").then(|| Notice::new(Tone::Bad, silent)),
+    );
+    notices.extend(
+        line.iter().filter_map(|it| it.problem.as_deref()).map(|why| Notice::new(Tone::Bad, why)),
+    );
+    notices.extend(
+        unread.map(|why| Notice::new(Tone::Warn, &format!("Its containers can't be read: {why}"))),
+    );
+    page.add("", Body::Notices(notices));
+    let mut facts = vec![
+        ("Address", Cell::code(host.address())),
+        ("Role", Cell::new(if member.is_some() || line.is_some() { host.role() } else { "" })),
+        ("Version", Cell::new(host.tag("portolan"))),
+        ("Labels", Cell::tags(host.labels())),
+    ];
+    facts.extend(glance.iter().flat_map(hardware));
+    page.add("", Body::Facts(facts));
+    if let Some(glance) = &glance {
+        add_containers(&mut page, visit, glance);
+    }
+    add_services(&mut page, name, &checks, services);
+    Ok(page)
+}
+
+fn hardware(HostGlance { view, used, .. }: &HostGlance) -> Vec<(&'static str, Cell)> {
+    let Resources { millicpus, memory } = view.host.capacity;
+    let processors = count(usize::try_from(millicpus / 1000).unwrap_or_default(), "processor");
+    let mut facts = vec![(
+        "Machine",
+        Cell::new(format!("{processors}, {}", bytes(memory))).note(view.host.platform.to_string()),
+    )];
+    for disk in used.iter().flat_map(|it| &it.disks) {
+        let text = format!("{} % full, {} free", disk.percent(), bytes(disk.free));
+        facts.push(("Disk", Cell::share(disk.percent(), 100, text).note(&disk.path)));
+    }
+    facts
+}
+
+fn add_containers(
+    page: &mut Page,
+    visit: &Visit<'_>,
+    HostGlance { view, used, listing }: &HostGlance,
+) {
+    let name = visit.param("name");
+    let (text, to) =
+        if view.settings.is_drained { ("Activate", "activate") } else { ("Drain", "drain") };
+    page.actions.push(Link::new(text, named(to, name)));
+    if let Some(used) = used {
+        page.add(
+            "",
+            visit.plots.show(
+                format!("host {name}"),
+                Resources { millicpus: used.millicpus, memory: used.memory },
+            ),
+        );
+    }
+    let rows = listing.rows.iter().map(|row| {
+        let mut cells = container::cells(row);
+        cells.insert(2, Cell::link(&row.project, named("project", &row.project)));
+        cells.push(Cell::default().note(&row.container.instance.reason));
+        cells
+    });
+    let table =
+        Table::new(&["Container", "State", "Project", "Processor", "Memory", "Why here"], rows)
+            .of(visit, listing.count);
+    let why = if view.settings.is_drained {
+        "It is drained, and gets none."
+    } else {
+        "Projects place their containers on all hosts that fit."
+    };
+    let none = Body::Empty("No container of a project is here", why.into(), "");
+    page.add("Containers", if listing.count == 0 { none } else { Body::Table(table) });
+}
+
+fn add_services(page: &mut Page, name: &str, checks: &[Check], services: Option<NodeServices>) {
+    let mut worst = BTreeMap::<&str, Tone>::new();
+    for check in checks {
+        let tone = worst.entry(&check.service_id).or_default();
+        *tone = check.tone().max(*tone);
+    }
+    let tone = |id: &str| worst.get(id).max(worst.get("")).copied().unwrap_or_default();
+    let mut all: Vec<_> =
+        services.and_then(|it| it.services).unwrap_or_default().into_values().collect();
+    all.sort_by_key(|it| Reverse(tone(&it.id)));
+    let title = if all.len() > ROWS_MAX {
+        format!("The first {ROWS_MAX} of {} services", all.len())
+    } else {
+        "Services".to_owned()
+    };
+    let rows = all.iter().take(ROWS_MAX).map(|it| {
+        let (port, tags) = (Cell::code(it.port.to_string()), Cell::tags(it.tags.iter().flatten()));
+        vec![Cell::link(&it.name, named("service", &it.name)), health(tone(&it.id)), port, tags]
+    });
+    page.add(title, Body::Table(Table::new(&["Service", "Health", "Port", "Tags"], rows)));
+    let own = || checks.iter().filter(|it| it.service_id.is_empty());
+    let rows = own().take(ROWS_MAX).map(|it| vec![it.cell(), health(it.tone())]);
+    page.add("Checks of the host", Body::Table(Table::new(&["Check", "Health"], rows)));
+    add_outputs(page, own().map(|check| (name, check)));
+}

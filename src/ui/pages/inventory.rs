@@ -1,0 +1,160 @@
+//! The networks, the volumes and the routes of the ingress.
+
+use scheduler::ingress::{IngressView, RouteView};
+use scheduler::volumes::{Role, VolumeView};
+use serde::Deserialize;
+
+use super::table::Made;
+use crate::api::Visit;
+use crate::text::{count, list, named, url};
+use crate::view::{Body, Cell, Notice, Page, Table, Tone};
+
+/// Maximum number of problems on a page.
+const PROBLEMS_MAX: usize = 20;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Network {
+    name: String,
+    subnet: String,
+    #[serde(rename = "IPv6Subnet")]
+    ipv6: Option<String>,
+    internal: bool,
+    hosts: Vec<NetworkHost>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NetworkHost {
+    name: String,
+    address: String,
+    blocks: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NetworkProblem {
+    problem: String,
+    cure: String,
+}
+
+impl Network {
+    fn subnets(&self) -> Cell {
+        Cell::code(list([&self.subnet].into_iter().chain(&self.ipv6)))
+    }
+
+    fn reach(&self) -> Cell {
+        Cell::new(if self.internal { "internal" } else { "reaches the outside" })
+    }
+}
+
+fn problems(all: impl Iterator<Item = String>) -> Body {
+    Body::Notices(all.take(PROBLEMS_MAX).map(|text| Notice::new(Tone::Bad, &text)).collect())
+}
+
+pub(super) async fn networks(visit: &Visit<'_>) -> Made {
+    let (all, wrong) = futures::try_join!(
+        visit.get::<Vec<Network>>("internal/network/", "", &[]),
+        visit.get::<Vec<NetworkProblem>>("internal/network-problems", "", &[]),
+    )?;
+    let found = all.iter().filter(|it| visit.finds([it.name.as_str(), &it.subnet])).collect();
+    let row = |it: &Network| {
+        vec![Cell::link(&it.name, named("network", &it.name)), it.subnets(), it.reach()]
+    };
+    let how = "In a network, containers reach each other by name on all hosts. Each project has one, and this makes another:";
+    let none = Body::Empty("There is no network", how.into(), "portolan network create shop");
+    let mut page = Page::section("Networks");
+    page.add("", problems(wrong.iter().map(|it| format!("{} {}", it.problem, it.cure))));
+    page.list(
+        visit,
+        "Name or subnet",
+        Table::paged(visit, &["Network", "Subnet", "Kind"], found, row),
+        none,
+    );
+    Ok(page)
+}
+
+pub(super) async fn network(visit: &Visit<'_>) -> Made {
+    let it: Network = visit.get("internal/network/", visit.param("name"), &[]).await?;
+    let mut page = Page::below("Networks", visit.param("name"));
+    let hosts = Cell::new(count(it.hosts.len(), "host"));
+    page.add(
+        "",
+        Body::Facts(vec![("Subnet", it.subnets()), ("Kind", it.reach()), ("Used by", hosts)]),
+    );
+    let row = |it: &NetworkHost| {
+        vec![
+            Cell::link(&it.name, named("host", &it.name)),
+            Cell::code(&it.address),
+            Cell::code(list(&it.blocks)),
+        ]
+    };
+    let table = Table::paged(
+        visit,
+        &["Host", "Address", "Addresses of its containers"],
+        it.hosts.iter().collect(),
+        row,
+    );
+    page.add("Hosts", Body::Table(table));
+    Ok(page)
+}
+
+pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
+    let all: Vec<VolumeView> = visit.glance("volumes", &[]).await?;
+    let found = all.iter().filter(|it| visit.finds([it.name.as_str(), &it.host])).collect();
+    let row = |it: &VolumeView| {
+        let state = match it.role {
+            _ if !it.is_host_up => Cell::badge(Tone::Bad, "its host is down"),
+            Role::Current => Cell::badge(Tone::Good, "current"),
+            Role::Other => Cell::badge(Tone::Off, "not chosen"),
+            Role::Old => Cell::badge(Tone::Off, "old"),
+            Role::Incoming => Cell::badge(Tone::Busy, "unfinished"),
+        };
+        vec![
+            Cell::new(&it.name),
+            state,
+            Cell::link(&it.host, named("host", &it.host)),
+            Cell::tags(&it.users),
+        ]
+    };
+    let how = "A named volume of a Compose file stays on the host that has its data. This lists and backs up volumes:";
+    let none = Body::Empty("There is no named volume", how.into(), "portolan volume -help");
+    let mut page = Page::section("Volumes");
+    page.list(
+        visit,
+        "Name or host",
+        Table::paged(visit, &["Volume", "State", "Host", "Used by"], found, row),
+        none,
+    );
+    Ok(page)
+}
+
+pub(super) async fn ingress(visit: &Visit<'_>) -> Made {
+    let view: IngressView = visit.glance("ingress", &[]).await?;
+    let found = view
+        .routes
+        .iter()
+        .filter(|it| visit.finds([it.url.as_str(), &it.project, &it.service]))
+        .collect();
+    let row = |it: &RouteView| {
+        let to = url("project", &[("name", &it.project), ("service", &it.service)]);
+        let hosts = if it.hosts.is_empty() {
+            Cell::badge(Tone::Warn, "none yet")
+        } else {
+            Cell::tags(&it.hosts)
+        };
+        vec![
+            Cell::code(&it.url),
+            Cell::link(format!("{}/{}:{}", it.project, it.service, it.port), to),
+            hosts,
+            Cell::new(&it.certificate),
+        ]
+    };
+    let how = "This line in a service of a Compose file gives it HTTPS under a host name, with a certificate:";
+    let none = Body::Empty("There is no route", how.into(), "x-ingress: shop.example.com");
+    let mut page = Page::section("Ingress");
+    page.add("", problems(view.problems.iter().cloned()));
+    let table = Table::paged(visit, &["URL", "Service", "Entry hosts", "Certificate"], found, row);
+    page.list(visit, "Host name, project or service", table, none);
+    Ok(page)
+}

@@ -1,0 +1,180 @@
+//! The first page: is everything well, and if not, what?
+
+use std::cmp::Reverse;
+
+use scheduler::Entry;
+use scheduler::glance::{Finding, FleetGlance};
+use serde::de::DeserializeOwned;
+use status::{Problem, Report, Source, Subject, Urgency};
+
+use super::table::Made;
+use super::{container, project};
+use crate::api::{ApiError, Visit};
+use crate::text::{ago, count, list, named, url};
+use crate::view::{Body, Cell, Link, Notice, Page, Table, Tone};
+
+/// Maximum number of problems, of projects and of events on this page.
+const PROBLEMS_MAX: usize = 20;
+const PROJECTS_MAX: usize = 8;
+const EVENTS_MAX: usize = 10;
+
+impl Source for Visit<'_> {
+    async fn json<T: DeserializeOwned>(
+        &self,
+        route: &'static str,
+        query: &[(&str, &str)],
+    ) -> anyhow::Result<T> {
+        Ok(self.get(route, "", query).await?)
+    }
+
+    fn is_missing(error: &anyhow::Error) -> bool {
+        error.downcast_ref().is_some_and(|error: &ApiError| error.status == 404)
+    }
+
+    /// The page has them from its glance, with their links.
+    fn problems_of_projects(&self) -> impl Future<Output = Option<Vec<String>>> + Send {
+        std::future::ready(None)
+    }
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Made {
+    let (report, fleet) =
+        futures::join!(Report::read(visit), visit.glance::<FleetGlance>("fleet", &[]));
+    let report = match report {
+        Ok(report) => Ok(report),
+        Err(error) => match error.downcast_ref::<ApiError>() {
+            Some(refusal) if refusal.status == 403 && fleet.is_ok() => Err(refusal.text.clone()),
+            Some(error) => return Err(error.clone()),
+            None => return Err(ApiError::unreachable(error)),
+        },
+    };
+    let mut notices: Vec<_> = report.iter().flat_map(Report::problems).map(of_cluster).collect();
+    notices.extend(fleet.iter().flat_map(|it| &it.problems).map(of_project));
+    let has_leader = report.as_ref().is_ok_and(|it| it.leader().is_some());
+    if let Some(error) = fleet.as_ref().err().filter(|it| !it.is_withheld() && has_leader) {
+        notices.push(Notice::new(Tone::Bad, &format!("the projects can't be read: {error}")));
+    }
+    notices.sort_by_key(|notice| Reverse(notice.tone));
+    let unchecked = match (&report, &fleet) {
+        (Err(why), _) => format!("Hosts and services are not checked here. {why}"),
+        (_, Err(error)) if error.status == 403 => {
+            "Compose projects are not checked here: run \"sudo portolan ui\" on a server."
+                .to_owned()
+        }
+        _ => String::new(),
+    };
+    let mut page = Page::section("Overview");
+    let summary = report.as_ref().map(Report::summary).unwrap_or_default();
+    page.add("", verdict(&notices, &summary, &unchecked));
+    let more = notices.len().saturating_sub(PROBLEMS_MAX);
+    notices.truncate(PROBLEMS_MAX);
+    notices.extend((more > 0).then(|| {
+        Notice::new(Tone::Off, &format!("and {more} more; \"portolan status -json\" shows all"))
+    }));
+    page.add("", Body::Notices(notices));
+    page.add("", Body::Tiles(tiles(report.as_ref().ok(), fleet.as_ref().ok())));
+    if let Ok(fleet) = fleet {
+        let mut projects: Vec<_> = fleet.projects.iter().collect();
+        projects.sort_by_key(|(_, line)| Reverse(project::condition(line).0));
+        let rows = projects.into_iter().take(PROJECTS_MAX).map(project::row);
+        let table = Body::Table(Table::new(project::COLUMNS, rows));
+        page.add("Projects", if fleet.projects.is_empty() { project::none() } else { table });
+        page.add("Recent events", events(&fleet));
+    }
+    Ok(page)
+}
+
+fn verdict(notices: &[Notice], summary: &str, unchecked: &str) -> Body {
+    let of = |tone| notices.iter().filter(|notice| notice.tone == tone).count();
+    let (tone, headline) = match (of(Tone::Bad), of(Tone::Warn)) {
+        (0, 0) if unchecked.is_empty() => (Tone::Good, "All is well".to_owned()),
+        (0, 0) => (Tone::Off, "Nothing is wrong in what you may see".to_owned()),
+        (0, warnings) => (Tone::Warn, count(warnings, "warning")),
+        (problems, 0) => (Tone::Bad, count(problems, "problem")),
+        (problems, warnings) => (
+            Tone::Bad,
+            format!("{} and {}", count(problems, "problem"), count(warnings, "warning")),
+        ),
+    };
+    let detail =
+        [summary, unchecked].into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(". ");
+    Body::Verdict(tone, headline.into(), detail.into())
+}
+
+fn of_cluster(Problem { urgency, what, subject }: Problem) -> Notice {
+    let link = match subject {
+        Subject::Cluster => None,
+        Subject::Host(name) => Some(Link::new("Open the host", named("host", &name))),
+        Subject::Service(name) => Some(Link::new("Open the service", named("service", &name))),
+    };
+    Notice {
+        link,
+        ..Notice::new(if urgency == Urgency::Critical { Tone::Bad } else { Tone::Warn }, &what)
+    }
+}
+
+fn of_project(Finding { text, project, container }: &Finding) -> Notice {
+    let link = match (project.as_str(), container.as_str()) {
+        ("", _) => None,
+        (_, "") => Some(Link::new("Open the project", named("project", project))),
+        _ => Some(Link::new("Open the container", container::link(project, container))),
+    };
+    Notice { link, ..Notice::new(Tone::Bad, text) }
+}
+
+fn tiles(report: Option<&Report>, fleet: Option<&FleetGlance>) -> Vec<(&'static str, Cell)> {
+    let tile = |figure: usize, page| Cell::link(figure.to_string(), url(page, &[]));
+    let mut tiles = Vec::new();
+    if let Some(report) = report {
+        let ((alive, failed), versions) = (report.hosts(), report.versions());
+        let state = if failed == 0 {
+            "all answer".to_owned()
+        } else {
+            format!("and {failed} without an answer")
+        };
+        let servers = report.server_names();
+        let by_role = Cell::link(servers.len().to_string(), url("hosts", &[("q", "server")]));
+        let version = Cell::link(list(versions.keys()), url("hosts", &[]));
+        tiles.extend([
+            ("Hosts", tile(alive, "hosts").note(state)),
+            ("Servers", by_role.note(format!("leader: {}", report.leader_name()))),
+            (
+                "Services",
+                tile(report.services(), "services").note(format!("in {}", report.datacenter())),
+            ),
+            (
+                "Version",
+                version.note(if versions.len() > 1 { "hosts differ" } else { "on all hosts" }),
+            ),
+        ]);
+    }
+    if let Some(FleetGlance { projects, .. }) = fleet {
+        let running = projects.values().map(|line| line.tally.running).sum();
+        let note = format!("running in {}", count(projects.len(), "project"));
+        tiles.insert(0, ("Containers", tile(running, "projects").note(note)));
+    }
+    tiles
+}
+
+fn events(fleet: &FleetGlance) -> Body {
+    let deployed = fleet.projects.iter().filter(|(_, line)| line.version > 0);
+    let deployed = deployed.map(|(name, it)| {
+        (it.changed_at, name, Cell::new(format!("deploy version {}", it.version)))
+    });
+    let mut all: Vec<_> =
+        deployed.chain(fleet.events.iter().map(|(name, it)| (it.at, name, event(it)))).collect();
+    all.sort_by_key(|(at, ..)| Reverse(*at));
+    let row = |(at, name, what): (u64, &String, Cell)| {
+        vec![what, Cell::link(name, named("project", name)), Cell::new(ago(at))]
+    };
+    Body::Table(Table::new(
+        &["Event", "Project", "When"],
+        all.into_iter().take(EVENTS_MAX).map(row),
+    ))
+}
+
+/// Something that the fleet has done by itself.
+pub(super) fn event(Entry { action, name, host, reason, .. }: &Entry) -> Cell {
+    let place = if host.is_empty() { String::new() } else { format!(" on {host}") };
+    Cell::new(format!("{} {name}{place}", action.replace('_', " "))).note(reason)
+}

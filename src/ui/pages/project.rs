@@ -1,0 +1,272 @@
+//! The list of projects, and one project with its services and containers.
+
+use scheduler::api::ProjectView;
+use scheduler::glance::{FleetGlance, ProjectGlance, ProjectLine, Tally};
+use scheduler::{Goal, Resources, Service};
+
+use super::table::Made;
+use super::{container, history, logs};
+use crate::api::{ApiError, Visit};
+use crate::text::{ago, bytes, count, named, processor, url};
+use crate::view::{Body, Cell, Link, Notice, Page, ROWS_MAX, Table, Tone};
+
+pub(super) const COLUMNS: &[&str] = &["Project", "State", "Running", "Services", "Version"];
+/// Maximum number of notices of a project.
+const NOTICES_MAX: usize = 12;
+
+pub(super) fn none() -> Body {
+    let how = "Run this on a server, in a folder with a compose.yaml:";
+    Body::Empty("No project is deployed", how.into(), "sudo portolan compose up -d")
+}
+
+pub(super) async fn list(visit: &Visit<'_>) -> Made {
+    let fleet: FleetGlance = visit.glance("fleet", &[]).await?;
+    let found = fleet.projects.iter().filter(|(name, _)| visit.finds([name.as_str()])).collect();
+    let mut page = Page::section("Projects");
+    page.list(visit, "Name of a project", Table::paged(visit, COLUMNS, found, row), none());
+    Ok(page)
+}
+
+pub(super) fn condition(line: &ProjectLine) -> (Tone, String) {
+    match line {
+        ProjectLine { tally: Tally { failing: failing @ 1.., .. }, .. } => {
+            (Tone::Bad, format!("{failing} failing"))
+        }
+        ProjectLine { unplaced: unplaced @ 1.., .. } => {
+            (Tone::Bad, format!("{unplaced} without a place"))
+        }
+        ProjectLine { is_blocked: true, .. } => (Tone::Warn, "update has failed".to_owned()),
+        ProjectLine { is_busy: true, .. } => (Tone::Busy, "changing".to_owned()),
+        ProjectLine { tally: Tally { running: 0, .. }, .. } => {
+            (Tone::Off, "not running".to_owned())
+        }
+        _ => (Tone::Good, "running".to_owned()),
+    }
+}
+
+pub(super) fn row((name, line): (&String, &ProjectLine)) -> Vec<Cell> {
+    let (tone, state) = condition(line);
+    vec![
+        Cell::link(name, named("project", name)),
+        Cell::badge(tone, state),
+        Cell::new(format!("{} of {}", line.tally.running, line.tally.wanted + line.unplaced)),
+        Cell::new(line.services.to_string()),
+        Cell::new(format!("{}, {}", line.version, ago(line.changed_at))),
+    ]
+}
+
+/// Reads a project with the containers that the parameters of the page select.
+pub(super) async fn read(
+    visit: &Visit<'_>,
+    name: &str,
+    search: &str,
+) -> Result<ProjectGlance, ApiError> {
+    let (page, service) = (visit.page_number().to_string(), visit.param("service"));
+    visit
+        .glance(
+            "project",
+            &[("project", name), ("service", service), ("search", search), ("page", &page)],
+        )
+        .await
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Made {
+    let (name, view, service) = (visit.param("name"), visit.param("view"), visit.param("service"));
+    let glance =
+        read(visit, name, if view.is_empty() { visit.param("q").trim() } else { "" }).await?;
+    let mut page = Page::below("Projects", if service.is_empty() { name } else { service });
+    page.crumbs.extend((!service.is_empty()).then(|| Link::new(name, named("project", name))));
+    let tab = |(text, own)| {
+        let to = url("project", &[("name", name), ("service", service), ("view", own)]);
+        Link::new(text, to).current_if(own == view)
+    };
+    page.tabs =
+        [("Containers", ""), ("Logs", "logs"), ("History", "history"), ("Events", "events")]
+            .map(tab)
+            .into();
+    let (tone, state) = condition(&line(&glance, service));
+    page.badge = Some(Cell::badge(tone, state));
+    page.actions
+        .push(Link::new("Restart", url("restart", &[("project", name), ("service", service)])));
+    let mut versions = glance.view.project.history.iter();
+    if let Some(earlier) =
+        versions.rfind(|it| glance.view.fate(it) == "replaced").filter(|_| service.is_empty())
+    {
+        page.actions.push(history::rollback(name, earlier.number));
+    }
+    match view {
+        "logs" => logs::add(&mut page, visit, &glance.listing, "").await,
+        "history" => history::add(&mut page, visit, &glance.view).await?,
+        "events" => history::add_events(&mut page, &glance.view, service),
+        _ => add_containers(&mut page, visit, &glance),
+    }
+    Ok(page)
+}
+
+/// One service, or with an empty name all, as if that were a project.
+fn line(ProjectGlance { view, services, .. }: &ProjectGlance, service: &str) -> ProjectLine {
+    let (progress, is) = (&view.progress, |name: &String| service.is_empty() || name == service);
+    let mut line = ProjectLine {
+        unplaced: if progress.unplaced_services.iter().any(is) {
+            progress.unplaced_count
+        } else {
+            0
+        },
+        is_busy: progress.busy_services.iter().any(is),
+        is_blocked: progress.blocked.keys().any(is)
+            || view.project.services.iter().any(|(name, it)| is(name) && it.setback.is_some()),
+        ..ProjectLine::default()
+    };
+    for (_, Tally { running, failing, used, .. }) in services.iter().filter(|(name, _)| is(name)) {
+        let sum = &mut line.tally;
+        (sum.running, sum.failing) = (sum.running + running, sum.failing + failing);
+        sum.used = Resources {
+            millicpus: sum.used.millicpus.saturating_add(used.millicpus),
+            memory: sum.used.memory.saturating_add(used.memory),
+        };
+    }
+    line
+}
+
+fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
+    let (view, only) = (&glance.view, visit.param("service"));
+    page.add("", Body::Notices(notices(glance)));
+    let used = line(glance, only).tally.used;
+    if used.memory > 0 {
+        page.add("", visit.plots.show(format!("project {} {only}", view.name), used));
+    }
+    let services =
+        view.project.services.iter().filter(|(name, _)| only.is_empty() || *name == only);
+    let rows = services.take(ROWS_MAX).map(|(name, service)| service_row(glance, name, service));
+    let columns = &["Service", "State", "Running", "Image", "Processor", "Memory", "Actions"];
+    let all = view.project.services.len();
+    let title = if all > ROWS_MAX && only.is_empty() {
+        format!("The first {ROWS_MAX} of {all} services")
+    } else {
+        "Services".to_owned()
+    };
+    page.add(title, Body::Table(Table::new(columns, rows)));
+    let rows = glance.listing.rows.iter().map(|row| {
+        let it = &row.container;
+        let mut cells = container::cells(row);
+        cells.insert(2, Cell::link(&it.host, named("host", &it.host)));
+        cells.extend([Cell::code(view.ports(it)), Cell::default().note(view.reason(it))]);
+        cells
+    });
+    let columns = &["Container", "State", "Host", "Processor", "Memory", "Ports", "Why there"];
+    let table = Body::Table(Table::new(columns, rows).of(visit, glance.listing.count));
+    if glance.listing.count > ROWS_MAX || !visit.param("q").is_empty() {
+        page.search(visit, "Containers", "Name of a container or a host").add("", table);
+    } else {
+        page.add("Containers", table);
+    }
+}
+
+fn service_row(glance: &ProjectGlance, name: &String, service: &Service) -> Vec<Cell> {
+    let (project, progress) = (glance.view.name.as_str(), &glance.view.progress);
+    let tally = glance.services.get(name).cloned().unwrap_or_default();
+    let state = match condition(&line(glance, name)) {
+        _ if tally.failing == 0 && progress.unplaced_services.contains(name) => {
+            Cell::badge(Tone::Bad, "lacks a place")
+        }
+        (Tone::Off, _) if service.goal == Goal::Stopped => Cell::badge(Tone::Off, "stopped"),
+        (Tone::Off, _) if service.cron.is_some() => Cell::badge(Tone::Off, "scheduled")
+            .note(progress.scheduled.get(name).map_or("", String::as_str)),
+        (Tone::Off, _) if glance.view.project.is_job(name) => Cell::badge(Tone::Off, "completed"),
+        (tone, state) => Cell::badge(tone, state),
+    };
+    let wanted = if service.is_global || service.cron.is_some() {
+        tally.wanted
+    } else {
+        service.replicas as usize
+    };
+    let copies = if service.is_changing() {
+        let new = tally.wanted.saturating_sub(tally.outdated).min(wanted);
+        Cell::share(new as u64, wanted as u64, format!("{new} of {wanted} new"))
+    } else {
+        let rule =
+            service.upkeep.autoscale.map(|it| format!("scales from {} to {}", it.min, it.max));
+        Cell::new(format!("{} of {wanted}", tally.running)).note(rule.unwrap_or_default())
+    };
+    let action = |text, page| {
+        Link::new(text, url(page, &[("project", project), ("service", name)])).on(name)
+    };
+    let is_scalable = !service.is_global && service.cron.is_none();
+    let measured =
+        |text: String| Cell::new(if tally.used.memory > 0 { text } else { String::new() });
+    vec![
+        Cell::link(name, url("project", &[("name", project), ("service", name)])),
+        state,
+        copies,
+        Cell::code(&service.image.name),
+        measured(processor(tally.used.millicpus)),
+        measured(bytes(tally.used.memory)),
+        Cell::actions(
+            is_scalable
+                .then(|| action("Scale", "scale"))
+                .into_iter()
+                .chain([action("Restart", "restart")])
+                .collect(),
+        ),
+    ]
+}
+
+/// What is wrong or under way.
+fn notices(ProjectGlance { view, listing, .. }: &ProjectGlance) -> Vec<Notice> {
+    let ProjectView { progress, project, .. } = view;
+    let mut all = Vec::new();
+    let mut add = |tone, text: String| all.push(Notice::new(tone, &text));
+    progress.errors.iter().chain(&view.closed_ports).for_each(|why| add(Tone::Bad, why.clone()));
+    view.errors.iter().for_each(|(host, why)| add(Tone::Bad, format!("on {host}: {why}")));
+    progress
+        .unplaced
+        .iter()
+        .for_each(|(name, why)| add(Tone::Bad, format!("{name} has no place: {why}")));
+    progress
+        .blocked
+        .iter()
+        .for_each(|(name, why)| add(Tone::Bad, format!("{name} can't go on: {why}")));
+    progress
+        .stuck
+        .iter()
+        .for_each(|(name, why)| add(Tone::Warn, format!("{name} can't move: {why}")));
+    progress
+        .unmeasured
+        .iter()
+        .for_each(|(name, why)| add(Tone::Warn, format!("{name} can't scale by its load: {why}")));
+    for (name, service) in &project.services {
+        if let Some(setback) = &service.setback {
+            let end = if setback.has_gone_on {
+                "has gone on although"
+            } else {
+                "was rolled back, because"
+            };
+            add(Tone::Warn, format!("The last update of {name} {end} {}", setback.why));
+        }
+        if service.is_changing() {
+            let what = if service.is_restoring {
+                "goes back to an earlier version"
+            } else {
+                "is being updated"
+            };
+            add(Tone::Busy, format!("{name} {what}"));
+        }
+    }
+    progress
+        .waiting
+        .iter()
+        .for_each(|(name, what)| add(Tone::Busy, format!("{name} waits for {what}")));
+    let failing = listing.rows.iter().filter_map(|row| {
+        let link =
+            Link::new("Open the container", container::link(&view.name, &row.container.name));
+        Some(Notice { link: Some(link), ..container::trouble(&row.container)? })
+    });
+    let mut all: Vec<_> = failing.take(NOTICES_MAX / 2).chain(all).collect();
+    let more = all.len().saturating_sub(NOTICES_MAX);
+    all.truncate(NOTICES_MAX);
+    all.extend(
+        (more > 0)
+            .then(|| Notice::new(Tone::Off, &format!("and {}", count(more, "further notice")))),
+    );
+    all
+}

@@ -1,0 +1,233 @@
+//! The services of the catalog, and the instances of one with the output of their checks.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::try_join_all;
+use serde::Deserialize;
+
+use super::table::Made;
+use crate::api::{ApiError, Visit};
+use crate::text::{Text, count, named, without_colours};
+use crate::view::{Body, Cell, Notice, Page, ROWS_MAX, Table, Tone};
+
+/// Maximum number of failing hosts whose services are looked up.
+const FAILING_HOSTS_MAX: usize = 20;
+/// Maximum number of failing checks whose whole output is shown, and its length in characters.
+const OUTPUTS_MAX: usize = 5;
+const OUTPUT_CHARS_MAX: usize = 2000;
+/// Any server may answer, so that the pages work without a leader too.
+pub(super) const STALE: &[(&str, &str)] = &[("stale", "")];
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Check {
+    node: String,
+    name: String,
+    status: String,
+    output: String,
+    #[serde(rename = "ServiceID")]
+    pub(super) service_id: String,
+    service_name: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Service {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    #[serde(rename = "Service")]
+    pub(super) name: String,
+    pub(super) tags: Option<Vec<String>>,
+    address: String,
+    pub(super) port: u16,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct NodeServices {
+    pub(super) services: Option<BTreeMap<String, Service>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    node: String,
+    address: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Instance {
+    node: Node,
+    service: Service,
+    checks: Vec<Check>,
+}
+
+impl Check {
+    pub(super) fn tone(&self) -> Tone {
+        match self.status.as_str() {
+            "passing" => Tone::Good,
+            "warning" => Tone::Warn,
+            _ => Tone::Bad,
+        }
+    }
+
+    /// Its name, with the beginning of its output.
+    pub(super) fn cell(&self) -> Cell {
+        Cell::new(&self.name).note(Text::lines(&without_colours(self.output.trim()), 160))
+    }
+}
+
+pub(super) fn health(tone: Tone) -> Cell {
+    let word = match tone {
+        Tone::Bad => "critical",
+        Tone::Warn => "warning",
+        _ => "passing",
+    };
+    Cell::badge(tone.max(Tone::Good), word)
+}
+
+/// The instances that don't pass, by service, host and id; and whether these are all.
+async fn failing(
+    visit: &Visit<'_>,
+) -> Result<(BTreeMap<String, BTreeMap<(String, String), Tone>>, bool), ApiError> {
+    let query = [STALE[0], ("filter", "Status != passing")];
+    let checks: Vec<Check> = visit.get("health/state/any", "", &query).await?;
+    let mut all = BTreeMap::<_, BTreeMap<_, Tone>>::new();
+    let mut note = |service: &String, id: &String, check: &Check| {
+        let tone = all
+            .entry(service.clone())
+            .or_default()
+            .entry((check.node.clone(), id.clone()))
+            .or_default();
+        *tone = check.tone().max(*tone);
+    };
+    let (of_hosts, own): (Vec<_>, Vec<_>) = checks.iter().partition(|it| it.service_id.is_empty());
+    own.into_iter().for_each(|check| note(&check.service_name, &check.service_id, check));
+    // A check of a host counts for all its instances.
+    let hosts = of_hosts.iter().take(FAILING_HOSTS_MAX);
+    let hosts =
+        hosts.map(|check| visit.get::<Option<NodeServices>>("catalog/node/", &check.node, STALE));
+    for (found, check) in try_join_all(hosts.collect::<Vec<_>>()).await?.into_iter().zip(&of_hosts)
+    {
+        for service in found.and_then(|it| it.services).unwrap_or_default().values() {
+            note(&service.name, &service.id, check);
+        }
+    }
+    Ok((all, of_hosts.len() <= FAILING_HOSTS_MAX))
+}
+
+pub(super) async fn list(visit: &Visit<'_>) -> Made {
+    let all =
+        visit.get::<BTreeMap<String, Option<BTreeSet<String>>>>("catalog/services", "", STALE);
+    let (all, (failing, is_whole)) = futures::try_join!(all, failing(visit))?;
+    let worst = |name: &String| failing.get(name).and_then(|it| it.values().copied().max());
+    let mut found: Vec<_> = all
+        .iter()
+        .filter(|(name, tags)| {
+            visit.finds(tags.iter().flatten().chain([*name]).map(String::as_str))
+        })
+        .collect();
+    found.sort_by_key(|(name, _)| Reverse(worst(name)));
+    let row = |(name, tags): (&String, &Option<BTreeSet<String>>)| {
+        let state = match worst(name) {
+            Some(tone) => health(tone).note(count(failing[name].len(), "instance")),
+            None if is_whole => health(Tone::Good),
+            None => Cell::badge(Tone::Off, "see its page"),
+        };
+        vec![Cell::link(name, named("service", name)), state, Cell::tags(tags.iter().flatten())]
+    };
+    let how = "Each container that publishes a port becomes a service. With access control, a token decides which you see.";
+    let none = Body::Empty(
+        "There is no service",
+        how.into(),
+        "docker run -d -p 80 -e SERVICE_NAME=web nginx",
+    );
+    let mut page = Page::section("Services");
+    page.list(
+        visit,
+        "Name or tag",
+        Table::paged(visit, &["Service", "Health", "Tags"], found, row),
+        none,
+    );
+    Ok(page)
+}
+
+pub(super) async fn show(visit: &Visit<'_>) -> Made {
+    let name = visit.param("name");
+    let mut all: Vec<Instance> = visit.get("health/service/", name, STALE).await?;
+    if all.is_empty() {
+        return Err(ApiError::missing(format!(
+            "The service {name} has no instance that you may see."
+        )));
+    }
+    let worst = |it: &Instance| it.checks.iter().map(Check::tone).max().unwrap_or(Tone::Good);
+    all.sort_by_key(|it| Reverse(worst(it)));
+    let mut page = Page::below("Services", name);
+    let passing = all.iter().filter(|it| worst(it) == Tone::Good).count();
+    page.badge = Some(Cell::badge(worst(&all[0]), format!("{passing} of {} passing", all.len())));
+    if all.iter().any(|it| worst(it) == Tone::Bad) {
+        page.add(
+            "",
+            Body::Notices(vec![Notice::new(
+                Tone::Off,
+                "DNS leaves out the instances that are critical.",
+            )]),
+        );
+    }
+    let is_found = |it: &&Instance| {
+        visit.finds(
+            it.service
+                .tags
+                .iter()
+                .flatten()
+                .chain([&it.service.id, &it.node.node])
+                .map(String::as_str),
+        )
+    };
+    let found: Vec<_> = all.iter().filter(is_found).collect();
+    let checks = found.iter().flat_map(|it| it.checks.iter().map(move |check| (*it, check)));
+    let failing: Vec<_> =
+        checks.filter(|(_, check)| check.tone() != Tone::Good).take(OUTPUTS_MAX).collect();
+    let row = |it: &Instance| {
+        let Instance { node, service, checks } = it;
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        let address = if address.contains(':') { format!("[{address}]") } else { address.clone() };
+        let check = checks.iter().max_by_key(|check| (check.tone(), !check.service_id.is_empty()));
+        vec![
+            Cell::new(&service.id),
+            health(worst(it)),
+            Cell::link(&node.node, named("host", &node.node)),
+            Cell::code(format!("{address}:{}", service.port)),
+            Cell::tags(service.tags.iter().flatten()),
+            check.map(Check::cell).unwrap_or_default(),
+        ]
+    };
+    if all.len() > ROWS_MAX || !visit.param("q").is_empty() {
+        page.search(visit, "", "Instance, host or tag");
+    }
+    page.add(
+        "",
+        Body::Table(Table::paged(
+            visit,
+            &["Instance", "Health", "Host", "Address", "Tags", "Check"],
+            found,
+            row,
+        )),
+    );
+    add_outputs(&mut page, failing.into_iter().map(|(it, check)| (it.service.id.as_str(), check)));
+    Ok(page)
+}
+
+/// Adds the whole output of the first checks that fail. Each comes with its owner.
+pub(super) fn add_outputs<'a>(page: &mut Page, checks: impl Iterator<Item = (&'a str, &'a Check)>) {
+    for (owner, check) in checks.filter(|(_, check)| check.tone() != Tone::Good).take(OUTPUTS_MAX) {
+        let output = without_colours(check.output.trim());
+        let output = if output.is_empty() { "It has reported no output yet." } else { &output };
+        page.add(
+            format!("Output of \"{}\" for {owner}", check.name),
+            Body::Pre(Text::lines(output, OUTPUT_CHARS_MAX)),
+        );
+    }
+}

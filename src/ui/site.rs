@@ -1,0 +1,232 @@
+//! Answers a request of a browser: lets it in, runs its page or its form, and renders the result.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use askama::Template as _;
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
+use axum::http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use base64::Engine as _;
+use sha2::{Digest as _, Sha256};
+
+use super::api::{Api, ApiError, Visit};
+use super::door::{Door, Guest};
+use super::pace::Pace;
+use super::pages::{self, Done, account};
+use super::plots::Plots;
+use super::text::decode_query;
+use super::view::{Frame, Link, Page};
+
+/// Maximum length of a form, in bytes: the largest usual value of a key, with each byte encoded.
+pub const FORM_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The parameters that pages read.
+pub const PARAMETERS: [&str; 8] =
+    ["name", "project", "service", "version", "view", "prefix", "q", "page"];
+
+const HTML: &str = "text/html; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const ASSETS: [(&str, &str, &str); 4] = [
+    ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
+    ("live.js", SCRIPT, include_str!("assets/live.js")),
+    ("idiomorph.js", SCRIPT, include_str!("assets/idiomorph.min.js")),
+    ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
+];
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+/// The hash of the content that a page has, in its request, and of the present content, in the answer.
+const SEEN: HeaderName = HeaderName::from_static("x-portolan-seen");
+
+/// A request of a browser.
+pub struct Request<'a> {
+    /// The path below `/ui/`; for [`Ui::with_link`], the whole path.
+    pub page: &'a str,
+    /// The parameters.
+    pub query: BTreeMap<String, String>,
+    /// The headers.
+    pub headers: &'a HeaderMap,
+    /// The body of a `POST`.
+    pub form: Option<&'a [u8]>,
+    /// Whether it came over HTTPS.
+    pub is_tls: bool,
+}
+
+/// The answer.
+#[derive(Debug)]
+pub struct Response {
+    /// The status.
+    pub status: StatusCode,
+    /// The content type.
+    pub kind: &'static str,
+    /// The other headers.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// The body.
+    pub body: String,
+}
+
+impl Response {
+    fn new(status: StatusCode, kind: &'static str, body: String) -> Self {
+        // The address of a page may be secret. With `no-referrer`, forms would lose their origin.
+        Self { status, kind, headers: Vec::new(), body }
+            .with(CONTENT_SECURITY_POLICY, POLICY)
+            .with(X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .with(REFERRER_POLICY, "same-origin")
+            .with(CACHE_CONTROL, "no-store")
+    }
+
+    fn with(mut self, name: HeaderName, value: &str) -> Self {
+        self.headers.retain(|(known, _)| *known != name);
+        self.headers.extend(HeaderValue::from_str(value).ok().map(|value| (name, value)));
+        self
+    }
+
+    fn redirect(to: &str) -> Self {
+        Self::new(StatusCode::SEE_OTHER, HTML, String::new()).with(LOCATION, to)
+    }
+
+    fn nothing_new(seen: &str) -> Self {
+        Self::new(StatusCode::NO_CONTENT, HTML, String::new()).with(SEEN, seen)
+    }
+}
+
+/// The web interface. Cheap to clone.
+#[derive(Clone)]
+pub struct Ui(Arc<Inner>);
+
+struct Inner {
+    door: Door,
+    pace: Pace,
+    plots: Plots,
+}
+
+impl std::fmt::Debug for Ui {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Ui").finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn digest(text: &str) -> String {
+    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(&Sha256::digest(text)[..18])
+}
+
+impl Ui {
+    /// For the ports of an agent: anybody comes in, with the rights of the port or of a token.
+    pub fn with_tokens() -> Self {
+        Self::new(Door::with_tokens())
+    }
+
+    /// For an [`Api`] that has rights of its own: only the first browser that opens the returned path comes in.
+    pub fn with_link() -> (Self, String) {
+        let (door, link) = Door::with_link();
+        (Self::new(door), link)
+    }
+
+    fn new(door: Door) -> Self {
+        Self(Arc::new(Inner { door, pace: Pace::new(), plots: Plots::default() }))
+    }
+
+    /// Answers a request.
+    pub async fn answer(&self, mut request: Request<'_>, api: &dyn Api) -> Response {
+        let Inner { door, pace, plots } = &*self.0;
+        let page =
+            door.folder.as_ref().map_or(Some(request.page), |it| request.page.strip_prefix(it));
+        let Some(page) = page.filter(|it| !it.contains('/')) else {
+            let why = "There is no such page. \"portolan ui\" prints the link to the first one.\n";
+            return Response::new(StatusCode::NOT_FOUND, "text/plain", why.to_owned());
+        };
+        if let Some((_, kind, text)) = ASSETS.iter().find(|(name, ..)| *name == page) {
+            return Response::new(StatusCode::OK, kind, (*text).to_owned())
+                .with(CACHE_CONTROL, "max-age=31536000");
+        }
+        let (guest, code) = (door.guest(request.headers), request.query.remove("code"));
+        if let Some(cookie) = code.and_then(|code| door.redeem(&code)) {
+            return Response::redirect("./").with(SET_COOKIE, &cookie);
+        }
+        request.query.retain(|name, _| PARAMETERS.contains(&name.as_str()));
+        let visit =
+            Visit { api, token: guest.token.as_deref(), page, query: &request.query, plots };
+        let seen = request.headers.get(SEEN).and_then(|it| it.to_str().ok());
+        let made = if door.folder.is_some() && !guest.has_session() {
+            Ok(account::link_is_used())
+        } else if let Some(form) = request.form {
+            match Box::pin(self.submit(&visit, &guest, form, request.is_tls)).await {
+                Ok(Ok(response)) => return response,
+                Ok(Err(again)) => Ok(again),
+                Err(error) => Err(error),
+            }
+        } else if seen.is_some() {
+            let Some(made) = pace.run(pages::show(&visit)).await else {
+                return Response::nothing_new("later");
+            };
+            made
+        } else {
+            pages::show(&visit).await
+        };
+        let status = match &made {
+            _ if door.folder.is_some() && !guest.has_session() => StatusCode::FORBIDDEN,
+            Ok(_) if request.form.is_some() => StatusCode::CONFLICT,
+            Ok(_) => StatusCode::OK,
+            Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
+        };
+        let mut page =
+            made.unwrap_or_else(|error| pages::failure(&visit, &error, door.folder.is_none()));
+        page.proof = door.proof(&guest);
+        self.render(&page, status, &guest, seen.ok_or(request.form.is_none()))
+    }
+
+    /// The inner error is the page again, with what was wrong.
+    async fn submit(
+        &self,
+        visit: &Visit<'_>,
+        guest: &Guest,
+        form: &[u8],
+        is_tls: bool,
+    ) -> Result<Result<Response, Page>, ApiError> {
+        let (door, form) = (&self.0.door, decode_query(form));
+        if !form.get("proof").is_some_and(|proof| door.is_proof(guest, proof)) {
+            let text =
+                "This form is outdated, too large, or from another site. Nothing was changed.";
+            return Err(ApiError { status: 400, text: text.to_owned() });
+        }
+        Ok(match pages::submit(visit, &form).await? {
+            Done::Go(to) => Ok(Response::redirect(&to)),
+            Done::Again(page) => Err(*page),
+            Done::Account(_) if door.folder.is_some() => Ok(Response::redirect("./")),
+            Done::Account(token) => {
+                door.dismiss(guest);
+                let cookie = token.map(|token| door.admit(Some(token), is_tls));
+                Ok(cookie
+                    .iter()
+                    .fold(Response::redirect("./"), |it, cookie| it.with(SET_COOKIE, cookie)))
+            }
+        })
+    }
+
+    /// `seen` is the hash of what the script has, or else whether the whole document may ask for itself again.
+    fn render(
+        &self,
+        page: &Page,
+        status: StatusCode,
+        guest: &Guest,
+        seen: Result<&str, bool>,
+    ) -> Response {
+        static EDITION: LazyLock<String> =
+            LazyLock::new(|| digest(&ASSETS.map(|it| it.2).concat()));
+        let content = page.render().expect("a template only writes to a String");
+        let hash = digest(&content);
+        let may_ask = match seen {
+            Ok(seen) if seen == hash => return Response::nothing_new(seen),
+            Ok(_) => return Response::new(StatusCode::OK, HTML, content).with(SEEN, &hash),
+            Err(may_ask) => may_ask && page.is_live(),
+        };
+        let (text, to) = if guest.token.is_some() {
+            ("Sign out", "./sign-out")
+        } else {
+            ("Sign in", "./sign-in")
+        };
+        let account = self.0.door.folder.is_none().then(|| Link::new(text, to.to_owned()));
+        let seen = if may_ask { &hash } else { "" };
+        let frame = Frame { page, content: &content, seen, edition: &EDITION, account };
+        Response::new(status, HTML, frame.render().expect("a template only writes to a String"))
+    }
+}
