@@ -94,6 +94,8 @@ monitoring:
   serviceMonitor:
     enabled: false
     interval: 30s
+    # With access control: a Secret whose key "token" has a token that may read all agents.
+    tokenSecret: ""
     labels: {}
   # The rules cover all clusters that Prometheus watches, so enable them in one release only.
   prometheusRule:

@@ -1,5 +1,5 @@
-//! Remembers which callers send what while tokens don't count, so that `portolan secure -acl` can show which of
-//! them would be refused.
+//! Remembers which callers send what, so that `portolan secure -acl` can show which of them are or would be
+//! refused.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};

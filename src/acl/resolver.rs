@@ -250,7 +250,7 @@ impl Resolver {
         Ok(())
     }
 
-    /// Remembers a request that came while tokens don't count.
+    /// Remembers a request that may lack a valid token.
     pub fn note(&self, sighting: Sighting<'_>) {
         self.0.callers.note(sighting);
     }

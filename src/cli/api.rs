@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -27,6 +28,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The characters that are escaped in the value of a query parameter.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+
+/// Whether this process has got an empty list that access control may have emptied.
+pub(super) static MAY_LACK_RIGHTS: AtomicBool = AtomicBool::new(false);
 
 /// How the client authenticates itself, and which agents it trusts.
 #[derive(Debug, Default)]
@@ -98,6 +102,7 @@ impl Api {
         query: Vec<(&'static str, String)>,
     ) -> Result<Self> {
         let mut builder = base::http_client::builder()
+            .user_agent("portolan")
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(redirect::Policy::none());
         let tunnel = address.strip_prefix("ssh://").map(Tunnel::open).transpose()?.map(Arc::new);
@@ -145,7 +150,15 @@ impl Api {
         let status = response.status().as_u16();
         let index = response.headers().get("x-consul-index");
         let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
+        let header = |name| response.headers().get(name);
+        // As in Consul, a port doesn't tell a caller without a token that there is more.
+        let is_anonymous = self.token.is_none() && self.base != "http://localhost";
+        let may_lack = header("x-consul-results-filtered-by-acls").is_some()
+            || (is_anonymous && header("x-consul-default-acl-policy").is_some_and(|it| it == "deny"));
         let body = read_body(response, ANSWER_BYTES_MAX).await?;
+        if may_lack && (matches!(body.trim_ascii(), b"[]" | b"{}") || status == 404) {
+            MAY_LACK_RIGHTS.store(true, Ordering::Relaxed);
+        }
         Ok(Answer { url, status, index, body })
     }
 

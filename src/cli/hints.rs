@@ -20,6 +20,8 @@ const REMOVE: &str = "To remove a host, run \"portolan leave\" on that host. If 
 const NO_MEMBER: &str = "\"portolan members\" lists the names. A node without an agent is removed with \
     PUT /v1/catalog/deregister.";
 
+pub(super) const HIDDEN: &str = "Access control may hide results. Pass a token that may read them, or run this \
+    with sudo on a server.";
 const STATUS: &str = "\"portolan status\" says what is wrong.";
 const SESSIONS: &str = "\"portolan session list\" shows the ids of all sessions.";
 
@@ -71,6 +73,7 @@ pub(super) fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static st
         (["acl", ..], Cause::Refused(401)) => {
             "\"portolan secure -acl\" on a server turns access control on."
         }
+        (["node", ..], Cause::Refused(403)) => "These commands need sudo on a server.",
         (_, Cause::NoLeader) => STATUS,
         (_, Cause::NoMember) => NO_MEMBER,
         (_, Cause::InvalidToken) => {

@@ -309,8 +309,8 @@ fn start(
         }
         Ok(admitted)
     });
-    // As in Consul, a caller without a token doesn't learn that there is more.
-    extras.acting = call.acting.as_ref().filter(|_| call.token().is_some()).cloned();
+    // As in Consul, a stranger doesn't learn that there is more.
+    extras.acting = call.acting.as_ref().filter(|_| call.token().is_some() || call.is_admin()).cloned();
     match (admitted, handler) {
         (Err(failure), _) => Dispatched::Outcome(route, extras, Err(failure)),
         (Ok(Admitted::Through(bearer)), _) => Dispatched::Running(

@@ -27,6 +27,10 @@ const NOT_IMPORTED: &str = "x-portolan-not-imported";
 const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks, the tokens and the \
     identities of hosts. For all data, run the command with sudo on a server";
 
+/// The same for a token that may write all tokens, at a server.
+const WITH_TOKENS: &str = "This covers only Consul's data and the tokens, without projects, networks and the \
+    identities of hosts. For all data, run the command with sudo on a server";
+
 /// The warning for a backup with tokens that the caller may not restore.
 const WITHOUT_TOKENS: &str = "The tokens, policies and roles were left out. To take them too, run the \
     command with sudo on a server";
@@ -59,6 +63,11 @@ pub(super) async fn save(call: Call) -> Outcome {
             && let Answer::Backup(backup) = Arc::make_mut(&mut read.answer)
         {
             backup.remove_tokens();
+            if let Some(replica) = keeper_of_tokens(&call) {
+                let all = replica.full_backup().0.kv.into_iter();
+                // Reserved keys come first in the order of keys.
+                backup.kv.splice(..0, all.filter(|entry| entry.key.starts_with(ACL_PREFIX)));
+            }
         }
         read
     };
@@ -74,7 +83,24 @@ pub(super) async fn save(call: Call) -> Outcome {
     let (kind, memory) =
         (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
     let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
-    Ok(if is_limited(&call) { output.warning(ONLY_CONSULS_DATA) } else { output })
+    Ok(if is_limited(&call) { output.warning(limits_of(&call)) } else { output })
+}
+
+/// The replica, if the caller is no administrator of a secure cluster, but has a token that may write all tokens.
+/// The route has checked that.
+fn keeper_of_tokens(call: &Call) -> Option<&Replica> {
+    call.common.guards.replica.as_ref().filter(|_| call.rights.is_some() && is_limited(call))
+}
+
+/// The warning for a caller that is no administrator. Consul's clients don't show it, so the log has it too.
+fn limits_of(call: &Call) -> &'static str {
+    if keeper_of_tokens(call).is_some() {
+        return WITH_TOKENS;
+    }
+    if call.rights.is_some() {
+        tracing::warn!("a snapshot through an agent has no tokens; ask a server for it");
+    }
+    ONLY_CONSULS_DATA
 }
 
 /// The replica, if the caller administers the whole cluster.
@@ -115,17 +141,21 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let body = call.body(ARCHIVE_BYTES_MAX, "limits").await?;
     let _permit = archive_permit(&call.common.archives).await?;
     let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
-    let may_move_tokens = may_move_tokens(&call);
+    let (keeper, limits) = (keeper_of_tokens(&call).cloned(), limits_of(&call));
+    let (may_move_tokens, has_keeper) = (may_move_tokens(&call), keeper.is_some());
     let read = offload::run(&call.quota, move || {
         let (mut backup, left_out) = snapshot::unpack(&body, offload::pause)
             .map_err(|why| Failure::internal(why.to_string()))?;
         let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
+        let is_token = |entry: &mut KvEntry| has_keeper && entry.key.starts_with(ACL_PREFIX);
+        let mut tokens: Vec<_> = backup.kv.extract_if(.., is_token).collect();
         let lacks_tokens = !may_move_tokens && backup.has_keys_under(ACL_PREFIX);
         if lacks_tokens {
             backup.remove_tokens();
         }
-        let is_secure = replica.as_ref().is_some_and(Replica::is_secure);
-        let tokens = if is_secure { lone_tokens(&mut backup) } else { Vec::new() };
+        if replica.as_ref().is_some_and(Replica::is_secure) {
+            tokens = lone_tokens(&mut backup);
+        }
         let is_all = replica.as_ref().map(|it| it.prepare_restore(&mut backup)).transpose()?;
         if is_limited || is_cut {
             backup.remove_reserved();
@@ -134,7 +164,7 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
             backup.remove_deployments();
         }
         let warning = (is_limited || is_cut)
-            .then_some(ONLY_CONSULS_DATA)
+            .then_some(limits)
             .or(lacks_tokens.then_some(WITHOUT_TOKENS));
         Ok::<_, Failure>((
             backup.parts(BACKUP_PART_BYTES),
@@ -149,7 +179,7 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let client = call.client();
     let written =
         if is_all { client.restore_all(parts).await } else { client.restore(parts).await }?;
-    if let Some(replica) = admin(&call).filter(|_| !tokens.is_empty()) {
+    if let Some(replica) = admin(&call).or(keeper.as_ref()).filter(|_| !tokens.is_empty()) {
         replica.import_tokens(&tokens).await?;
     }
     drop(sync_agents);

@@ -54,6 +54,9 @@ impl Report {
 
     /// The cluster in one line.
     pub fn summary(&self) -> String {
+        if self.members.is_empty() {
+            return format!("{}: no host may be shown", self.datacenter);
+        }
         let alive = self.members.iter().filter(|member| member.is_alive()).count();
         let count = |number: usize, what: &str| {
             format!("{number} {what}{}", if number == 1 { "" } else { "s" })

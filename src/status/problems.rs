@@ -56,6 +56,13 @@ impl Report {
             return vec![Problem::new(Urgency::Critical, removed.text.clone())];
         }
         let mut problems = self.problems_of_identity();
+        if self.members.is_empty() {
+            // The caller may not even see this host, so all else would be a guess.
+            problems.extend(self.of_tokens.iter().map(|it| Problem::new(Urgency::Warning, it.clone())));
+            if !problems.is_empty() {
+                return problems;
+            }
+        }
         problems.extend(self.problems_of_cluster());
         let warning = |what: &String| Problem::new(Urgency::Warning, what.clone());
         problems.extend(self.of_certificates.iter().map(warning));
@@ -98,11 +105,12 @@ impl Report {
             }
             add(Urgency::Warning, what);
         }
-        if self.leader.is_empty() {
-            add(Urgency::Critical, self.why_no_leader());
-        }
-        if let Some(why) = &self.unreadable {
-            add(Urgency::Critical, format!("the services can't be read: {why}"));
+        let of_leader = self.leader.is_empty().then(|| self.why_no_leader());
+        let of_reading = self.unreadable.as_ref().map(|why| format!("the services can't be read: {why}"));
+        // A host whose certificate is refused can't know whether there is a leader.
+        let is_refused = self.unreadable.as_ref().is_some_and(|why| why.contains("certificate"));
+        for what in of_leader.filter(|_| !is_refused).into_iter().chain(of_reading) {
+            add(Urgency::Critical, what);
         }
         problems.extend(self.problems_of_members_and_checks());
         let mut add = |urgency, what: String| problems.push(Problem::new(urgency, what));

@@ -138,6 +138,8 @@ async fn problems_of_networks<S: Source>(api: &S) -> Vec<String> {
     let found: Vec<NetworkProblem> = match api.json("internal/network-problems", &[]).await {
         Ok(found) => found,
         Err(error) if S::is_missing(&error) => Vec::new(),
+        // `Problems` of the agent says that the token lacks rights.
+        Err(error) if error.to_string().contains("lacks permission") => Vec::new(),
         Err(error) => return vec![format!("the state of the networks can't be read: {error:#}")],
     };
     found.iter().map(|NetworkProblem { problem, cure }| format!("{problem} {cure}")).collect()

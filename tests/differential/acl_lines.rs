@@ -9,7 +9,7 @@ const REFUSAL: &str = "a refusal names the token's accessor and the missing rule
 #[rustfmt::skip]
 pub(super) static ACL_LINES: &[Line] = &[
     line("acl"),
-    line("acl bootstrap"),
+    both("acl bootstrap", "the refusal names the cure"),
     line("acl role list"),
     line("acl role list -format=json"),
     line("acl policy create -name=keys -description=Keys -rules=@rules.hcl -valid-datacenter=dc1 -valid-datacenter=dc2"),

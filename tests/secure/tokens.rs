@@ -136,6 +136,16 @@ async fn assert_a_restore_keeps_tokens_on(server: &Member) {
     server.run(&["snapshot", "restore", &file]).await;
     assert_eq!(server.send(&later.secret, "GET", "/v1/kv/app/a", "").await.text(), "ACL not found");
     assert_eq!(server.send("", "GET", "/v1/kv/app/a", "").await.status, 403);
+
+    // The job of a Consul user has a token, and needs the tokens back.
+    let job = format!("-token={}", server.token("job", r#"acl = "write""#).await.secret);
+    let client = server.token("client", APP).await;
+    assert_eq!(server.open(&["snapshot", "save", &job, &file]).await.0, 0);
+    server.ask("DELETE", &format!("/v1/acl/token/{}", client.accessor), &json!({})).await;
+    assert_eq!(server.open(&["snapshot", "restore", &job, &file]).await.0, 0);
+    assert_eq!(server.send(&client.secret, "GET", "/v1/kv/app/a", "").await.status, 200);
+    let (code, text) = server.open(&["kv", "get", "-recurse"]).await;
+    assert!(code == 0 && text.contains("Access control may hide"), "{text}");
 }
 
 /// A program on a host, with its certificate or with only the gossip key, talks to the servers' port.

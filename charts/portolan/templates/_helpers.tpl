@@ -163,12 +163,12 @@ spec:
         - { name: gossip-udp, containerPort: 8301, protocol: UDP }
       # The HTTP API opens after the server has read its data, which takes minutes if there is much of it.
       startupProbe:
-        httpGet: { path: /v1/agent/self, port: http }
+        httpGet: { path: /v1/agent/version, port: http }
         periodSeconds: 5
         failureThreshold: 360
-      # The local agent answers this without a leader, so a loss of the quorum restarts nothing.
+      # The local agent answers this without a leader and without a token, so a loss of the quorum restarts nothing.
       livenessProbe:
-        httpGet: { path: /v1/agent/self, port: http }
+        httpGet: { path: /v1/agent/version, port: http }
         periodSeconds: 10
         timeoutSeconds: 10
         failureThreshold: 6
@@ -183,7 +183,7 @@ spec:
         failureThreshold: 60
       {{- else }}
       readinessProbe:
-        httpGet: { path: /v1/agent/self, port: http }
+        httpGet: { path: /v1/agent/version, port: http }
         periodSeconds: 10
         timeoutSeconds: 10
       {{- end }}

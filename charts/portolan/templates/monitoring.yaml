@@ -24,6 +24,10 @@ spec:
     - port: http
       path: /metrics
       interval: {{ $monitoring.serviceMonitor.interval }}
+      {{- with $monitoring.serviceMonitor.tokenSecret }}
+      authorization:
+        credentials: { name: {{ . | quote }}, key: token }
+      {{- end }}
 {{- end }}
 {{- if $monitoring.prometheusRule.enabled }}
 ---

@@ -65,7 +65,7 @@ impl Survey {
             let rows: Vec<_> =
                 [head.to_vec()].into_iter().chain(all.iter().take(SHOWN_MAX).map(row)).collect();
             console.print(format_args!(
-                "These callers have no valid token, and will be refused:\n{}",
+                "These callers have no valid token. With tokens, they are refused or get empty lists:\n{}",
                 table(&rows)
             ))?;
         }
@@ -84,14 +84,14 @@ impl Survey {
         for Powerful { accessor, description } in &self.powerful {
             console.print(format_args!("  {}  {}", shown(accessor), shown(description)))?;
         }
-        console.print(format_args!("\n{CHANGES}"))
+        if self.required { Ok(()) } else { console.print(format_args!("\n{CHANGES}")) }
     }
 }
 
 pub(super) async fn require(api: &Api, asking: Asking, console: &mut Console<'_>) -> Result<u8> {
     let survey = api.put("internal/secure-survey", &[], Vec::new()).await;
     let survey: Survey = survey.context("Error asking the hosts for their callers")?.json()?;
-    if !survey.required {
+    if !survey.required || asking.dry_run {
         survey.print(console)?;
     }
     if asking.dry_run {
@@ -114,7 +114,7 @@ pub(super) async fn stop_requiring(
     asking: Asking,
     console: &mut Console<'_>,
 ) -> Result<u8> {
-    console.print("Afterwards every client of an HTTP port may read and write all of Consul's data,\nunless the servers have acl.enabled.")?;
+    console.print("Afterwards every client of an HTTP port may read and write all of Consul's data,\nand no token may deploy, unless the servers have acl.enabled.")?;
     if asking.dry_run {
         return Ok(DONE);
     }

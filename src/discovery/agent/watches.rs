@@ -159,7 +159,7 @@ async fn run_watch(api: &OwnApi, watch: &Watch) {
                 failures = u32::min(failures + 1, 100);
                 let pause = RETRY_MAX.min(RETRY * failures * failures);
                 let pause = pause + time::jitter(pause, 16, time::random());
-                tracing::error!(kind = watch.kind, error, ?pause, "Watch errored");
+                tracing::error!(kind = watch.kind, name = watch.name, error, ?pause, "Watch errored");
                 sleep(pause).await;
                 continue;
             }
@@ -207,7 +207,7 @@ async fn read(api: &OwnApi, watch: &Watch, known: &Position) -> Result<(Value, P
             query.append_pair("hash", &known.hash).append_pair("wait", WAIT);
         }
     }
-    let mut request = client.get(url).timeout(READ_MAX);
+    let mut request = client.get(url).timeout(READ_MAX).header("User-Agent", "portolan watch");
     if !watch.token.is_empty() {
         request = request.header("X-Consul-Token", &watch.token);
     }
@@ -227,7 +227,10 @@ async fn read(api: &OwnApi, watch: &Watch, known: &Position) -> Result<(Value, P
         None
     };
     let shown = (watch.show)(status, value, known.index);
-    let failed = || format!("Unexpected response code: {status}");
+    let failed = || match status {
+        403 => format!("Unexpected response code: 403 ({})", String::from_utf8_lossy(&body)),
+        _ => format!("Unexpected response code: {status}"),
+    };
     shown.map(|shown| (shown, position)).ok_or_else(failed)
 }
 

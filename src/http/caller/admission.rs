@@ -55,7 +55,7 @@ pub(in crate::http) fn admit(
         if mode.is_on {
             return Err(forbidden("ACL not found"));
         }
-    } else if !mode.denies && !call.common.guards.is_admin_socket {
+    } else if (!mode.denies || call.token().is_none()) && !call.common.guards.is_admin_socket {
         let default = acl.token(acl::AgentToken::Default);
         let has_names = WITH_NAMES.iter().any(|it| call.route.starts_with(it));
         acl.note(Sighting {
@@ -84,8 +84,16 @@ pub(in crate::http) fn admit(
 /// Fails unless a token could give this caller the right to deploy.
 fn may_deploy(call: &Call) -> Result<(), Failure> {
     let guards = &call.common.guards;
-    if !call.has_own_token() || guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
-        return guards.fleet().map(drop);
+    let is_on = guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on);
+    match (call.has_own_token(), is_on) {
+        (true, true) => {}
+        (false, true) if guards.is_tls => {
+            return Err(forbidden("No token was sent. This needs one with deploy = \"write\", or the admin socket of a server"));
+        }
+        (true, false) if guards.is_tls => {
+            return Err(forbidden("Tokens don't count until \"portolan secure -acl\", so this needs the admin socket of a server"));
+        }
+        _ => return guards.fleet().map(drop),
     }
     match (&guards.replica, guards.is_tls) {
         (Some(_), true) => Ok(()),

@@ -16,7 +16,7 @@ const SETTINGS: &str = r#"primary_datacenter = "dc1" acl { enabled = true }"#;
 #[rustfmt::skip]
 const WITHOUT_TOKEN: &[Request] = &[
     put("/v1/acl/bootstrap", "").saves("root", "/SecretID"),
-    put("/v1/acl/bootstrap", ""),
+    put("/v1/acl/bootstrap", "").differs(&[&REFUSAL_TEXT]),
     get("/v1/acl/tokens"),
     get("/v1/acl/policies"),
     put("/v1/acl/policy", r#"{"Name":"p"}"#),
