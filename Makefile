@@ -6,7 +6,7 @@ CARGO ?= cargo
 SHELL := /bin/bash
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: screenshots volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -100,6 +100,13 @@ containers: build ## three hosts with Docker and the package; then 5,000 simulat
 	STEPS=100 tests/hosts/parity target/release/portolan
 	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
 	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture
+
+screenshots: setup ## the pictures in docs/images, from three Docker hosts and Chromium; those of all pages in target/screenshots
+	tests/hosts/engines get
+	.ci/peers --clients
+	mkdir -p target/screenshots
+	PORTOLAN_SCREENSHOTS=$(CURDIR)/target/screenshots $(CARGO) test --workspace --locked --test all compose::web::
+	cp target/screenshots/{overview-light,overview-phone,container-dark,project-light}.png docs/images/
 
 compose-speed: build ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS
 	tests/hosts/engines get

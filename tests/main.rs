@@ -85,3 +85,5 @@ mod tidy;
 mod tls;
 #[cfg(test)]
 mod tokens;
+#[cfg(test)]
+mod web;

@@ -154,7 +154,8 @@ impl Api {
         // As in Consul, a port doesn't tell a caller without a token that there is more.
         let is_anonymous = self.token.is_none() && self.base != "http://localhost";
         let may_lack = header("x-consul-results-filtered-by-acls").is_some()
-            || (is_anonymous && header("x-consul-default-acl-policy").is_some_and(|it| it == "deny"));
+            || (is_anonymous
+                && header("x-consul-default-acl-policy").is_some_and(|it| it == "deny"));
         let body = read_body(response, ANSWER_BYTES_MAX).await?;
         if may_lack && (matches!(body.trim_ascii(), b"[]" | b"{}") || status == 404) {
             MAY_LACK_RIGHTS.store(true, Ordering::Relaxed);

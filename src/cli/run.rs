@@ -188,7 +188,8 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     {
         drop(console.print_error(hint)); // standard error may be closed
     }
-    if program != "consul" && super::api::MAY_LACK_RIGHTS.load(std::sync::atomic::Ordering::Relaxed) {
+    if program != "consul" && super::api::MAY_LACK_RIGHTS.load(std::sync::atomic::Ordering::Relaxed)
+    {
         drop(console.print_error(super::hints::HIDDEN));
     }
     ExitCode::from(code)

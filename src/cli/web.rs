@@ -1,7 +1,11 @@
 //! `ui`: serves the web interface on loopback, with the rights of this command.
 
 use std::convert::Infallible;
+use std::fs::OpenOptions;
+use std::io::Write as _;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,9 +76,10 @@ impl Web {
         let (address, (ui, path)) = (listener.local_addr()?, Ui::with_link());
         let (link, port) = (format!("http://{address}{path}"), address.port());
         console.print(format_args!(
-            "{link}\n\nThis link works once. Ctrl-C ends the web interface."
+            "{link}\n\nIf no page opens, use this link. It works once. Ctrl-C ends the web interface."
         ))?;
-        if self.no_open || !open_browser(&link) {
+        let opened = (!self.no_open).then(|| open_browser(&link)).flatten();
+        if opened.is_none() {
             console.print(format_args!(
                 "For a browser on another machine, run this there: ssh -NL {port}:127.0.0.1:{port} THIS-HOST"
             ))?;
@@ -88,17 +93,27 @@ impl Web {
     }
 }
 
-/// Whether a program that opens links has started. Without a display, it could start a browser in this terminal.
-fn open_browser(link: &str) -> bool {
-    let mut variables = base::environment::all_variables();
-    if !variables.any(|(name, it)| {
-        matches!(&*name, "DISPLAY" | "WAYLAND_DISPLAY" | "BROWSER") && !it.is_empty()
-    }) {
-        return false;
+/// A page that leads to the link. It is removed when this is dropped.
+struct Redirect(PathBuf);
+
+impl Drop for Redirect {
+    fn drop(&mut self) {
+        drop(std::fs::remove_file(&self.0)); // it may be gone
     }
+}
+
+/// `None` if no browser was started. Without a display, `xdg-open` could start one in this terminal.
+fn open_browser(link: &str) -> Option<Redirect> {
+    let is_display = |name: &str| matches!(name, "DISPLAY" | "WAYLAND_DISPLAY" | "BROWSER");
+    base::environment::all_variables().find(|(name, it)| is_display(name) && !it.is_empty())?;
+    // As an argument, the link could be read and used by any user of this machine.
+    let path = std::env::temp_dir().join(format!("portolan-{}.html", uuid::Uuid::new_v4()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).ok()?;
+    let redirect = Redirect(path);
+    writeln!(file, r#"<!doctype html><meta http-equiv="refresh" content="0;url={link}">"#).ok()?;
     let mut opener = tokio::process::Command::new("xdg-open");
-    opener.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    opener.process_group(0).spawn().is_ok()
+    opener.arg(&redirect.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    opener.process_group(0).spawn().ok().map(|_| redirect)
 }
 
 impl Site {

@@ -284,6 +284,10 @@ fn find_route(head: &Parts, unprintable_paths: bool) -> Target {
     }
     match routes::find(&path) {
         Found::Path(route) => Target::Route(route, path),
+        // A proxy may serve the pages below another path.
+        Found::AddSlash if raw == "/ui" => {
+            Target::Response("redirect", redirect("ui/", &head.method))
+        }
         Found::AddSlash => redirected(&format!("{raw}/")),
         Found::Nowhere => {
             refused("unknown", Err(Failure::new(StatusCode::NOT_FOUND, UNKNOWN_PATH)))
@@ -310,7 +314,8 @@ fn start(
         Ok(admitted)
     });
     // As in Consul, a stranger doesn't learn that there is more.
-    extras.acting = call.acting.as_ref().filter(|_| call.token().is_some() || call.is_admin()).cloned();
+    extras.acting =
+        call.acting.as_ref().filter(|_| call.token().is_some() || call.is_admin()).cloned();
     match (admitted, handler) {
         (Err(failure), _) => Dispatched::Outcome(route, extras, Err(failure)),
         (Ok(Admitted::Through(bearer)), _) => Dispatched::Running(

@@ -163,9 +163,8 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
             backup.remove_identities();
             backup.remove_deployments();
         }
-        let warning = (is_limited || is_cut)
-            .then_some(limits)
-            .or(lacks_tokens.then_some(WITHOUT_TOKENS));
+        let warning =
+            (is_limited || is_cut).then_some(limits).or(lacks_tokens.then_some(WITHOUT_TOKENS));
         Ok::<_, Failure>((
             backup.parts(BACKUP_PART_BYTES),
             tokens,

@@ -4,6 +4,7 @@
 //! has signed in. So it shows and changes nothing that the API would refuse.
 
 use axum::body::{Body, Bytes};
+use axum::http::header::HOST;
 use axum::http::{HeaderValue, Request, StatusCode};
 use bollard::Docker;
 use futures::future::BoxFuture;
@@ -42,7 +43,7 @@ impl ui::Api for Call {
             let Question { method, route, name, query, body, token } = question;
             let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
             let url = format!("/v1/{route}{name}?{}", ui::encode_query(query));
-            let mut request = Request::builder().method(method).uri(url);
+            let mut request = Request::builder().method(method).uri(url).header(HOST, "localhost");
             if let Some(mut token) = token.and_then(|it| HeaderValue::from_str(it).ok()) {
                 token.set_sensitive(true);
                 request =

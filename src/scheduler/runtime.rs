@@ -104,6 +104,11 @@ pub trait Runtime: Send + Sync + 'static {
         credentials: Option<&Credentials>,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
+    /// The last lines of a container's log; none if that can't be read.
+    fn last_lines(&self, _id: &str, _count: usize) -> impl Future<Output = Vec<String>> + Send {
+        std::future::ready(Vec::new())
+    }
+
     /// The time between two calls of [`Self::sweep_images`]; `None` if this engine removes no images.
     fn sweep_interval(&self) -> Option<Duration> {
         None

@@ -151,6 +151,7 @@ impl Summary {
             for (name, instance) in &assignment.instances {
                 let report = reports.get(name).unwrap_or(&absent);
                 self.running += usize::from(is_up && report.phase == Phase::Running);
+                let why = if report.is_out_of_memory { ": it runs out of memory" } else { "" };
                 let problem = match Trouble::of(instance, report) {
                     _ if !is_up && instance.wanted == Wanted::Run => {
                         self.unplaced += 1;
@@ -158,7 +159,7 @@ impl Summary {
                     }
                     Some(trouble @ Trouble::Restarting) if is_up => {
                         self.restarting += 1;
-                        format!("{name} on {host} {trouble}")
+                        format!("{name} on {host} {trouble}{why}")
                     }
                     Some(trouble) if is_up || instance.wanted == Wanted::Keep => {
                         self.failing += 1;

@@ -181,7 +181,7 @@ fn the_state_of_consul_is_read_completely_or_refused() {
     let good = packed(&[&header[..], key, b"\x11\x80"].concat(), &peers(), || {});
     let (found, left_out) = unpack(&good).unwrap();
     assert_eq!((&*found.kv[0].key, &found.kv[0].value[..]), ("k", &b"v"[..]));
-    assert_eq!(left_out.to_string(), "1 ACL token");
+    assert_eq!(left_out.to_string(), "1 legacy ACL token (\"\")");
     for (records, want) in [
         (&b"\xc8\xc0"[..], "Consul's state: byte 12: unknown kind of record 200"),
         (b"\x02\xdb\xff\xff\xff\xff", "Consul's state: byte 12: cut short"),

@@ -51,6 +51,8 @@ pub(crate) struct Check {
     #[serde(default)]
     pub(crate) output: String,
     #[serde(default)]
+    pub(crate) notes: String,
+    #[serde(default)]
     pub(crate) service_name: String,
 }
 
@@ -105,13 +107,15 @@ impl Member {
 
 impl Check {
     pub(crate) fn describe(&self) -> String {
-        let Self { node, id, name, status, output, service_name } = self;
+        let Self { node, id, name, status, output, notes, service_name } = self;
         let name = if name.is_empty() { id } else { name };
         let of = match service_name.as_str() {
             "" => format!("host {node}"),
             service => format!("service {service} on {node}"),
         };
-        let first = output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+        // The notes have the reason of a maintenance.
+        let said = if id.contains("_maintenance") { notes } else { output };
+        let first = said.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
         let why = if first.is_empty() {
             ", which has reported no output yet".to_owned()
         } else {

@@ -58,7 +58,8 @@ impl Report {
         let mut problems = self.problems_of_identity();
         if self.members.is_empty() {
             // The caller may not even see this host, so all else would be a guess.
-            problems.extend(self.of_tokens.iter().map(|it| Problem::new(Urgency::Warning, it.clone())));
+            problems
+                .extend(self.of_tokens.iter().map(|it| Problem::new(Urgency::Warning, it.clone())));
             if !problems.is_empty() {
                 return problems;
             }
@@ -106,7 +107,8 @@ impl Report {
             add(Urgency::Warning, what);
         }
         let of_leader = self.leader.is_empty().then(|| self.why_no_leader());
-        let of_reading = self.unreadable.as_ref().map(|why| format!("the services can't be read: {why}"));
+        let of_reading =
+            self.unreadable.as_ref().map(|why| format!("the services can't be read: {why}"));
         // A host whose certificate is refused can't know whether there is a leader.
         let is_refused = self.unreadable.as_ref().is_some_and(|why| why.contains("certificate"));
         for what in of_leader.filter(|_| !is_refused).into_iter().chain(of_reading) {

@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::site::digest;
+use super::text::digest;
 
-const NAME: &str = "portolan_session";
 /// Maximum number of browsers that are signed in at one agent.
 const SESSIONS_MAX: usize = 1024;
 /// A session with a token ends after this time.
@@ -27,6 +26,8 @@ pub(crate) struct Door {
     /// By the hash of the cookie.
     sessions: Mutex<HashMap<String, Session>>,
     key: String,
+    /// The name of the cookie. Agents at two ports of one host need different ones.
+    name: String,
 }
 
 struct Session {
@@ -54,7 +55,13 @@ fn secret() -> String {
 
 impl Door {
     pub(crate) fn with_tokens() -> Self {
-        Self { folder: None, code: Mutex::default(), sessions: Mutex::default(), key: secret() }
+        Self {
+            folder: None,
+            code: Mutex::default(),
+            sessions: Mutex::default(),
+            key: secret(),
+            name: format!("portolan_{:08x}", time::random() >> 32),
+        }
     }
 
     /// Also returns the path and the query of the link.
@@ -75,7 +82,7 @@ impl Door {
             let is_over = token.is_some() && began.elapsed() > SESSION_MAX;
             (!is_over).then(|| Guest { session, token: token.clone() })
         };
-        own.filter(|(name, _)| *name == NAME).find_map(guest).unwrap_or_default()
+        own.filter(|(name, _)| *name == self.name).find_map(guest).unwrap_or_default()
     }
 
     /// The header `Set-Cookie` for the first user of the link.
@@ -93,7 +100,11 @@ impl Door {
         }
         sessions.insert(digest(&cookie), Session { token, began: time::now() });
         // Without a path, the cookie is for the folder of the pages.
-        format!("{NAME}={cookie}; HttpOnly; SameSite=Lax{}", if is_tls { "; Secure" } else { "" })
+        format!(
+            "{}={cookie}; HttpOnly; SameSite=Lax{}",
+            self.name,
+            if is_tls { "; Secure" } else { "" }
+        )
     }
 
     pub(crate) fn dismiss(&self, guest: &Guest) {

@@ -30,14 +30,21 @@ impl Pace {
 
     /// `None` if the page has to ask again later.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let (_turn, began) = (self.turns.try_acquire().ok()?, time::now());
+        let (turn, began) = (self.turns.try_acquire().ok()?, time::now());
         if *self.paid_until.lock() > began + LEAD_MAX {
             return None;
         }
-        let result = work.await;
+        let mut work = std::pin::pin!(work);
+        let soon = tokio::time::timeout(COST_MAX, &mut work).await;
+        let cost = began.elapsed().min(COST_MAX) * PARTS;
+        drop(turn);
+        self.pay(began, cost);
+        Some(if let Ok(result) = soon { result } else { work.await })
+    }
+
+    fn pay(&self, began: Instant, cost: Duration) {
         let mut paid_until = self.paid_until.lock();
-        *paid_until = began.max(*paid_until) + began.elapsed().min(COST_MAX) * PARTS;
-        Some(result)
+        *paid_until = began.max(*paid_until) + cost;
     }
 }
 

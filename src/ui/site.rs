@@ -7,19 +7,17 @@ use askama::Template as _;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
 use axum::http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use base64::Engine as _;
-use sha2::{Digest as _, Sha256};
 
 use super::api::{Api, ApiError, Visit};
 use super::door::{Door, Guest};
 use super::pace::Pace;
 use super::pages::{self, Done, account};
 use super::plots::Plots;
-use super::text::decode_query;
+use super::text::{decode_query, digest};
 use super::view::{Frame, Link, Page};
 
-/// Maximum length of a form, in bytes: the largest usual value of a key, with each byte encoded.
-pub const FORM_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Maximum length of a form, in bytes: the largest usual value of a key, with each byte a line end, encoded.
+pub const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The parameters that pages read.
 pub const PARAMETERS: [&str; 8] =
     ["name", "project", "service", "version", "view", "prefix", "q", "page"];
@@ -105,10 +103,6 @@ impl std::fmt::Debug for Ui {
     }
 }
 
-pub(crate) fn digest(text: &str) -> String {
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(&Sha256::digest(text)[..18])
-}
-
 impl Ui {
     /// For the ports of an agent: anybody comes in, with the rights of the port or of a token.
     pub fn with_tokens() -> Self {
@@ -130,7 +124,11 @@ impl Ui {
         let Inner { door, pace, plots } = &*self.0;
         let page =
             door.folder.as_ref().map_or(Some(request.page), |it| request.page.strip_prefix(it));
-        let Some(page) = page.filter(|it| !it.contains('/')) else {
+        if let Some(depth @ 1..) = page.map(|it| it.matches('/').count()) {
+            // Such as a bookmark for Consul's pages.
+            return Response::redirect(&"../".repeat(depth));
+        }
+        let Some(page) = page else {
             let why = "There is no such page. \"portolan ui\" prints the link to the first one.\n";
             return Response::new(StatusCode::NOT_FOUND, "text/plain", why.to_owned());
         };
@@ -184,9 +182,9 @@ impl Ui {
     ) -> Result<Result<Response, Page>, ApiError> {
         let (door, form) = (&self.0.door, decode_query(form));
         if !form.get("proof").is_some_and(|proof| door.is_proof(guest, proof)) {
-            let text =
-                "This form is outdated, too large, or from another site. Nothing was changed.";
-            return Err(ApiError { status: 400, text: text.to_owned() });
+            let text = "Nothing was changed, because this form is outdated, too large, or from another site.";
+            let typed = form.get("value").map(|it| pages::unsaved(text, it));
+            return typed.map(Err).ok_or_else(|| ApiError { status: 400, text: text.to_owned() });
         }
         Ok(match pages::submit(visit, &form).await? {
             Done::Go(to) => Ok(Response::redirect(&to)),
@@ -216,7 +214,11 @@ impl Ui {
         let hash = digest(&content);
         let may_ask = match seen {
             Ok(seen) if seen == hash => return Response::nothing_new(seen),
-            Ok(_) => return Response::new(StatusCode::OK, HTML, content).with(SEEN, &hash),
+            Ok(_) => {
+                // A page that has failed may have become a form, which ends its changes.
+                let seen = if page.is_live() { &hash } else { "" };
+                return Response::new(StatusCode::OK, HTML, content).with(SEEN, seen);
+            }
             Err(may_ask) => may_ask && page.is_live(),
         };
         let (text, to) = if guest.token.is_some() {

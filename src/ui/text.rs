@@ -4,21 +4,27 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
+use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
+use sha2::{Digest as _, Sha256};
 
-/// The length after which a text in a list is cut, in characters.
-const CHARS_MAX: usize = 300;
+/// The length after which a text in a list is cut, in bytes of HTML.
+const BYTES_MAX: usize = 400;
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
 /// A text in which no character acts: controls and marks of direction are visible. Templates escape the rest.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Text(String);
+pub(crate) struct Text {
+    shown: String,
+    /// Its length in HTML.
+    bytes: usize,
+}
 
 impl Text {
-    /// A text that keeps its lines, cut after so many characters.
+    /// A text that keeps its lines, cut after so many bytes of HTML.
     pub(crate) fn lines(text: &str, most: usize) -> Self {
-        let (mut shown, mut chars) = (String::new(), text.chars().peekable());
-        for _ in 0..most {
+        let (mut shown, mut escapes, mut chars) = (String::new(), 0, text.chars().peekable());
+        while shown.len() + escapes < most {
             match chars.next() {
                 None => break,
                 Some('\r') if chars.peek() == Some(&'\n') => {}
@@ -27,19 +33,22 @@ impl Text {
                 Some(it) if it.is_control() || is_mark(it) => {
                     write!(shown, "⟨U+{:04X}⟩", u32::from(it)).expect("a String takes all");
                 }
-                Some(it) => shown.push(it),
+                Some(it) => {
+                    escapes += if "\"'&<>".contains(it) { "&#34".len() } else { 0 };
+                    shown.push(it);
+                }
             }
         }
         shown.extend(chars.next().map(|_| '…'));
-        Self(shown)
+        Self { bytes: shown.len() + escapes, shown }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.shown.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.bytes
     }
 }
 
@@ -50,13 +59,13 @@ fn is_mark(it: char) -> bool {
 
 impl<T: AsRef<str>> From<T> for Text {
     fn from(text: T) -> Self {
-        Self::lines(text.as_ref(), CHARS_MAX)
+        Self::lines(text.as_ref(), BYTES_MAX)
     }
 }
 
 impl fmt::Display for Text {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0)
+        out.write_str(&self.shown)
     }
 }
 
@@ -69,6 +78,11 @@ pub(crate) fn without_colours(text: &str) -> String {
         plain.extend(rest.strip_prefix('m').map_or(["\x1b[", part], |rest| ["", rest]));
     }
     plain
+}
+
+/// A hash that fits into a header, a cookie and an id.
+pub(crate) fn digest(text: &str) -> String {
+    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(&Sha256::digest(text)[..18])
 }
 
 /// Parameters as they stand in a URL.
@@ -141,7 +155,7 @@ mod tests {
     fn characters_that_act_become_visible_and_long_texts_are_cut() {
         let shown = Text::from("a\x1b[2J\u{202e}b\u{9b}\r\n\tשלום\0").to_string();
         assert_eq!(shown, "a␛[2J⟨U+202E⟩b⟨U+009B⟩\n\tשלום␀");
-        assert_eq!(Text::lines("äöü", 2).to_string(), "äö…");
+        assert_eq!(Text::lines("ä<ü", 7).to_string(), "ä<…");
         assert_eq!(without_colours("\x1b[1;31mred\x1b[m \x1b[2Jmore"), "red \x1b[2Jmore");
     }
 

@@ -3,7 +3,7 @@
 use askama::Template;
 
 use super::api::Visit;
-use super::text::{Text, url};
+use super::text::{Text, digest, url};
 
 /// The number of rows of a long list on one page.
 pub(crate) const ROWS_MAX: usize = scheduler::glance::PAGE_ROWS;
@@ -159,6 +159,11 @@ impl Table {
         rows: impl IntoIterator<Item = Vec<Cell>>,
     ) -> Self {
         Self { columns, rows: rows.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Lets a row keep its focus when the order changes.
+    fn id(row: &[Cell]) -> Option<String> {
+        row.first().filter(|cell| !cell.href.is_empty()).map(|cell| digest(&cell.href))
     }
 
     /// Marks the rows as one page of so many.

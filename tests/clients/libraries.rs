@@ -17,8 +17,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// The rights that the calls of `verbs.py` need, by Consul's documentation of their routes.
 const RULES: &str = r#"key_prefix "py/" { policy = "write" } session_prefix "c" { policy = "write" }
     service_prefix "py" { policy = "write" } node_prefix "c" { policy = "write" }
-    node "pynode" { policy = "write" } event "pydeploy" { policy = "write" }
-    query "py-query" { policy = "write" } agent_prefix "c" { policy = "read" } operator = "read""#;
+    node "pynode" { policy = "write" }"#;
 
 /// A client library, with its interpreter and its test script.
 struct Library {

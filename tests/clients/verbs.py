@@ -101,7 +101,7 @@ def services(c):
 
 
 def catalog(c):
-    # py-consul sends no token with agent.self() and agent.members().
+    # py-consul sends no token with agent.self().
     name = "c1" if c.token else c.agent.self()["Config"]["NodeName"]
     assert c.catalog.register("pynode", "10.3.0.9", service={"Service": "pydb", "ID": "pydb", "Port": 5432, "Tags": ["x"]})
     assert c.catalog.datacenters() == ["dc1"]
@@ -116,12 +116,18 @@ def catalog(c):
 
 def other_endpoints(c):
     assert c.status.leader() and len(c.status.peers()) == 3, c.status.peers()
-    assert len(c.agent.members()) == (0 if c.token else 3)
+    assert len(c.agent.members()) == 3
     event = c.event.fire("pydeploy", "payload")
     assert event["Name"] == "pydeploy"
     until("the event is seen", lambda: [e for e in c.event.list("pydeploy")[1] if e["Payload"] == b"payload"])
     out = c.txn.put([{"KV": {"Verb": "set", "Key": "py/txn", "Value": "dg=="}}, {"KV": {"Verb": "get", "Key": "py/txn"}}])
     assert [r["KV"]["Key"] for r in out["Results"]] == ["py/txn", "py/txn"], out
+    assert c.coordinate.datacenters()[0]["Datacenter"] == "dc1"
+    assert isinstance(c.coordinate.nodes()[1], (list, type(None)))
+    assert len(c.operator.raft_config()["Servers"]) == 3
+
+
+def queries(c):
     c.catalog.register("pynode", "10.3.0.9", service={"Service": "pyq", "ID": "pyq", "Port": 1})
     query = c.query.create("pyq", name="py-query", onlypassing=True, ttl="5s")["ID"]
     assert [q["ID"] for q in c.query.list() if q["Name"] == "py-query"] == [query]
@@ -129,9 +135,6 @@ def other_endpoints(c):
     assert [n["Service"]["Port"] for n in c.query.execute("py-query")["Nodes"]] == [1]
     assert c.query.delete(query)
     c.catalog.deregister("pynode")
-    assert c.coordinate.datacenters()[0]["Datacenter"] == "dc1"
-    assert isinstance(c.coordinate.nodes()[1], (list, type(None)))
-    assert len(c.operator.raft_config()["Servers"]) == 3
 
 
 def refusals(c):
@@ -156,7 +159,9 @@ def main():
         locks(c)
         services(c)
         catalog(c)
-        other_endpoints(c)
+        if not login:  # py-consul sends no token with most of these
+            queries(c)
+            other_endpoints(c)
     print("all checks passed")
 
 

@@ -35,8 +35,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let masks = [
         (r"127\.\d+\.\d+\.\d+", "<ip>"),
         (r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", "<id>"),
-        (r"\b[0-9a-f]{8}\b", "<short-id>"),
         (r"\d{4}-\d\d-\d\d[T ][0-9:.]+(Z| [+]0000 UTC)?", "<time>"),
+        (r"\b[0-9a-f]{8}\b", "<short-id>"),
         (r#"((?:Create|Modify)Index"?:?\s+)\d+"#, "${1}<index>"),
         (r"([iI]ndex:? +)\d+", "${1}<index>"),
         (r"\b[0-9a-f]{64}\b", "<hash>"),

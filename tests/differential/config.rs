@@ -111,7 +111,7 @@ const CASES: &[Case] = &[
     differs(r#"service { name = "a" check {} }"#, START),
     differs(r#"service { name = "a" check { ttl = "1s" status = "foo" } }"#, START),
     differs(r#"service { name = "a" port = 99999 }"#, "we refuse an invalid port"),
-    differs(r#"acl_datacenter = "dc1""#, "we do not support access control"),
+    case(r#"acl_datacenter = "dc1""#),
     case(r#"watches = [{ type = "agent_service" service_id = "x" args = ["x"] }]"#),
     case(r#"node_meta { "consul-x" = "b" }"#),
     case(r#"node_meta { "a b" = "b" }"#),

@@ -340,7 +340,7 @@ pub(super) static LINES: &[Line] = &[
     line("--help"),
     ours("version", "each program prints its own name"),
     line("acl token list"),
-    ours("tls ca create", "we have no certificate authority"),
+    line("tls ca create"),
     ours("login", "we do not support access control"),
     ours("logout", "we do not support access control"),
     ours("connect", "we have no service mesh"),

@@ -14,7 +14,6 @@ use portolan::http::{RouteText, routes};
 
 pub(crate) use page::endpoints;
 use requests::REQUESTS;
-use table::LATER_PARTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
@@ -134,13 +133,12 @@ fn missing_coverage(module: &str, row: &Endpoint) -> Option<String> {
 }
 
 #[test]
-fn tiers_1_and_2_are_supported_or_planned() {
+fn tiers_1_and_2_are_supported() {
     let mut missing = Vec::new();
     for row in all().filter(|row| row.tier != Tier::T3) {
         match row.state {
             State::Yes(_) => {}
-            State::Later(with) if LATER_PARTS.contains(&with) => {}
-            State::Later(why) | State::No(why) => missing.push(format!("{}: {why}", row.path)),
+            State::No(why) => missing.push(format!("{}: {why}", row.path)),
         }
     }
     assert!(missing.is_empty(), "tiers 1 and 2 are incomplete: {missing:#?}");

@@ -23,7 +23,6 @@ pub(crate) fn endpoints() -> String {
     for (title, row) in all {
         let why = match row.state {
             State::Yes(_) => continue,
-            State::Later(with) => format!("planned, with {with}"),
             State::No(why) => format!("not planned: {why}"),
         };
         let line = format!("| {title} | {} `{}` | {why} |\n", row.methods, row.path);

@@ -18,8 +18,6 @@ pub(crate) enum Tier {
 pub(crate) enum State {
     /// It is supported and tested by these modules below `tests/`, separated by spaces.
     Yes(&'static str),
-    /// It is planned, together with this feature.
-    Later(&'static str),
     /// It is not planned, for this reason.
     No(&'static str),
 }
@@ -61,15 +59,6 @@ const fn yes(
     row(methods, path, tier, State::Yes(tests))
 }
 
-const fn later(
-    methods: &'static str,
-    path: &'static str,
-    tier: Tier,
-    with: &'static str,
-) -> Endpoint {
-    row(methods, path, tier, State::Later(with))
-}
-
 const fn no(methods: &'static str, path: &'static str, why: &'static str) -> Endpoint {
     row(methods, path, T3, State::No(why))
 }
@@ -91,9 +80,6 @@ impl Endpoint {
     }
 }
 
-/// The planned features that will bring the missing endpoints of tiers 1 and 2.
-pub(crate) const LATER_PARTS: [&str; 1] = [DATACENTERS];
-const DATACENTERS: &str = "several data centers";
 const LOGIN: &str = "there is no login by JWT or OIDC";
 const MESH: &str = "there is no service mesh";
 
@@ -224,7 +210,7 @@ const OPERATOR_ROWS: &[Endpoint] = &[
     yes("GET", "/v1/operator/autopilot/health", T2, OPERATOR),
     yes("GET", "/v1/operator/autopilot/state", T2, "api::operator").newer(),
     yes("GET POST PUT DELETE", "/v1/operator/keyring", T2, OPERATOR),
-    later("GET", "/v1/operator/usage", T3, "a web interface").newer(),
+    no("GET", "/v1/operator/usage", "only Consul's own web interface uses it").newer(),
 ];
 
 const ACL_ROWS: &[Endpoint] = &[
@@ -257,7 +243,7 @@ const MESH_ROWS: &[Endpoint] = &[
     no("GET", "/v1/connect/ca/roots", MESH),
     no("GET POST", "/v1/discovery-chain/<service>", MESH),
     no("GET", "/v1/internal/federation-states", MESH),
-    later("GET", "/v1/internal/ui/nodes", T3, "a web interface"),
-    later("GET", "/v1/internal/ui/node/<node>", T3, "a web interface"),
-    later("GET", "/v1/internal/ui/services", T3, "a web interface"),
+    no("GET", "/v1/internal/ui/nodes", "only Consul's own web interface uses it"),
+    no("GET", "/v1/internal/ui/node/<node>", "only Consul's own web interface uses it"),
+    no("GET", "/v1/internal/ui/services", "only Consul's own web interface uses it"),
 ];

@@ -4,6 +4,7 @@
 //! of them. [`Http`] and [`dns_query`] are the clients for the two protocols. Tests don't sleep:
 //! they poll with a deadline, see [`until`].
 
+mod browser;
 mod capture;
 mod cluster;
 mod dns;
@@ -13,8 +14,10 @@ mod network;
 mod process;
 mod tokens;
 mod wait;
+mod web;
 mod writes;
 
+pub(crate) use browser::{Browser, LOOKS};
 pub(crate) use capture::{Capture, Captured};
 pub(crate) use cluster::Cluster;
 pub(crate) use dns::{DnsResponse, Transport, dns_query};
@@ -26,4 +29,5 @@ pub(crate) use process::{
 };
 pub(crate) use tokens::{DENY_BY_DEFAULT, Login, MANAGEMENT_TOKEN, create_token};
 pub(crate) use wait::{Permit, alone, back_off, beside_few, beside_others, until, within};
+pub(crate) use web::Web;
 pub(crate) use writes::{Load, Outcome, decoded, is_definite_refusal, write};

@@ -5,6 +5,7 @@ mod backup;
 mod engines;
 mod fleet;
 mod mistakes;
+mod pages;
 mod peer;
 mod removal;
 mod requests;

@@ -26,6 +26,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::fleet::{Member, SERVER};
+use super::pages;
 use super::simulated_host::{Hosts, Traffic};
 use crate::harness::{beside_few, is_consul, setting, until};
 
@@ -103,8 +104,9 @@ impl Fleet {
         setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
         let first = Member::create("c1").await;
         let (line, count) = (first.line().await, number("HOSTS", 20));
+        let with_pages = [SERVER, "ui = true"];
         let (second, third) = tokio::join!(
-            Member::join("c2", &line, &[SERVER]),
+            Member::join("c2", &line, &with_pages),
             Member::join("c3", &line, &[SERVER])
         );
         let api = Api(base::http_client::builder().unix_socket(first.socket()).build().unwrap());
@@ -137,6 +139,13 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
         deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
         let used = processor_time(&servers.each_ref()).saturating_sub(before);
         println!("    the three servers have used a processor for {used:?}");
+        if at == 1 || at == projects {
+            pages::measure(
+                &servers[1],
+                Duration::from_millis(100 * number("IDLE_SECONDS", 2) as u64),
+            )
+            .await;
+        }
     }
     stays_idle(&api, &hosts.traffic, "p1").await;
     each_has_run_once(&engines, projects * containers);

@@ -3,8 +3,6 @@
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 
-use crate::cli::answer::StatusError;
-use crate::cli::api::Api;
 use crate::cli::columns::table;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;

@@ -159,7 +159,13 @@ async fn run_watch(api: &OwnApi, watch: &Watch) {
                 failures = u32::min(failures + 1, 100);
                 let pause = RETRY_MAX.min(RETRY * failures * failures);
                 let pause = pause + time::jitter(pause, 16, time::random());
-                tracing::error!(kind = watch.kind, name = watch.name, error, ?pause, "Watch errored");
+                tracing::error!(
+                    kind = watch.kind,
+                    name = watch.name,
+                    error,
+                    ?pause,
+                    "Watch errored"
+                );
                 sleep(pause).await;
                 continue;
             }

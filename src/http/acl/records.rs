@@ -162,7 +162,9 @@ pub(super) async fn own_token(call: Call) -> Outcome {
         call.backends.client.on_behalf_of(credential.ok_or_else(|| not_found().indexed())?);
     let mut answered = ask(&call, &client, Question::OwnToken).await?;
     if let (Told::Tokens(own), true) = (&mut answered.told, call.lacks_secret()) {
-        own.iter_mut().for_each(|it| acl::HIDDEN.clone_into(&mut it.record.secret.0));
+        for token in own {
+            acl::HIDDEN.clone_into(&mut token.record.secret.0);
+        }
     }
     first(&call, &answered)
 }

@@ -88,10 +88,14 @@ fn may_deploy(call: &Call) -> Result<(), Failure> {
     match (call.has_own_token(), is_on) {
         (true, true) => {}
         (false, true) if guards.is_tls => {
-            return Err(forbidden("No token was sent. This needs one with deploy = \"write\", or the admin socket of a server"));
+            return Err(forbidden(
+                "No token was sent. This needs one with deploy = \"write\", or the admin socket of a server",
+            ));
         }
         (true, false) if guards.is_tls => {
-            return Err(forbidden("Tokens don't count until \"portolan secure -acl\", so this needs the admin socket of a server"));
+            return Err(forbidden(
+                "Tokens don't count until \"portolan secure -acl\", so this needs the admin socket of a server",
+            ));
         }
         _ => return guards.fleet().map(drop),
     }

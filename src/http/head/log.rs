@@ -41,8 +41,15 @@ impl RequestLog {
 
 /// The path without its end if that is a token, or may be one by mistake.
 fn without_secret(path: &str) -> String {
-    let routes =
-        ["/acl/info/", "/acl/destroy/", "/acl/clone/", "/acl/token/", "/acl/policy/", "/acl/role/", "/acl/rules/translate/"];
+    let routes = [
+        "/acl/info/",
+        "/acl/destroy/",
+        "/acl/clone/",
+        "/acl/token/",
+        "/acl/policy/",
+        "/acl/role/",
+        "/acl/rules/translate/",
+    ];
     let found = routes.iter().find_map(|route| Some((path.split_once(route)?, route)));
     match found {
         Some(((start, rest), route)) if rest != "self" => format!("{start}{route}{HIDDEN}"),

@@ -247,6 +247,7 @@ fn with_host(mut request: Request<Incoming>) -> Request<Incoming> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use hyper_util::rt::TokioExecutor;
 
     use super::*;
@@ -255,23 +256,24 @@ mod tests {
     async fn a_large_answer_arrives_whole_and_an_unread_one_ends_a_connection_that_waits() {
         let large: Bytes = (0..1_000_000_u32).flat_map(u32::to_le_bytes).collect();
         let sent = large.clone();
-        let answer = move |request: Request<Body>| {
-            let (waits, body) = (request.uri().path() == "/wait", Body::from(sent.clone()));
-            async move { if waits { std::future::pending().await } else { Response::new(body) } }
+        let answer = move |request: Request<Body>| match request.uri().path() {
+            "/wait" => std::future::pending().left_future(),
+            _ => std::future::ready(Response::new(Body::from(sent.clone()))).right_future(),
         };
         let (client, server) = tokio::io::duplex(PIECE_BYTES);
-        let served = tokio::spawn(serve(server, Activity::default(), answer, Tasks::new()));
+        let (mut served, tasks) = (tokio::task::JoinSet::new(), Tasks::new());
+        served.spawn(serve(server, Activity::default(), answer, tasks.clone()));
         let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let opened = builder.initial_stream_window_size(65_535).handshake(TokioIo::new(client));
         let (mut sender, connection) = opened.await.unwrap();
-        tokio::spawn(connection);
+        tasks.spawn(connection.map(drop));
         let mut get = |url| sender.send_request(Request::get(url).body(Body::empty()).unwrap());
         let _waiting = get("https://a/wait");
         let body = Body::new(get("https://a/large").await.unwrap().into_body());
         assert!(axum::body::to_bytes(body, usize::MAX).await.unwrap() == large);
         sleep(HTTP_WRITE_SILENCE_MAX * 3).await;
-        assert!(!served.is_finished());
+        assert!(served.try_join_next().is_none());
         let _unread = get("https://a/large").await.unwrap();
-        timeout(HTTP_WRITE_SILENCE_MAX * 3, served).await.unwrap().unwrap();
+        timeout(HTTP_WRITE_SILENCE_MAX * 3, served.join_next()).await.unwrap().unwrap().unwrap();
     }
 }

@@ -9,8 +9,10 @@ use std::time::Duration;
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::{
-    RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions, StopContainerOptions,
+    LogsOptions, RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
+    StopContainerOptions,
 };
+use futures::StreamExt as _;
 use overlay::Overlay;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -217,6 +219,19 @@ impl Runtime for Docker {
 
     async fn sample(&self, counted: &BTreeSet<String>) -> Result<Option<Sample>> {
         self.measure(counted).await
+    }
+
+    async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
+        let Ok(engine) = self.engine().await else { return Vec::new() };
+        let tail = count.to_string();
+        let options = LogsOptions { stdout: true, stderr: true, tail, ..LogsOptions::default() };
+        let parts = engine.client.logs(id, Some(options)).take(count);
+        parts
+            .filter_map(|part| {
+                std::future::ready(part.ok().map(|it| it.to_string().trim_end().to_owned()))
+            })
+            .collect()
+            .await
     }
 
     async fn has_image(&self, template: &Template) -> Result<bool> {

@@ -79,14 +79,16 @@ pub struct ProjectLine {
     pub unplaced: usize,
     /// The number of its services.
     pub services: usize,
-    /// The number of its last version.
+    /// The number of its last version that has not failed.
     pub version: u64,
     /// When that was stored, in seconds since 1970.
     pub changed_at: u64,
     /// Whether the leader still has something to do.
     pub is_busy: bool,
-    /// Whether a service can't go on, or its last update has failed.
+    /// Whether a service can't go on.
     pub is_blocked: bool,
+    /// Whether the last update of a service has failed.
+    pub has_setback: bool,
 }
 
 /// One project.
@@ -119,6 +121,8 @@ pub struct Row {
     pub project: String,
     /// Its orders and its report.
     pub container: ContainerView,
+    /// Why it can't leave its host, although it should.
+    pub stuck: Option<String>,
     /// What it uses, if that is known.
     pub used: Option<ContainerUse>,
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
+use base::model::Unavailable;
 use base::time;
 use client::{Raw, Stored};
 use parking_lot::Mutex;
@@ -25,6 +26,8 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 const FIRST_READ_MAX: Duration = Duration::from_secs(10);
 
 type Result<T> = std::result::Result<T, AdminError>;
+/// The copy, and when it was last used.
+type Used = (Arc<Kept>, Instant);
 
 /// Answers the questions of this module. Cheap to clone.
 ///
@@ -33,8 +36,7 @@ type Result<T> = std::result::Result<T, AdminError>;
 pub struct Mirror {
     admin: Admin,
     tasks: Tasks,
-    /// The copy, and when it was last used.
-    kept: Arc<Mutex<Option<(Arc<Kept>, Instant)>>>,
+    kept: Arc<Mutex<Option<Used>>>,
 }
 
 impl std::fmt::Debug for Mirror {
@@ -112,7 +114,9 @@ impl Mirror {
         let copy = self.copy();
         let mut is_ready = copy.is_ready.subscribe();
         if timeout(FIRST_READ_MAX, is_ready.wait_for(|it| *it)).await.is_err() {
-            return Err(AdminError::Refused("the projects are still being read".to_owned()));
+            return Err(
+                Unavailable::NotApplied("the projects are still being read".to_owned()).into()
+            );
         }
         let (state, rest) = &mut *copy.records.lock();
         (state.servers, state.now) = ((self.admin.servers)(), time::wall_seconds());

@@ -75,15 +75,16 @@ pub(super) fn fleet(state: &State, problems: Vec<String>) -> FleetGlance {
     let mut glance = FleetGlance::default();
     let mut failing = BTreeMap::new();
     for (name, project) in &state.projects {
-        let (progress, last) = (state.progress.get(name), project.history.last());
+        let (progress, last) =
+            (state.progress.get(name), project.history.iter().rfind(|it| it.failure.is_none()));
         let mut line = ProjectLine {
             unplaced: progress.map_or(0, |it| it.unplaced_count),
             services: project.services.len(),
             version: last.map_or(0, |it| it.number),
             changed_at: last.map_or(0, |it| it.at),
             is_busy: progress.is_none_or(|it| it.is_busy),
-            is_blocked: progress.is_some_and(|it| !it.blocked.is_empty())
-                || project.services.values().any(|it| it.setback.is_some()),
+            is_blocked: progress.is_some_and(|it| !it.blocked.is_empty()),
+            has_setback: project.services.values().any(|it| it.setback.is_some()),
             ..ProjectLine::default()
         };
         for container in containers(state, name, "") {
@@ -160,6 +161,7 @@ fn listing<'a>(
     let row = |it: &Placed<'_>| Row {
         project: it.project.clone(),
         used: it.used(samples).cloned(),
+        stuck: state.progress.get(it.project).and_then(|all| all.stuck.get(it.name)).cloned(),
         container: ContainerView {
             name: it.name.clone(),
             host: it.host.clone(),

@@ -11,6 +11,7 @@
 //! Without the store, the containers are left alone. Only a singleton is stopped then.
 
 mod images;
+mod last_lines;
 mod link;
 mod reconcile;
 mod sampling;

@@ -49,6 +49,7 @@ impl<R: Runtime> Reconciler<R> {
         mut orders: watch::Receiver<Orders>,
         findings: &watch::Sender<Findings>,
     ) {
+        let mut last_lines = super::last_lines::LastLines::default();
         loop {
             // A step that has ended counts only if the list of containers is read after it.
             self.work.collect();
@@ -59,7 +60,11 @@ impl<R: Runtime> Reconciler<R> {
                 Ok((containers, host)) => {
                     self.wake_at = time::now() + PAUSE_MAX;
                     let orders = orders.borrow_and_update().clone();
-                    Findings { host: Some(host), statuses: self.compare(&orders, containers) }
+                    let mut statuses = self.compare(&orders, containers);
+                    if let Some(statuses) = &mut statuses {
+                        last_lines.add(&*self.runtime, statuses).await;
+                    }
+                    Findings { host: Some(host), statuses }
                 }
                 Err(error) => {
                     let mut host = findings.borrow().host.clone();

@@ -30,6 +30,8 @@ pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
         else {
             continue;
         };
+        let logs = survey.copies(name).iter().map(|it| &it.report.last_lines);
+        let last_lines = logs.max_by_key(|lines| lines.len()).cloned().unwrap_or_default();
         let mut restored = Service {
             goal: service.goal,
             skipped: service.skipped.clone(),
@@ -37,7 +39,7 @@ pub(super) fn roll_back(survey: &Survey<'_>, draft: &mut Draft<'_>) -> bool {
             restarted: service.restarted,
             rollback: service.rollback,
             is_restoring: true,
-            setback: Some(Setback { revision, why: why.clone(), has_gone_on: false }),
+            setback: Some(Setback { revision, why: why.clone(), has_gone_on: false, last_lines }),
             ..previous.clone()
         };
         restored.keep_count(service);
@@ -74,8 +76,12 @@ pub(super) fn note_failures(survey: &Survey<'_>, draft: &mut Draft<'_>) {
         let Some(why) = is_new.then(|| excess(survey, name, service)).flatten() else { continue };
         let record = draft.plan.record.get_or_insert_with(|| project.clone());
         if let Some(service) = record.services.get_mut(name).filter(|_| goes_on) {
-            service.setback =
-                Some(Setback { revision: project.revision, why: why.clone(), has_gone_on: true });
+            service.setback = Some(Setback {
+                revision: project.revision,
+                why: why.clone(),
+                has_gone_on: true,
+                last_lines: Vec::new(),
+            });
         }
         if let Some(version) = record.history.last_mut() {
             version.failure.get_or_insert(why);

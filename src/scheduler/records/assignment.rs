@@ -179,6 +179,9 @@ pub struct Report {
     /// The id of its trial, and how far that is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<(u64, Verdict)>,
+    /// The end of its log, if it has failed its trial.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub last_lines: Vec<String>,
     /// Whether it runs and is ready for requests: it is healthy, or has no health check and listens on a
     /// port. If its service has an address, the store has it among the ready copies by now.
     pub is_serving: bool,

@@ -13,7 +13,7 @@ use super::update::{Policy, Setback, Version};
 use super::upkeep::{Cron, Upkeep};
 use crate::ingress::Route;
 
-/// A Compose project. It has no secrets.
+/// A Compose project. It has none of the secrets of its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Project {

@@ -59,6 +59,9 @@ pub struct Setback {
     pub why: String,
     /// Whether the update has gone on nevertheless. Otherwise it was rolled back.
     pub has_gone_on: bool,
+    /// The end of the log of a container that has failed, and that the rollback has removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub last_lines: Vec<String>,
 }
 
 /// What a container has to show before others may follow it. Its host judges, so the leader needs no clock.

@@ -8,17 +8,26 @@ const PAUSE = 500;
 const PATIENCE = 12000;
 const STALE = 5000;
 
-/** @param {HTMLElement} page @param {HTMLElement} banner */
-async function follow(page, banner) {
+/** @param {HTMLElement} page @param {HTMLElement} banner @param {HTMLElement} button */
+async function follow(page, banner, button) {
   let confirmed = Date.now();
+  let isPaused = false;
+  button.hidden = false;
+  button.addEventListener("click", () => {
+    isPaused = !isPaused;
+    button.textContent = isPaused ? "Resume" : "Pause";
+  });
   /** @param {string} problem */
   const show = (problem) => {
     const text = problem && `${problem} This page shows the state of ${new Date(confirmed).toLocaleTimeString()}.`;
     if (banner.textContent !== text) banner.textContent = text;
   };
-  for (;;) {
+  while (page.dataset.seen) {
     await new Promise((done) => setTimeout(done, PAUSE));
-    if (document.hidden) continue;
+    const isSelecting = getSelection()?.isCollapsed === false;
+    if (isPaused) show("Changes are paused.");
+    else if (isSelecting && Date.now() - confirmed > STALE) show("Changes wait while text is selected.");
+    if (document.hidden || isPaused || isSelecting) continue;
     const stop = new AbortController();
     const late = setTimeout(() => show("There is no answer."), STALE);
     const limit = setTimeout(() => stop.abort(), PATIENCE);
@@ -45,10 +54,12 @@ async function follow(page, banner) {
       clearTimeout(limit);
     }
   }
+  button.hidden = true;
 }
 
 {
   const page = document.getElementById("page");
   const banner = document.getElementById("connection");
-  if (page?.dataset.seen && banner) follow(page, banner);
+  const button = document.getElementById("pause");
+  if (page?.dataset.seen && banner && button) follow(page, banner, button);
 }

@@ -1,15 +1,21 @@
 //! The commands for projects and hosts. Each asks first, and names what it changes.
 
+use std::collections::BTreeSet;
+
 use axum::http::Method;
 use scheduler::api::{Change, HostChange};
 use scheduler::glance::HostGlance;
+use scheduler::{Goal, Project, Version};
 use serde::Serialize;
 
 use super::project;
 use super::table::{Done, Fields, Made, field};
 use crate::api::{ApiError, Question, Visit};
-use crate::text::{ago, count, list, named, url};
+use crate::text::{Text, ago, count, list, named, url};
 use crate::view::{Body, Field, Form, Link, Page};
+
+/// Maximum length of the text of a question, in bytes of HTML.
+const TEXT_BYTES_MAX: usize = 8000;
 
 fn back_to_project(visit: &Visit<'_>) -> String {
     named("project", visit.param("project"))
@@ -30,9 +36,10 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
                 .autoscale
                 .map(|it| format!(" It scales by its load from {} to {}.", it.min, it.max));
             form.text = format!(
-                "The number of copies is {}. A lower one stops and removes the last containers of {service}.{}",
+                "The number of copies is {}. A lower one stops and removes the last containers of {service}.{}{}",
                 found.replicas,
-                rule.unwrap_or_default()
+                rule.unwrap_or_default(),
+                if found.goal == Goal::Stopped { " The service is stopped, and starts." } else { "" }
             )
             .into();
             let value = found.replicas.to_string();
@@ -44,11 +51,7 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
             return Err(no_service());
         }
         "restart" => {
-            let containers = count(glance.listing.count, "container");
-            form.text = format!(
-                "This stops and starts {containers} of {whose}, by the rules of an update."
-            )
-            .into();
+            form.text = Text::lines(&restart_text(record, service), TEXT_BYTES_MAX);
             format!("Restart {whose}")
         }
         _ => {
@@ -56,16 +59,7 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
             let found = record.history.iter().find(|it| it.number.to_string() == number);
             let found = found
                 .ok_or_else(|| ApiError::missing(format!("{name} has no version {number}.")))?;
-            let later = record.history.iter().filter(|it| it.number > found.number);
-            let changed: std::collections::BTreeSet<_> =
-                later.flat_map(|it| it.changes.keys()).collect();
-            form.text = format!(
-                "Version {number} was deployed {}. Volumes keep their data, and migrations don't run. \
-                 The containers of these services are replaced or removed where they differ from it: {}.",
-                ago(found.at),
-                list(changed)
-            )
-            .into();
+            form.text = Text::lines(&rollback_text(record, found), TEXT_BYTES_MAX);
             format!("Roll {name} back to version {number}")
         }
     };
@@ -74,6 +68,44 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
     page.crumbs.push(Link::new(name, back_to_project(visit)));
     page.add("", Body::Form(form));
     Ok(page)
+}
+
+/// A sentence that ends with names, unless there are none.
+fn naming<'a>(start: &str, names: impl Iterator<Item = &'a String>) -> String {
+    let names = list(names.collect::<BTreeSet<_>>());
+    if names.is_empty() { names } else { format!(" {start} {names}.") }
+}
+
+fn restart_text(project: &Project, only: &str) -> String {
+    let all =
+        project.services.iter().filter(|(_, it)| it.one_off_of.is_none() && it.cron.is_none());
+    let chosen = all.clone().filter(|(name, _)| only.is_empty() || *name == only);
+    let (jobs, others): (Vec<_>, Vec<_>) =
+        chosen.clone().map(|(name, _)| name).partition(|it| project.is_job(it));
+    let stopped = chosen.filter(|(_, it)| it.goal == Goal::Stopped).map(|(name, _)| name);
+    let dependents = all.filter(|(_, it)| it.depends_on.get(only).is_some_and(|it| it.restarts));
+    let sentences = [
+        naming("This stops and starts the containers of", others.into_iter()),
+        naming("Jobs such as migrations run again:", jobs.into_iter()),
+        naming("Services that were stopped start too:", stopped),
+        naming("These restart with it:", dependents.map(|(name, _)| name)),
+    ];
+    sentences.concat().trim().to_owned()
+}
+
+fn rollback_text(project: &Project, version: &Version) -> String {
+    let later = project.history.iter().filter(|it| it.number > version.number);
+    let changed = later.flat_map(|it| it.changes.keys()).filter(|name| !project.is_job(name));
+    format!(
+        "Version {} was deployed {}.{} A service that this version lacks is removed. Volumes keep their data, \
+         and migrations don't run.",
+        version.number,
+        ago(version.at),
+        naming(
+            "Later versions have changed these services, whose containers are replaced:",
+            changed
+        )
+    )
 }
 
 pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<Done, ApiError> {
@@ -104,7 +136,7 @@ pub(super) async fn ask_for_host(visit: &Visit<'_>) -> Made {
         let containers = count(host.view.containers, "container");
         let text = format!(
             "This moves the {containers} of projects on {name} to other hosts, and {name} gets no new ones. \
-             A container whose data is on {name} stays."
+             Those of global services are removed, and one whose data is on {name} stays."
         );
         (format!("Drain {name}"), text)
     } else {

@@ -12,8 +12,8 @@ use crate::api::{ApiError, Visit};
 use crate::text::{Text, ago, bytes, list, named, processor, url, without_colours};
 use crate::view::{Body, Cell, Link, Notice, Page, Tone};
 
-/// Maximum length of the output of a health check, in characters.
-const OUTPUT_CHARS_MAX: usize = 2000;
+/// Maximum length of the output of a health check, in bytes of HTML.
+const OUTPUT_BYTES_MAX: usize = 2000;
 
 pub(super) fn link(project: &str, name: &str) -> String {
     url("container", &[("project", project), ("name", name)])
@@ -39,11 +39,13 @@ fn state(it: &ContainerView) -> Cell {
         _ if is_settled || it.instance.wanted == Wanted::Keep => Tone::Off,
         _ => Tone::Busy,
     };
-    Cell::badge(tone, it.state())
+    let restarts =
+        it.is_host_up && matches!(Trouble::of(&it.instance, &it.report), Some(Trouble::Restarting));
+    Cell::badge(tone, if restarts { "restarting".to_owned() } else { it.state() })
 }
 
 /// The name, the state, the processor and the memory.
-pub(super) fn cells(Row { project, container, used }: &Row) -> Vec<Cell> {
+pub(super) fn cells(Row { project, container, used, .. }: &Row) -> Vec<Cell> {
     let memory = used
         .as_ref()
         .map(|it| Cell::share(it.memory, it.memory_limit.unwrap_or(0), bytes(it.memory)));
@@ -85,7 +87,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             check.exit_code.unwrap_or_default()
         );
         let output = if output.is_empty() { "It has printed nothing." } else { &output };
-        page.add(title, Body::Pre(Text::lines(output, OUTPUT_CHARS_MAX)));
+        page.add(title, Body::Pre(Text::lines(output, OUTPUT_BYTES_MAX)));
     }
     page.add("", Body::Facts(facts(&glance, it, &details)));
     if let Some(used) = used {
@@ -111,7 +113,11 @@ fn facts(
     details: &ContainerInspectResponse,
 ) -> Vec<(&'static str, Cell)> {
     let (view, report) = (&glance.view, &it.report);
-    let image = view.project.services.get(&it.instance.service).map_or("", |it| &it.image.name);
+    let present = view.project.services.get(&it.instance.service);
+    let mut versions = present.into_iter().chain(present.and_then(|it| it.previous.as_deref()));
+    let own = versions.find(|service| service.template == it.instance.template);
+    let own = own.or(present.filter(|service| !service.is_changing()));
+    let image = own.map_or("of an earlier version", |it| &it.image.name);
     let started = chrono::DateTime::parse_from_rfc3339(&report.started_at).ok();
     let started = started.and_then(|at| u64::try_from(at.timestamp()).ok()).map(ago);
     // Only the names, because a value may be a secret.
@@ -125,7 +131,7 @@ fn facts(
         .filter(|it| *it > 0);
     let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
     vec![
-        ("Host", Cell::link(&it.host, named("host", &it.host)).note(view.reason(it))),
+        ("Host", Cell::link(&it.host, named("host", &it.host)).note(&it.instance.reason)),
         ("Image", Cell::code(image)),
         ("Started", Cell::new(started.unwrap_or_default())),
         ("Restarts in a row", when(report.restarts > 0, report.restarts.to_string())),

@@ -1,4 +1,4 @@
-//! The versions of a project with their differences, and what the fleet has done for it by itself.
+//! The versions of a project with their differences, and its events.
 
 use futures::future::try_join_all;
 use scheduler::api::ProjectView;
@@ -81,11 +81,13 @@ pub(super) async fn add(
 pub(super) fn add_events(page: &mut Page, view: &ProjectView, service: &str) {
     let entries =
         view.journal.iter().rev().filter(|it| service.is_empty() || it.service == service);
-    let rows: Vec<_> =
-        entries.take(ROWS_MAX).map(|it| vec![event(it), Cell::new(ago(it.at))]).collect();
-    if rows.is_empty() {
-        let text = "This lists what the fleet does by itself: it scales, moves and heals containers, and runs jobs.";
-        page.add("", Body::Empty("Nothing has happened yet", text.into(), ""));
-    }
+    let deployed = view
+        .project
+        .history
+        .iter()
+        .map(|it| (it.at, Cell::new(format!("deploy version {}", it.number))));
+    let mut all: Vec<_> = entries.map(|it| (it.at, event(it))).chain(deployed.rev()).collect();
+    all.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+    let rows = all.into_iter().take(ROWS_MAX).map(|(at, what)| vec![what, Cell::new(ago(at))]);
     page.add("", Body::Table(Table::new(&["Event", "When"], rows)));
 }

@@ -75,10 +75,18 @@ fn shares(used: Resources, capacity: Resources) -> [Cell; 2] {
     ]
 }
 
+/// Without a leader there is no glance, and the rest of the page is most needed then.
+fn if_readable<T>(glance: Result<T, ApiError>) -> (Option<T>, Option<Notice>) {
+    let notice = |why| Notice::new(Tone::Warn, &format!("Containers and use can't be read: {why}"));
+    optional(glance).map_or_else(|why| (None, Some(notice(why))), |it| (it, None))
+}
+
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
-    let lines = async { optional(visit.glance::<BTreeMap<String, HostLine>>("hosts", &[]).await) };
-    let (members, lines) =
-        futures::try_join!(visit.get::<Vec<Member>>("agent/members", "", &[]), lines)?;
+    let (members, lines) = futures::join!(
+        visit.get::<Vec<Member>>("agent/members", "", &[]),
+        visit.glance::<BTreeMap<String, HostLine>>("hosts", &[]),
+    );
+    let (members, (lines, unread)) = (members?, if_readable(lines));
     let mut all = BTreeMap::<&str, Host<'_>>::new();
     for member in &members {
         all.entry(&member.name).or_default().member = Some(member);
@@ -129,6 +137,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
         r#"node_prefix "" { policy = "read" }"#,
     );
     let mut page = Page::section("Hosts");
+    page.add("", Body::Notices(unread.into_iter().collect()));
     page.list(
         visit,
         "Name, address, role, state or label",
@@ -143,15 +152,13 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (members, glance, checks, services) = futures::try_join!(
         visit.get::<Vec<Member>>("agent/members", "", &[]),
         async {
-            // Without a leader there is no glance, and the rest is most needed then.
             Ok(visit.glance::<HostGlance>("host", &[("host", name), ("page", &number)]).await)
         },
         visit.get::<Vec<Check>>("health/node/", name, STALE),
         visit.get::<Option<NodeServices>>("catalog/node/", name, STALE),
     )?;
     let member = members.iter().find(|it| it.name == name);
-    let (glance, unread) =
-        optional(glance).map_or_else(|error| (None, Some(error)), |it| (it, None));
+    let (glance, unread) = if_readable(glance);
     if member.is_none() && glance.is_none() && services.is_none() {
         return Err(ApiError::missing(format!("There is no host {name} that you may see.")));
     }
@@ -175,9 +182,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     notices.extend(
         line.iter().filter_map(|it| it.problem.as_deref()).map(|why| Notice::new(Tone::Bad, why)),
     );
-    notices.extend(
-        unread.map(|why| Notice::new(Tone::Warn, &format!("Its containers can't be read: {why}"))),
-    );
+    notices.extend(unread);
     page.add("", Body::Notices(notices));
     let mut facts = vec![
         ("Address", Cell::code(host.address())),
@@ -214,17 +219,18 @@ fn add_containers(
     HostGlance { view, used, listing }: &HostGlance,
 ) {
     let name = visit.param("name");
+    let stuck = listing.rows.iter().filter_map(|it| Some((&it.container.name, it.stuck.as_ref()?)));
+    let stuck =
+        stuck.map(|(name, why)| Notice::new(Tone::Warn, &format!("{name} can't move: {why}")));
+    page.add("", Body::Notices(stuck.take(10).collect()));
     let (text, to) =
         if view.settings.is_drained { ("Activate", "activate") } else { ("Drain", "drain") };
     page.actions.push(Link::new(text, named(to, name)));
     if let Some(used) = used {
-        page.add(
-            "",
-            visit.plots.show(
-                format!("host {name}"),
-                Resources { millicpus: used.millicpus, memory: used.memory },
-            ),
-        );
+        // As in the list of hosts, all processors together are 100 %.
+        let millicpus = used.millicpus.saturating_mul(1000) / view.host.capacity.millicpus.max(1);
+        let used = Resources { millicpus, memory: used.memory };
+        page.add("", visit.plots.show(format!("host {name}"), used));
     }
     let rows = listing.rows.iter().map(|row| {
         let mut cells = container::cells(row);

@@ -8,8 +8,8 @@ use crate::api::{ApiError, Question, Visit};
 use crate::text::{Text, bytes, named, url};
 use crate::view::{Body, Field, Form, Notice, Page, Tone};
 
-/// How much is shown of a value that somebody else has written, in characters.
-const OTHER_CHARS_MAX: usize = 4000;
+/// How much is shown of a value that somebody else has written, in bytes of HTML.
+const OTHER_BYTES_MAX: usize = 4000;
 
 fn hidden(name: &'static str, value: &(impl ToString + ?Sized)) -> Field {
     Field { name, kind: "hidden", value: value.to_string(), ..Field::default() }
@@ -98,11 +98,19 @@ pub(super) async fn save(visit: &Visit<'_>, sent: &Fields) -> Result<Done, ApiEr
     if let Some(other) = other {
         page.add(
             "The present value",
-            Body::Pre(Text::lines(&String::from_utf8_lossy(&other), OTHER_CHARS_MAX)),
+            Body::Pre(Text::lines(&String::from_utf8_lossy(&other), OTHER_BYTES_MAX)),
         );
     }
     page.add("", Body::Form(form));
     Ok(Done::Again(Box::new(page)))
+}
+
+/// Gives back what somebody has typed into a form that no longer counts.
+pub(crate) fn unsaved(why: &str, typed: &str) -> Page {
+    let mut page = Page::below("Keys", "Not saved");
+    page.add("", Body::Notices(vec![Notice::new(Tone::Warn, why)]));
+    page.add("Your text", Body::Pre(Text::lines(typed, crate::FORM_BYTES_MAX)));
+    page
 }
 
 pub(super) async fn ask_to_delete(visit: &Visit<'_>) -> Made {

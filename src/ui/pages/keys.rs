@@ -4,14 +4,15 @@ use std::fmt::Write as _;
 
 use base64::Engine as _;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::table::Made;
 use crate::api::{ApiError, Visit};
 use crate::text::{Text, bytes, named, url};
 use crate::view::{Body, Cell, Link, Notice, Page, Table, Tone};
 
-/// How much of a value is shown: characters of a text, and bytes.
-const CHARS_MAX: usize = 16_000;
+/// How much of a value is shown: bytes of HTML for a text, and bytes in hexadecimal.
+const TEXT_BYTES_MAX: usize = 64_000;
 const BYTES_MAX: usize = 4096;
 /// Maximum number of folders in the way to a page.
 const CRUMBS_MAX: usize = 12;
@@ -122,7 +123,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     page.tabs = [("Text", "text"), ("JSON", "json"), ("Bytes", "bytes")].map(tab).into();
     let shown = match view {
         "bytes" => Ok(hex(&value)),
-        "json" => serde_json::from_slice::<serde_json::Value>(&value).map(|it| format!("{it:#}")),
+        "json" => {
+            serde_json::from_slice::<IgnoredAny>(&value).map(|_| indented(text.unwrap_or_default()))
+        }
         _ => Ok(String::from_utf8_lossy(&value).into_owned()),
     };
     match shown {
@@ -135,10 +138,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             Body::Empty("The value is empty", "Choose \"Edit\" to give it one.".into(), ""),
         ),
         Ok(shown) if view == "bytes" => page.add("", Body::Pre(Text::lines(&shown, usize::MAX))),
-        Ok(shown) => page.add("", Body::Pre(Text::lines(&shown, CHARS_MAX))),
+        Ok(shown) => page.add("", Body::Pre(Text::lines(&shown, TEXT_BYTES_MAX))),
     };
-    let is_cut = value.len() > if view == "bytes" { BYTES_MAX } else { CHARS_MAX };
-    let size = Cell::new(bytes(value.len() as u64)).note(if is_cut {
+    let may_be_cut = value.len() > BYTES_MAX;
+    let size = Cell::new(bytes(value.len() as u64)).note(if may_be_cut {
         "\"portolan kv get\" prints all of it."
     } else {
         ""
@@ -154,6 +157,40 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     Ok(page)
 }
 
+/// Valid JSON with other blanks, and nothing else changed. It ends where the page would cut it.
+fn indented(json: &str) -> String {
+    let (mut text, mut depth) = (String::new(), 0_usize);
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    let line = |depth| format!("\n{}", "  ".repeat(depth));
+    for it in json.chars() {
+        match it {
+            _ if text.len() > TEXT_BYTES_MAX => break,
+            _ if is_quoted => {
+                (is_quoted, is_escaped) = (is_escaped || it != '"', !is_escaped && it == '\\');
+                text.push(it);
+            }
+            '{' | '[' | ',' => {
+                depth += usize::from(it != ',');
+                text.push(it);
+                text.push_str(&line(depth));
+            }
+            '}' | ']' => {
+                depth = depth.saturating_sub(1);
+                text.truncate(text.trim_end().len());
+                text.extend((!text.ends_with(['{', '['])).then(|| line(depth)));
+                text.push(it);
+            }
+            ':' => text.push_str(": "),
+            _ if it.is_whitespace() => {}
+            _ => {
+                is_quoted = it == '"';
+                text.push(it);
+            }
+        }
+    }
+    text
+}
+
 fn hex(value: &[u8]) -> String {
     let mut text = String::new();
     for (row, bytes) in value[..value.len().min(BYTES_MAX)].chunks(16).enumerate() {
@@ -167,4 +204,17 @@ fn hex(value: &[u8]) -> String {
     }
     text.extend((value.len() > BYTES_MAX).then_some('…'));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_its_numbers_and_texts_and_stays_short() {
+        let shown = indented(r#"{"a":[ ],"a":"\"{, \\","n":123456789012345678901234567890}"#);
+        let want = "{\n  \"a\": [],\n  \"a\": \"\\\"{, \\\\\",\n  \"n\": 123456789012345678901234567890\n}";
+        assert_eq!(shown, want);
+        assert!(indented(&("[".repeat(127) + &"1,".repeat(200_000))).len() < 2 * TEXT_BYTES_MAX);
+    }
 }

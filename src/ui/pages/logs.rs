@@ -22,8 +22,8 @@ const CONTAINERS_MAX: usize = 10;
 /// Maximum number of lines on a page, and of those of each container that a search looks at.
 const LINES_MAX: usize = 200;
 const SEARCHED_MAX: usize = 5000;
-/// Maximum length of a line in characters, and of all lines in bytes.
-const LINE_CHARS_MAX: usize = 1000;
+/// Maximum length of a line, and of all lines, in bytes of HTML.
+const LINE_BYTES_MAX: usize = 1000;
 const BYTES_MAX: usize = 32 * 1024;
 
 pub(super) async fn add(page: &mut Page, visit: &Visit<'_>, listing: &Listing, title: &str) {
@@ -40,6 +40,10 @@ pub(super) async fn add(page: &mut Page, visit: &Visit<'_>, listing: &Listing, t
                 &format!("The log of {name} on {host} can't be read: {why}"),
             )),
         }
+    }
+    if !all.is_empty() && notices.len() == all.len() {
+        page.add(title, Body::Notices(notices));
+        return;
     }
     if listing.count > CONTAINERS_MAX {
         let text = format!(
@@ -103,7 +107,7 @@ async fn read(
                 id: time.and_then(|it| it.timestamp_nanos_opt()).unwrap_or(0).max(before + 1),
                 time: time.map(|it| it.format("%m-%d %H:%M:%S").to_string()).unwrap_or_default(),
                 source: if is_named { it.name.as_str() } else { "" }.into(),
-                text: Text::lines(&text, LINE_CHARS_MAX),
+                text: Text::lines(&text, LINE_BYTES_MAX),
                 is_error: matches!(part, LogOutput::StdErr { .. }),
             });
             lines.drain(..lines.len().saturating_sub(LINES_MAX));

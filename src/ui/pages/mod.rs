@@ -14,4 +14,5 @@ mod project;
 mod services;
 mod table;
 
+pub(crate) use key_edit::unsaved;
 pub(crate) use table::{Done, failure, show, submit};

@@ -49,7 +49,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         },
     };
     let mut notices: Vec<_> = report.iter().flat_map(Report::problems).map(of_cluster).collect();
-    notices.extend(fleet.iter().flat_map(|it| &it.problems).map(of_project));
+    // A host reports a container that restarts, and so does its project, with the better link.
+    for Finding { container, .. } in fleet.iter().flat_map(|it| &it.problems) {
+        notices.retain(|it| !it.text.to_string().contains(&format!(": container {container} ")));
+    }
+    notices.extend(fleet.iter().flat_map(of_projects));
     let has_leader = report.as_ref().is_ok_and(|it| it.leader().is_some());
     if let Some(error) = fleet.as_ref().err().filter(|it| !it.is_withheld() && has_leader) {
         notices.push(Notice::new(Tone::Bad, &format!("the projects can't be read: {error}")));
@@ -61,15 +65,23 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             "Compose projects are not checked here: run \"sudo portolan ui\" on a server."
                 .to_owned()
         }
+        // 409 means that this cluster can have no projects.
+        (_, Err(error)) if error.status != 409 => {
+            "Compose projects are not checked here.".to_owned()
+        }
         _ => String::new(),
     };
+    let unlisted = fleet.as_ref().map_or(0, unlisted);
     let mut page = Page::section("Overview");
     let summary = report.as_ref().map(Report::summary).unwrap_or_default();
-    page.add("", verdict(&notices, &summary, &unchecked));
-    let more = notices.len().saturating_sub(PROBLEMS_MAX);
+    page.add("", verdict(&notices, unlisted, &summary, &unchecked));
+    let more = notices.len().saturating_sub(PROBLEMS_MAX) + unlisted;
     notices.truncate(PROBLEMS_MAX);
     notices.extend((more > 0).then(|| {
-        Notice::new(Tone::Off, &format!("and {more} more; \"portolan status -json\" shows all"))
+        Notice::new(
+            Tone::Off,
+            &format!("and {more} more, on the pages of projects, services and hosts"),
+        )
     }));
     page.add("", Body::Notices(notices));
     page.add("", Body::Tiles(tiles(report.as_ref().ok(), fleet.as_ref().ok())));
@@ -84,9 +96,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     Ok(page)
 }
 
-fn verdict(notices: &[Notice], summary: &str, unchecked: &str) -> Body {
+fn verdict(notices: &[Notice], unlisted: usize, summary: &str, unchecked: &str) -> Body {
     let of = |tone| notices.iter().filter(|notice| notice.tone == tone).count();
-    let (tone, headline) = match (of(Tone::Bad), of(Tone::Warn)) {
+    let (tone, headline) = match (of(Tone::Bad) + unlisted, of(Tone::Warn)) {
         (0, 0) if unchecked.is_empty() => (Tone::Good, "All is well".to_owned()),
         (0, 0) => (Tone::Off, "Nothing is wrong in what you may see".to_owned()),
         (0, warnings) => (Tone::Warn, count(warnings, "warning")),
@@ -111,6 +123,22 @@ fn of_cluster(Problem { urgency, what, subject }: Problem) -> Notice {
         link,
         ..Notice::new(if urgency == Urgency::Critical { Tone::Bad } else { Tone::Warn }, &what)
     }
+}
+
+fn of_projects(fleet: &FleetGlance) -> impl Iterator<Item = Notice> {
+    let is_named = |name: &String| fleet.problems.iter().any(|it| it.project == *name);
+    let blocked = fleet.projects.iter().filter(move |(name, it)| it.has_setback && !is_named(name));
+    let blocked = blocked.map(|(name, _)| Notice {
+        link: Some(Link::new("Open the project", named("project", name))),
+        ..Notice::new(Tone::Warn, &format!("the last update of {name} has failed"))
+    });
+    fleet.problems.iter().map(of_project).chain(blocked)
+}
+
+/// The number of failing containers that the list of problems had no room for.
+fn unlisted(fleet: &FleetGlance) -> usize {
+    let failing: usize = fleet.projects.values().map(|it| it.tally.failing).sum();
+    failing.saturating_sub(fleet.problems.iter().filter(|it| !it.container.is_empty()).count())
 }
 
 fn of_project(Finding { text, project, container }: &Finding) -> Notice {

@@ -7,10 +7,11 @@ use scheduler::{Goal, Resources, Service};
 use super::table::Made;
 use super::{container, history, logs};
 use crate::api::{ApiError, Visit};
-use crate::text::{ago, bytes, count, named, processor, url};
+use crate::text::{Text, ago, bytes, count, named, processor, url, without_colours};
 use crate::view::{Body, Cell, Link, Notice, Page, ROWS_MAX, Table, Tone};
 
-pub(super) const COLUMNS: &[&str] = &["Project", "State", "Running", "Services", "Version"];
+pub(super) const COLUMNS: &[&str] =
+    &["Project", "State", "Running", "Services", "Version", "Deployed"];
 /// Maximum number of notices of a project.
 const NOTICES_MAX: usize = 12;
 
@@ -35,7 +36,8 @@ pub(super) fn condition(line: &ProjectLine) -> (Tone, String) {
         ProjectLine { unplaced: unplaced @ 1.., .. } => {
             (Tone::Bad, format!("{unplaced} without a place"))
         }
-        ProjectLine { is_blocked: true, .. } => (Tone::Warn, "update has failed".to_owned()),
+        ProjectLine { is_blocked: true, .. } => (Tone::Warn, "can't go on".to_owned()),
+        ProjectLine { has_setback: true, .. } => (Tone::Warn, "update has failed".to_owned()),
         ProjectLine { is_busy: true, .. } => (Tone::Busy, "changing".to_owned()),
         ProjectLine { tally: Tally { running: 0, .. }, .. } => {
             (Tone::Off, "not running".to_owned())
@@ -51,7 +53,8 @@ pub(super) fn row((name, line): (&String, &ProjectLine)) -> Vec<Cell> {
         Cell::badge(tone, state),
         Cell::new(format!("{} of {}", line.tally.running, line.tally.wanted + line.unplaced)),
         Cell::new(line.services.to_string()),
-        Cell::new(format!("{}, {}", line.version, ago(line.changed_at))),
+        Cell::new(line.version.to_string()),
+        Cell::new(ago(line.changed_at)),
     ]
 }
 
@@ -113,8 +116,12 @@ fn line(ProjectGlance { view, services, .. }: &ProjectGlance, service: &str) -> 
             0
         },
         is_busy: progress.busy_services.iter().any(is),
-        is_blocked: progress.blocked.keys().any(is)
-            || view.project.services.iter().any(|(name, it)| is(name) && it.setback.is_some()),
+        is_blocked: progress.blocked.keys().any(is),
+        has_setback: view
+            .project
+            .services
+            .iter()
+            .any(|(name, it)| is(name) && it.setback.is_some()),
         ..ProjectLine::default()
     };
     for (_, Tally { running, failing, used, .. }) in services.iter().filter(|(name, _)| is(name)) {
@@ -131,6 +138,15 @@ fn line(ProjectGlance { view, services, .. }: &ProjectGlance, service: &str) -> 
 fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
     let (view, only) = (&glance.view, visit.param("service"));
     page.add("", Body::Notices(notices(glance)));
+    let setbacks =
+        view.project.services.iter().filter_map(|(name, it)| Some((name, it.setback.as_ref()?)));
+    for (name, setback) in setbacks.filter(|(_, it)| !it.last_lines.is_empty()).take(3) {
+        let lines = without_colours(&setback.last_lines.join("\n"));
+        page.add(
+            format!("The last lines of the version of {name} that has failed"),
+            Body::Pre(Text::lines(&lines, 4000)),
+        );
+    }
     let used = line(glance, only).tally.used;
     if used.memory > 0 {
         page.add("", visit.plots.show(format!("project {} {only}", view.name), used));
@@ -205,7 +221,7 @@ fn service_row(glance: &ProjectGlance, name: &String, service: &Service) -> Vec<
             is_scalable
                 .then(|| action("Scale", "scale"))
                 .into_iter()
-                .chain([action("Restart", "restart")])
+                .chain(service.cron.is_none().then(|| action("Restart", "restart")))
                 .collect(),
         ),
     ]

@@ -3,19 +3,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use axum::http::Method;
 use futures::future::try_join_all;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::table::Made;
-use crate::api::{ApiError, Visit};
+use crate::api::{ApiError, Question, Visit};
 use crate::text::{Text, count, named, without_colours};
 use crate::view::{Body, Cell, Notice, Page, ROWS_MAX, Table, Tone};
 
 /// Maximum number of failing hosts whose services are looked up.
 const FAILING_HOSTS_MAX: usize = 20;
-/// Maximum number of failing checks whose whole output is shown, and its length in characters.
+/// Maximum number of failing checks whose whole output is shown, and its length in bytes of HTML.
 const OUTPUTS_MAX: usize = 5;
-const OUTPUT_CHARS_MAX: usize = 2000;
+const OUTPUT_BYTES_MAX: usize = 2000;
 /// Any server may answer, so that the pages work without a leader too.
 pub(super) const STALE: &[(&str, &str)] = &[("stale", "")];
 
@@ -26,6 +28,7 @@ pub(super) struct Check {
     name: String,
     status: String,
     output: String,
+    notes: String,
     #[serde(rename = "ServiceID")]
     pub(super) service_id: String,
     service_name: String,
@@ -73,9 +76,14 @@ impl Check {
         }
     }
 
+    /// Its output, or else its notes, which have the reason of a maintenance.
+    fn said(&self) -> &str {
+        if self.output.trim().is_empty() { self.notes.trim() } else { self.output.trim() }
+    }
+
     /// Its name, with the beginning of its output.
     pub(super) fn cell(&self) -> Cell {
-        Cell::new(&self.name).note(Text::lines(&without_colours(self.output.trim()), 160))
+        Cell::new(&self.name).note(Text::lines(&without_colours(self.said()), 160))
     }
 }
 
@@ -104,7 +112,9 @@ async fn failing(
         *tone = check.tone().max(*tone);
     };
     let (of_hosts, own): (Vec<_>, Vec<_>) = checks.iter().partition(|it| it.service_id.is_empty());
-    own.into_iter().for_each(|check| note(&check.service_name, &check.service_id, check));
+    for check in own {
+        note(&check.service_name, &check.service_id, check);
+    }
     // A check of a host counts for all its instances.
     let hosts = of_hosts.iter().take(FAILING_HOSTS_MAX);
     let hosts =
@@ -115,7 +125,20 @@ async fn failing(
             note(&service.name, &service.id, check);
         }
     }
-    Ok((all, of_hosts.len() <= FAILING_HOSTS_MAX))
+    Ok((all, of_hosts.len() <= FAILING_HOSTS_MAX && sees_hosts(visit).await))
+}
+
+/// Whether the caller may read any node. Otherwise it gets no checks, and no failing one means nothing.
+async fn sees_hosts(visit: &Visit<'_>) -> bool {
+    let body = br#"[{"Resource": "node", "Segment": "(any)", "Access": "read"}]"#.to_vec();
+    let question =
+        Question { method: Method::POST, body, ..Question::read("internal/acl/authorize") };
+    match visit.send(question).await {
+        Ok(answer) => {
+            serde_json::from_slice::<Value>(&answer).is_ok_and(|it| it[0]["Allow"] == true)
+        }
+        Err(error) => error.status == 401, // tokens don't count
+    }
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
@@ -132,9 +155,11 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
     found.sort_by_key(|(name, _)| Reverse(worst(name)));
     let row = |(name, tags): (&String, &Option<BTreeSet<String>>)| {
         let state = match worst(name) {
-            Some(tone) => health(tone).note(count(failing[name].len(), "instance")),
+            Some(tone) => {
+                Cell::badge(tone, format!("{} failing", count(failing[name].len(), "instance")))
+            }
             None if is_whole => health(Tone::Good),
-            None => Cell::badge(Tone::Off, "see its page"),
+            None => Cell::badge(Tone::Off, "not known"),
         };
         vec![Cell::link(name, named("service", name)), state, Cell::tags(tags.iter().flatten())]
     };
@@ -159,7 +184,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let mut all: Vec<Instance> = visit.get("health/service/", name, STALE).await?;
     if all.is_empty() {
         return Err(ApiError::missing(format!(
-            "The service {name} has no instance that you may see."
+            "The service {name} has no instance that you may see. A token needs the right to its hosts too."
         )));
     }
     let worst = |it: &Instance| it.checks.iter().map(Check::tone).max().unwrap_or(Tone::Good);
@@ -223,11 +248,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
 /// Adds the whole output of the first checks that fail. Each comes with its owner.
 pub(super) fn add_outputs<'a>(page: &mut Page, checks: impl Iterator<Item = (&'a str, &'a Check)>) {
     for (owner, check) in checks.filter(|(_, check)| check.tone() != Tone::Good).take(OUTPUTS_MAX) {
-        let output = without_colours(check.output.trim());
+        let output = without_colours(check.said());
         let output = if output.is_empty() { "It has reported no output yet." } else { &output };
         page.add(
             format!("Output of \"{}\" for {owner}", check.name),
-            Body::Pre(Text::lines(output, OUTPUT_CHARS_MAX)),
+            Body::Pre(Text::lines(output, OUTPUT_BYTES_MAX)),
         );
     }
 }

@@ -97,13 +97,29 @@ pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) ->
             "Open it with this command on a server:",
             "sudo portolan ui",
         ),
+        403 if visit.page.is_empty()
+            && visit.token.is_some()
+            && error.text.contains("lacks permission") =>
+        {
+            (
+                "You are signed in",
+                "The overview needs the right to read this agent. Other pages may work with your token.",
+                "",
+            )
+        }
         403 => ("This is not allowed", error.text.as_str(), ""),
         404 => ("Not found", error.text.as_str(), ""),
         400 | 409 | 413 => ("This was refused", error.text.as_str(), ""),
-        _ => ("The cluster does not answer", error.text.as_str(), "portolan status"),
+        _ => (
+            "The cluster does not answer. This page keeps trying",
+            error.text.as_str(),
+            "portolan status",
+        ),
     };
+    // No token gives the rights of an administrator on a plain port.
+    let has_sign_in = has_sign_in && !needs_server;
     page.actions.extend(
-        (has_sign_in && error.status == 403)
+        (has_sign_in && visit.token.is_none() && error.status == 403)
             .then(|| Link::new("Sign in with a token", url("sign-in", &[]))),
     );
     page.add("", Body::Empty(headline, Text::lines(text, 1000), command));

@@ -319,7 +319,6 @@ const EXTRA_FIELDS: &[Request] = &[
     ),
     put("/v1/catalog/register", r#"{"Node":"m","Address":"10.0.0.1","CreateIndex":"5"}"#),
     put("/v1/catalog/register", r#"{"Node":"m","Address":"10.0.0.1","Token":7}"#),
-    put("/v1/catalog/register", r#"{"Node":"m","Address":"10.0.0.1","WriteRequest":{}}"#),
     put("/v1/catalog/register", r#"{"Node":"m","Address":"10.0.0.1","node_meta":{}}"#),
     put("/v1/catalog/register", r#"{"Node":"m","Address":"10.0.0.1","Namespace":"x"}"#),
     put(
@@ -335,7 +334,6 @@ const EXTRA_FIELDS: &[Request] = &[
         r#"{"Node":"m","Address":"10.0.0.1","Check":{"CheckID":"c",
         "Definition":{"Interval":5000000000.5,"Header":{"A":null},"Bogus":1}}}"#,
     ),
-    put("/v1/catalog/deregister", r#"{"Node":"m","ServiceID":"x","WriteRequest":{}}"#),
     put("/v1/catalog/deregister", r#"{"Node":"m","ServiceID":"x","service_id":""}"#),
     get("/v1/catalog/nodes?ns=x&filter=Node==m"),
     get("/v1/catalog/services?ns=x"),

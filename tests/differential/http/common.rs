@@ -144,7 +144,8 @@ fn reads(row: &Endpoint) -> Vec<Request> {
         _ => with_bad_header,
     });
     let slash = generated("GET", format!("{path}/"), "", "");
-    requests.push(if is_leaf(row) { slash.differs(&[&UNKNOWN_PATH]) } else { slash });
+    let is_leaf = is_leaf(row) && path != "/v1/acl/token/self"; // that of any token lies below
+    requests.push(if is_leaf { slash.differs(&[&UNKNOWN_PATH]) } else { slash });
     requests.push(generated("GET", format!("/{path}"), "", ""));
     requests.push(generated("GET", row.sample("%01"), "", ""));
     requests

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::authority::{Authority, create_image, programs, self_signed};
 use super::failover::{leader, others};
-use super::fleet::{NO_RESOLVER, Project, start_cluster};
+use super::fleet::{NO_RESOLVER, Project, start_cluster_with};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::harness::{print_uncaptured, skip};
 
@@ -83,6 +83,8 @@ fn https_takes_one_line_and_no_connection_is_dropped() {
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
     let story = Story::begin(&hosts, &programs);
     story.first_certificate();
+    let page = "curl -sf --unix-socket /run/portolan/admin.sock http://localhost/ui/ingress";
+    story.entry.run(&format!("{page} | grep 'https://.*Certificate\">[a-z]'"));
     story.start_loads();
     story.add_a_broken_entry_host();
     story.second_project();
@@ -103,7 +105,7 @@ fn https_takes_one_line_and_no_connection_is_dropped() {
 impl<'a> Story<'a> {
     fn begin(hosts: &'a Hosts<3>, programs: &Path) -> Self {
         let [h1, h2, h3] = hosts.all();
-        start_cluster(&[h1, h2, h3], 3);
+        start_cluster_with(&[h1, h2, h3], 3, "ui = true");
         let idle = "services: {a: {image: 'box:1', scale: 0}}";
         Project::new(h1, hosts.folder(), "idle", idle).shell("compose up -d");
         let orderer = leader(hosts.all(), true);

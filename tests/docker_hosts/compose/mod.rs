@@ -15,4 +15,5 @@ mod updates;
 mod upkeep;
 mod usage;
 mod volumes;
+mod web;
 mod webhook;
