@@ -41,7 +41,8 @@ fn split_key(key: &str) -> Vec<String> {
 fn options_schema() -> Value {
     let section = || json!({"type": "object", "additionalProperties": false, "properties": {}});
     let mut root = section();
-    for option in OPTIONS {
+    let is_section = |key: &str| OPTIONS.iter().any(|it| it.key.starts_with(&format!("{key}.")));
+    for option in OPTIONS.iter().filter(|it| !is_section(it.key)) {
         let mut sections = split_key(option.key);
         let name = sections.pop().expect("a key has a name");
         let mut parent = &mut root;

@@ -79,13 +79,17 @@ impl Layer {
                 continue;
             }
             let key = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-            match find(&key) {
+            match find(&key).filter(|_| !is_section(&key)) {
                 Some(setting) => self.add(setting, check_value(setting, value, unknown)?),
                 None if is_section(&key) => match as_single(&key, value)? {
                     Value::Object(map) => self.read_section(&key, map, unknown)?,
                     other => return Err(not_a_map(&key, other)),
                 },
-                None => unknown.push(key),
+                // The row of a section says what happens to its keys that have none.
+                None => match find(path) {
+                    Some(section) => self.add(section, serde_json::json!({name: value})),
+                    None => unknown.push(key),
+                },
             }
         }
         Ok(())

@@ -408,6 +408,7 @@ pub const OPTIONS: &[Setting] = &[
     warned("telemetry.circonus_submission_url", Text),
     used("ui", Switch, "false").flag(&["ui"]).help("Serves the web interface at /ui on the HTTP ports."),
     used("ui_config.enabled", Switch, "").help("Is the newer name of ui."),
+    warned("ui_config", Any).help("Stands for the keys of this section that have no row."),
     warned("ui_config.dir", Text),
     warned("ui_config.content_path", Text),
     warned("ui_config.metrics_provider", Text),
@@ -507,6 +508,8 @@ pub const OPTIONS: &[Setting] = &[
     used("server_name", Text, "")
         .help("Sets the name that checks expect with enable_agent_tls_for_checks, unless they have their own."),
     ignored("tls_prefer_server_cipher_suites", Switch),
+    refused("tls", Any).help("Stands for the keys of this section that have no row."),
+    refused("auto_encrypt", Any).help("Stands for the keys of this section that have no row."),
     refused("auto_config", Any),
     // Access control.
     used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure -acl\" does that without this option."),
@@ -524,6 +527,7 @@ pub const OPTIONS: &[Setting] = &[
     used("acl.tokens.agent_master", Text, "").reload().help("Is the older name of acl.tokens.agent_recovery."),
     ignored("acl.tokens.config_file_service_registration", Text),
     ignored("acl.tokens.replication", Text),
+    warned("acl.tokens", Any).help("Stands for the keys of this section that have no row."),
     warned("acl.tokens.managed_service_provider", Any),
     ignored("acl.enable_token_replication", Switch),
     ignored("acl.policy_ttl", Duration),

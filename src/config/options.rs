@@ -98,7 +98,12 @@ mod tests {
         let mut flags: BTreeSet<&str> = SOURCE_FLAGS.iter().map(|flag| flag.0).collect();
         for setting in OPTIONS {
             assert!(keys.insert(setting.key), "{} twice", setting.key);
-            assert!(!is_section(setting.key), "{} is a section too", setting.key);
+            let is_for_the_rest = setting.kind == Kind::Any && setting.support != Support::Used;
+            assert!(
+                !is_section(setting.key) || is_for_the_rest,
+                "{} is a section too",
+                setting.key
+            );
             assert!(setting.help.ends_with('.'), "the help of {} is no sentence", setting.key);
             for flag in setting.flags {
                 assert!(flags.insert(flag), "-{flag} twice");

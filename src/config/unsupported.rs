@@ -71,8 +71,10 @@ mod tests {
 
     #[test]
     fn missing_protection_prevents_the_start() {
-        let table =
-            [("auto_config { enabled = false authorization { enabled = true } }", "auto_config")];
+        let table = [
+            ("auto_config { enabled = false authorization { enabled = true } }", "auto_config"),
+            ("tls { later { verify = true } }", "tls"),
+        ];
         for (hcl, key) in table {
             let message =
                 format!("{key} is not supported yet. Remove it to start without this protection");
@@ -95,6 +97,8 @@ mod tests {
         for (hcl, key) in [
             ("advertise_reconnect_timeout = \"15m\"", "advertise_reconnect_timeout"),
             ("version = \"1.22.0\"", "version"),
+            ("ui_config { enabled = true later = 1 }", "ui_config"),
+            ("acl { tokens { later = \"a\" } }", "acl.tokens"),
             ("disable_remote_exec = false", "disable_remote_exec"),
             ("auto_reload_config = true", "auto_reload_config"),
             ("default_intention_policy = \"deny\"", "default_intention_policy"),
