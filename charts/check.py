@@ -32,7 +32,7 @@ WRONG: list[tuple[Json, str]] = [
     ({"config": {"datacentre": "x"}}, "additional properties 'datacentre' not allowed"),
     ({"config": {"session_ttl_min": "10"}}, "/config/session_ttl_min': '10' does not match"),
     ({"config": {"performance": {"raft_multiplier": 11}}}, "raft_multiplier': maximum: got 11, want 10"),
-    ({"agent": {"config": {"verify_incoming": True}}}, "verify_incoming': value must be one of false"),
+    ({"agent": {"config": {"auto_config": {"enabled": True}}}}, "auto_config': value must be one of false"),
     ({"config": {"encrypt": KEY}}, "use gossip.key or gossip.existingSecret"),
     ({"server": {"config": {"ports": {"http": 80}}}}, "services and probes need the default ports"),
     ({"gossip": {"key": "c2hvcnQ="}} | OPEN, "must be 16, 24 or 32 bytes in base64"),
