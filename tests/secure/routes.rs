@@ -1,7 +1,9 @@
 //! Every route, as every kind of caller.
 
 use portolan::http::{RouteText, routes};
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::fleet::{Member, SERVER, permit, without_secret};
@@ -31,28 +33,38 @@ async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators(
         for route in &all {
             let is_fleet = FLEET_ROUTES.contains(&route.path);
             assert_ne!(is_fleet, is_open(route), "who may send {} {}?", route.method, route.path);
-            let status = if has_socket {
+            let answer = if has_socket {
                 send(UnixStream::connect(member.socket()).await.unwrap(), route).await
             } else {
                 send(TcpStream::connect(member.agent.http().address()).await.unwrap(), route).await
             };
             // The permissions of Docker's socket guard this one.
             let is_guarded = route.path == "/v1/internal/network-attach/";
-            if !is_guarded && (status == 403) != (is_fleet && !is_administrator) {
-                wrong.push((member.agent.name(), route.method, route.path, status));
+            if !is_guarded && is_refusal(&answer) != (is_fleet && !is_administrator) {
+                wrong.push((member.agent.name(), route.method, route.path, answer));
             }
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Returns the status.
-async fn send(mut stream: impl AsyncRead + AsyncWrite + Unpin, route: &RouteText) -> u16 {
+/// Consul also has status 403 for a token or a policy that doesn't exist.
+fn is_refusal((status, text): &(u16, String)) -> bool {
+    *status == 403 && !text.ends_with("ACL not found")
+}
+
+/// Returns the status, and with 403 also the text.
+async fn send(mut stream: impl AsyncRead + AsyncWrite + Unpin, route: &RouteText) -> (u16, String) {
     let name = if route.path.ends_with('/') { "x" } else { "" };
     let RouteText { method, path, .. } = route;
-    let request = format!("{method} {path}{name} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let request =
+        format!("{method} {path}{name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).await.unwrap();
-    line.split(' ').nth(1).and_then(|status| status.parse().ok()).expect(path)
+    let (mut stream, mut text) = (BufReader::new(stream), String::new());
+    stream.read_line(&mut text).await.unwrap();
+    let status = text.split(' ').nth(1).and_then(|status| status.parse().ok()).expect(path);
+    if status == 403 {
+        stream.read_to_string(&mut text).await.unwrap();
+    }
+    (status, text)
 }
