@@ -49,6 +49,7 @@ mod plan;
 mod records;
 mod runtime;
 mod sample;
+mod sample_feed;
 #[cfg(feature = "sim")]
 pub mod simulated;
 mod state;

@@ -1,7 +1,7 @@
 //! What a host and its containers use. Samples are no records, and never reach the Raft log.
 //!
 //! Each host takes them (`host/sampling`) and posts them on the board in the memory of Raft's leader. The
-//! scheduler's leader reads them there (`leader/samples`), and so does a server for an administrator.
+//! scheduler's leader reads them there (`sample_feed`), and so does a server for an administrator.
 //!
 //! A post is a list of encoded parts, of which this version knows the first. The order of the fields in
 //! this file is its format. A later version puts its new figures into a further part.

@@ -17,17 +17,6 @@ impl Admin {
         Ok(self.usage(|_| true).await?.samples)
     }
 
-    /// The same for one host.
-    pub(crate) async fn samples_of(
-        &self,
-        host: &str,
-    ) -> Result<BTreeMap<String, Sample>, AdminError> {
-        let own = self.client.posts(0).await?.posts.into_iter().filter(|post| post.host == host);
-        Ok(own
-            .filter_map(|post| Some((post.host.clone(), sample::decode(&post)?.0.ok()?)))
-            .collect())
-    }
-
     /// The latest samples with the reasons for what is missing, and only with the projects that are `wanted`.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
-//! A decoded copy of the scheduler's records, which follows the store while somebody asks.
+//! A decoded copy of the scheduler's records and of the hosts' samples, which is kept current while somebody asks.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use super::{differences, views};
 use crate::admin::{self, Admin, AdminError};
 use crate::ingress::{self, IngressView};
 use crate::records::keys;
+use crate::sample::SAMPLE_INTERVAL;
+use crate::sample_feed::SampleFeed;
 use crate::state::State;
 use crate::volumes::{self, VolumeView};
 
@@ -48,8 +51,10 @@ impl std::fmt::Debug for Mirror {
 #[derive(Default)]
 struct Kept {
     /// The second part has the records that a [`State`] doesn't decode.
-    records: Mutex<(State, BTreeMap<String, Stored<Raw>>)>,
-    is_ready: watch::Sender<bool>,
+    /// A view of a large fleet holds the lock for many milliseconds.
+    records: tokio::sync::Mutex<(State, BTreeMap<String, Stored<Raw>>)>,
+    /// Whether the records have been read, and whether the samples have been waited for.
+    is_ready: watch::Sender<(bool, bool)>,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
@@ -66,8 +71,7 @@ impl Mirror {
 
     /// One project.
     pub async fn project(&self, focus: &Focus) -> Result<ProjectGlance> {
-        let samples = self.admin.usage(|it| it == focus.project).await?.samples;
-        let found = self.look(|state, _| views::project(state, focus, &samples)).await?;
+        let found = self.look(|state, _| views::project(state, focus)).await?;
         found.ok_or_else(|| AdminError::NotFound(format!("there is no project {}", focus.project)))
     }
 
@@ -83,14 +87,12 @@ impl Mirror {
 
     /// All hosts that can run containers.
     pub async fn hosts(&self) -> Result<BTreeMap<String, HostLine>> {
-        let samples = self.admin.usage(|_| false).await?.samples;
-        self.look(|state, _| views::hosts(state, &samples)).await
+        self.look(|state, _| views::hosts(state)).await
     }
 
     /// One of them.
     pub async fn host(&self, focus: &Focus) -> Result<HostGlance> {
-        let samples = self.admin.samples_of(&focus.host).await?;
-        let found = self.look(|state, _| views::host(state, focus, &samples)).await?;
+        let found = self.look(|state, _| views::host(state, focus)).await?;
         let why = || format!("there is no host {} with a Docker Engine", focus.host);
         found.ok_or_else(|| AdminError::NotFound(why()))
     }
@@ -113,12 +115,12 @@ impl Mirror {
         keys::records::<Raw>(&self.admin.client, keys::LEADER).list().await?;
         let copy = self.copy();
         let mut is_ready = copy.is_ready.subscribe();
-        if timeout(FIRST_READ_MAX, is_ready.wait_for(|it| *it)).await.is_err() {
+        if timeout(FIRST_READ_MAX, is_ready.wait_for(|it| it.0 && it.1)).await.is_err() {
             return Err(
                 Unavailable::NotApplied("the projects are still being read".to_owned()).into()
             );
         }
-        let (state, rest) = &mut *copy.records.lock();
+        let (state, rest) = &mut *copy.records.lock().await;
         (state.servers, state.now) = ((self.admin.servers)(), time::wall_seconds());
         Ok(view(state, rest))
     }
@@ -135,10 +137,19 @@ impl Mirror {
     }
 
     async fn follow(self, copy: Arc<Kept>) {
+        let feed = SampleFeed::default();
+        tokio::select! {
+            never = feed.fetch(self.admin.client.clone()) => match never {},
+            never = copy.follow_samples(feed) => match never {},
+            () = self.follow_records(&copy) => {}
+        }
+    }
+
+    async fn follow_records(&self, copy: &Kept) {
         let mut watcher = keys::records::<Raw>(&self.admin.client, "").watch();
         while self.kept.lock().take_if(|(_, used)| used.elapsed() > IDLE_MAX).is_none() {
             let Ok(changes) = timeout(IDLE_MAX, watcher.next()).await else { continue };
-            let (state, rest) = &mut *copy.records.lock();
+            let (state, rest) = &mut *copy.records.lock().await;
             for name in changes.into_iter().map(|change| change.name) {
                 let stored = watcher.records().get(&name);
                 state.apply(&name, stored.map(|it| (&it.value, it.version().0)));
@@ -148,7 +159,18 @@ impl Mirror {
                     None => rest.remove(&name),
                 };
             }
-            copy.is_ready.send_replace(true);
+            copy.is_ready.send_modify(|it| it.0 = true);
+        }
+    }
+}
+
+impl Kept {
+    async fn follow_samples(&self, mut feed: SampleFeed) -> Infallible {
+        loop {
+            // Samples also become outdated while none arrive.
+            timeout(SAMPLE_INTERVAL, feed.arrived()).await.ok();
+            feed.take(&mut self.records.lock().await.0.samples);
+            self.is_ready.send_modify(|it| it.1 = true);
         }
     }
 }

@@ -11,14 +11,12 @@ use super::answers::{
 use crate::admin;
 use crate::api::ContainerView;
 use crate::records::{Instance, Phase, Report, Resources, Wanted};
-use crate::sample::{ContainerUse, Sample};
+use crate::sample::ContainerUse;
 use crate::state::{Standing, State};
 use crate::summary::Trouble;
 
 /// The number of events of all projects together.
 const EVENTS_MAX: usize = 12;
-
-type Samples = BTreeMap<String, Sample>;
 
 /// A container in the records.
 #[derive(Clone, Copy)]
@@ -40,8 +38,8 @@ impl Placed<'_> {
         }
     }
 
-    fn used<'s>(&self, samples: &'s Samples) -> Option<&'s ContainerUse> {
-        samples.get(self.host)?.containers.get(self.project)?.get(self.name)
+    fn used<'s>(&self, state: &'s State) -> Option<&'s ContainerUse> {
+        state.samples.get(self.host)?.containers.get(self.project)?.get(self.name)
     }
 
     fn count(&self, tally: &mut Tally) {
@@ -117,7 +115,7 @@ fn finding(state: &State, failing: &BTreeMap<&str, &String>, text: String) -> Fi
     Finding { project: project.to_owned(), container: String::new(), text }
 }
 
-pub(super) fn project(state: &State, focus: &Focus, samples: &Samples) -> Option<ProjectGlance> {
+pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectGlance> {
     let mut view = admin::outline(state, &focus.project, 0)?;
     let statuses = state.statuses.get(&focus.project).into_iter().flatten();
     let errors = statuses.filter_map(|(host, it)| Some((host.clone(), it.error.clone()?)));
@@ -130,21 +128,16 @@ pub(super) fn project(state: &State, focus: &Focus, samples: &Samples) -> Option
         container.count(tally);
         let is_old = view.project.services.get(service).is_some_and(|it| it.template != *template);
         tally.outdated += usize::from(is_old && wanted.is_active());
-        if let Some(used) = container.used(samples) {
+        if let Some(used) = container.used(state) {
             tally.used.millicpus = tally.used.millicpus.saturating_add(used.millicpus);
             tally.used.memory = tally.used.memory.saturating_add(used.memory);
         }
     }
-    let listing = listing(state, containers(state, &focus.project, &focus.host), focus, samples);
+    let listing = listing(state, containers(state, &focus.project, &focus.host), focus);
     Some(ProjectGlance { view, services, listing })
 }
 
-fn listing<'a>(
-    state: &State,
-    all: impl Iterator<Item = Placed<'a>>,
-    focus: &Focus,
-    samples: &Samples,
-) -> Listing {
+fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Focus) -> Listing {
     let is = |wanted: &String, own: &String| wanted.is_empty() || wanted == own;
     let has =
         |text: &String| focus.search.is_empty() || text.to_lowercase().contains(&focus.search);
@@ -160,7 +153,7 @@ fn listing<'a>(
     });
     let row = |it: &Placed<'_>| Row {
         project: it.project.clone(),
-        used: it.used(samples).cloned(),
+        used: it.used(state).cloned(),
         stuck: state.progress.get(it.project).and_then(|all| all.stuck.get(it.name)).cloned(),
         container: ContainerView {
             name: it.name.clone(),
@@ -175,9 +168,9 @@ fn listing<'a>(
     Listing { count: all.len(), rows: rows.map(row).collect() }
 }
 
-pub(super) fn hosts(state: &State, samples: &Samples) -> BTreeMap<String, HostLine> {
+pub(super) fn hosts(state: &State) -> BTreeMap<String, HostLine> {
     let lines = admin::fleet(state, "").hosts.into_iter().map(|(name, it)| {
-        let sampled = samples.get(&name).map(|it| &it.host);
+        let sampled = state.samples.get(&name).map(|it| &it.host);
         let used = sampled.map(|it| Resources { millicpus: it.millicpus, memory: it.memory });
         let line = HostLine {
             is_up: it.is_up,
@@ -194,9 +187,9 @@ pub(super) fn hosts(state: &State, samples: &Samples) -> BTreeMap<String, HostLi
     lines.collect()
 }
 
-pub(super) fn host(state: &State, focus: &Focus, samples: &Samples) -> Option<HostGlance> {
+pub(super) fn host(state: &State, focus: &Focus) -> Option<HostGlance> {
     let view = admin::fleet(state, "").hosts.remove(&focus.host)?;
     let all = state.projects.keys().flat_map(|project| containers(state, project, &focus.host));
-    let used = samples.get(&focus.host).map(|it| it.host.clone());
-    Some(HostGlance { view, used, listing: listing(state, all, focus, samples) })
+    let used = state.samples.get(&focus.host).map(|it| it.host.clone());
+    Some(HostGlance { view, used, listing: listing(state, all, focus) })
 }

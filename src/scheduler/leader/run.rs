@@ -17,7 +17,6 @@ use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
-use super::samples::Samples;
 use super::timers::Timers;
 use crate::admin::Admin;
 use crate::api::Action;
@@ -28,6 +27,7 @@ use crate::lease;
 use crate::limits::RETRY_PAUSE;
 use crate::plan::{Plan, judge_hosts, plan};
 use crate::records::keys;
+use crate::sample_feed::SampleFeed;
 use crate::summary::Summary;
 use crate::usage::Usage;
 
@@ -122,7 +122,7 @@ struct Term<'a> {
     leadership: Leadership<Raw>,
     all: Collection<Raw>,
     mirror: Mirror,
-    samples: Samples,
+    samples: SampleFeed,
     chores: Chores,
     addresses: Addresses,
     timers: Timers,
@@ -146,7 +146,7 @@ impl<'a> Term<'a> {
             leadership,
             all: keys::records(&leader.admin.client, ""),
             mirror: Mirror::new(&leader.admin.client),
-            samples: Samples::default(),
+            samples: SampleFeed::default(),
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),

@@ -1,6 +1,6 @@
-//! Brings the hosts' samples from the board into the leader's state.
+//! Brings the hosts' samples from the board into a state: the leader's, and the one for pages.
 //!
-//! They are fetched beside the planning, and wait here until it takes them. So a slow answer never delays
+//! They are fetched beside the reader's work, and wait here until it takes them. So a slow answer never delays
 //! a plan, and a leader that is busy still gets them.
 
 use std::collections::BTreeMap;
@@ -28,17 +28,17 @@ struct Inbox {
     filled: Notify,
 }
 
-/// The planning's end of the way.
+/// The reader's end of the way.
 #[derive(Default)]
-pub(super) struct Samples {
+pub(crate) struct SampleFeed {
     inbox: Arc<Inbox>,
     /// Until when the sample of each host in the state is valid.
     valid_until: BTreeMap<String, Instant>,
 }
 
-impl Samples {
+impl SampleFeed {
     /// Reads the board again and again.
-    pub(super) fn fetch(&self, client: Client) -> impl Future<Output = Infallible> + use<> {
+    pub(crate) fn fetch(&self, client: Client) -> impl Future<Output = Infallible> + use<> {
         let (inbox, mut cursor) = (Arc::clone(&self.inbox), 0);
         async move {
             loop {
@@ -55,12 +55,12 @@ impl Samples {
     }
 
     /// Waits until [`Self::take`] may have something new. Cancel safe.
-    pub(super) async fn arrived(&self) {
+    pub(crate) async fn arrived(&self) {
         self.inbox.filled.notified().await;
     }
 
     /// Adds the new samples to `all`, and removes the outdated ones. Returns whether that has changed any.
-    pub(super) fn take(&mut self, all: &mut BTreeMap<String, Sample>) -> bool {
+    pub(crate) fn take(&mut self, all: &mut BTreeMap<String, Sample>) -> bool {
         let new = std::mem::take(&mut *self.inbox.waiting.lock());
         let (mut has_changed, now) = (!new.is_empty(), time::now());
         for (host, (sample, until)) in new {
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_sample_of_a_silent_host_leaves_the_state() {
-        let (mut samples, mut all) = (Samples::default(), BTreeMap::new());
+        let (mut samples, mut all) = (SampleFeed::default(), BTreeMap::new());
         let new = (Sample::default(), time::now() + FETCH_MAX);
         samples.inbox.waiting.lock().insert("h1".to_owned(), new);
         assert!(samples.take(&mut all) && all.contains_key("h1"));
