@@ -9,6 +9,8 @@ use crate::cli::path::ApiPath;
 
 /// The length of a whole id, which is a UUID.
 const ID_BYTES: usize = 36;
+/// How much of what should be an accessor is in an error.
+const SHOWN_CHARS: usize = 8;
 
 /// A kind of record.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +61,14 @@ impl Kind {
         ApiPath::named(&format!("acl/{}/", self.name), id)
     }
 
+    /// An id for an error. That of a token is cut, because people give the secret by mistake.
+    pub(super) fn shown(self, id: &str) -> String {
+        match id.char_indices().nth(SHOWN_CHARS).filter(|_| self.name == TOKEN.name) {
+            Some((end, _)) => format!("{}...", &id[..end]),
+            None => id.to_owned(),
+        }
+    }
+
     /// Completes the id of the record that a command is about.
     pub(super) async fn determine(self, api: &Api, prefix: &str) -> Result<String> {
         self.complete(api, prefix).await.with_context(|| self.undetermined())
@@ -76,7 +86,7 @@ impl Kind {
         match (found.next(), found.next()) {
             (Some(only), None) => Ok(only.id),
             (Some(_), Some(_)) => bail!("Partial {} ID is not unique", self.name),
-            (None, _) => bail!("No such {} ID with prefix: {prefix}", self.name),
+            (None, _) => bail!("No such {} ID with prefix: {}", self.name, self.shown(prefix)),
         }
     }
 
@@ -97,7 +107,9 @@ impl Kind {
     /// Deletes a record.
     pub(super) async fn delete(self, api: &Api, id: &str) -> Result<()> {
         let deleted = api.delete(self.path(id), &[]).await.and_then(|answer| answer.flag());
-        deleted.map(drop).with_context(|| format!("Error deleting {} {id:?}", self.name))
+        deleted
+            .map(drop)
+            .with_context(|| format!("Error deleting {} {:?}", self.name, self.shown(id)))
     }
 
     async fn all(self, api: &Api) -> Result<Vec<Listed>> {

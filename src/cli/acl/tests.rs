@@ -67,6 +67,16 @@ fn a_list_shows_no_secret() {
 }
 
 #[test]
+fn a_secret_given_as_the_accessor_is_an_error_that_does_not_show_it() {
+    for command in ["read", "delete", "update", "clone"] {
+        let line = ["acl", "token", command, "-id", ID];
+        let (code, out, err, _) = run_with(&line, &[(403, "ACL not found")]);
+        assert!(code == 1 && out.is_empty() && err.contains("ACL not found"), "{command}: {err}");
+        assert!(!err.contains(ID), "{command}: {err}");
+    }
+}
+
+#[test]
 fn wrong_lines_send_nothing() {
     for (line, expected) in [
         ("acl token create -policy-name=a -format=yaml", "Unknown format: yaml"),

@@ -200,6 +200,11 @@ impl Command {
             Self::Delete(Delete { agent, accessor }) => {
                 let api = agent.open()?;
                 let id = accessor.determine(&api, NO_ID).await?;
+                // The API also agrees to delete what doesn't exist, such as a secret given as the accessor.
+                let token = api.get_stored::<Token>(TOKEN.path(&id), &[]).await;
+                token.with_context(|| {
+                    format!("Error deleting token {:?}: can't read it", TOKEN.shown(&id))
+                })?;
                 TOKEN.delete(&api, &id).await?;
                 Ok(format!("Token {id:?} deleted successfully"))
             }
@@ -299,7 +304,7 @@ impl Read {
         } else {
             let id = self.accessor.determine(&api, NO_ID).await?;
             let token = api.get_stored(TOKEN.path(&id), &[]).await;
-            token.with_context(|| format!("Error reading token {id:?}"))?
+            token.with_context(|| format!("Error reading token {:?}", TOKEN.shown(&id)))?
         };
         style.one(&token)
     }
