@@ -101,7 +101,8 @@ impl Setup {
         assert!(reply.starts_with("HTTP/1.0 400 ") && reply.ends_with("to an HTTPS server.\n"));
         // The hello of TLS 1.1, with one cipher suite and without extensions.
         let hello = [&[22, 3, 1, 0, 45, 1, 0, 0, 41, 3, 2][..], &[7; 32], &[0, 0, 2, 0, 47, 1, 0]];
-        drop(http.raw(&hello.concat()).await);
+        let alert = http.raw(&hello.concat()).await.unwrap();
+        assert!(alert.as_bytes().ends_with(&[2, 70]), "not protocol_version: {alert:?}");
         until_logged(agent, "protocol version is too old").await;
     }
 

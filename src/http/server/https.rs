@@ -26,6 +26,8 @@ const NOT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; c
     Content-Length: 48\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 /// The fatal alert `internal_error`. Source: RFC 8446, section 6.
 const UNABLE: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
+/// The fatal alert `protocol_version`.
+const TOO_OLD: &[u8] = &[21, 3, 1, 0, 2, 2, 70];
 
 /// A TCP port at which clients speak HTTPS.
 pub struct TlsListener {
@@ -81,12 +83,17 @@ async fn handshake(
     client: SocketAddr,
     credentials: &Credentials,
 ) -> Option<Box<TlsStream<TcpStream>>> {
-    let mut first = [0];
+    let mut first = [0; 11];
     // A load balancer's check only opens the connection.
     stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
     let (stream, cause, refusal) = match credentials.server() {
         _ if first[0].is_ascii_uppercase() => {
             (stream, Some("the client has sent plain HTTP".to_owned()), NOT_TLS)
+        }
+        // A hello of TLS 1.1 or 1.0. rustls would send `handshake_failure`, which names no cause.
+        _ if matches!(first, [22, 3, _, _, _, 1, _, _, _, 3, 1 | 2]) => {
+            let cause = "the client's protocol version is too old: TLS 1.2 or tls_min_version is the minimum";
+            (stream, Some(cause.to_owned()), TOO_OLD)
         }
         None => {
             let cause = "this agent has no certificate: set cert_file and key_file";
