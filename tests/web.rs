@@ -57,6 +57,9 @@ async fn the_port_of_an_agent_gives_only_the_rights_of_the_token() {
     for key in ["mine", "shared", "theirs"] {
         http.put_ok(&format!("/v1/kv/{key}"), "value").await;
     }
+    let root = b"GET / HTTP/1.0\r\nHost: localhost\r\nAccept: text/html,*/*\r\n\r\n";
+    assert!(http.raw(root).await.unwrap().to_lowercase().contains("location: ui/"));
+    assert_eq!(http.get("/").await.status, 404);
     let url = |page: &str| format!("http://{}/ui/{page}", http.address());
     let (mut user, mut stranger) = (Visitor::default(), Visitor::default());
     assert!(user.send(&url("keys"), None).await.1.contains("There is no key here"));

@@ -25,6 +25,7 @@ use super::params::Params;
 use super::response::{Extras, plain_text, redirect, respond, response};
 use super::routes::{self, Found, Handler, HandlerFuture};
 use super::server::{self, Peer, TlsListener};
+use super::web;
 use crate::agent::is_own_container_check;
 use crate::lifecycle::Tasks;
 use crate::time;
@@ -175,7 +176,7 @@ fn dispatch(
 ) -> Dispatched {
     let (head, body) = request.into_parts();
     let Context { options, backends, shared } = context;
-    let (route, mut path) = match find_route(&head, options.unprintable_paths) {
+    let (route, mut path) = match find_route(&head, options.unprintable_paths, &shared.guards) {
         Target::Route(route, path) => (route, path),
         Target::Response(label, response) => return Dispatched::Response(label, response),
     };
@@ -261,7 +262,7 @@ enum Target {
 
 /// Finds the route of a request. A path with double slashes, or with a part `.` or `..`, is
 /// redirected or refused.
-fn find_route(head: &Parts, unprintable_paths: bool) -> Target {
+fn find_route(head: &Parts, unprintable_paths: bool, guards: &Guards) -> Target {
     let refused = |label, outcome| Target::Response(label, response(outcome, &Extras::default()));
     let redirected = |path: &str| {
         let location = path::location(path, head.uri.query());
@@ -289,6 +290,9 @@ fn find_route(head: &Parts, unprintable_paths: bool) -> Target {
             Target::Response("redirect", redirect("ui/", &head.method))
         }
         Found::AddSlash => redirected(&format!("{raw}/")),
+        Found::Nowhere if raw == "/" && guards.ui.is_some() && web::is_from_browser(head) => {
+            Target::Response("redirect", redirect("ui/", &head.method))
+        }
         Found::Nowhere => {
             refused("unknown", Err(Failure::new(StatusCode::NOT_FOUND, UNKNOWN_PATH)))
         }

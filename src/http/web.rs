@@ -4,7 +4,8 @@
 //! has signed in. So it shows and changes nothing that the API would refuse.
 
 use axum::body::{Body, Bytes};
-use axum::http::header::HOST;
+use axum::http::header::{ACCEPT, HOST};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Request, StatusCode};
 use bollard::Docker;
 use futures::future::BoxFuture;
@@ -15,6 +16,11 @@ use ui::{Answer, ApiError, Question};
 use super::call::{Call, ContentType, Outcome, Output};
 use super::dispatch::{UNKNOWN_PATH, answer_for};
 use super::error::Failure;
+
+/// Whether a request asks for a page to show.
+pub(super) fn is_from_browser(head: &Parts) -> bool {
+    head.headers.get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"))
+}
 
 /// `GET` and `POST /ui/<page>`.
 pub(super) async fn page(mut call: Call, is_post: bool) -> Outcome {
