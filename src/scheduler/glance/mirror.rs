@@ -168,7 +168,7 @@ impl Kept {
     async fn follow_samples(&self, mut feed: SampleFeed) -> Infallible {
         loop {
             // Samples also become outdated while none arrive.
-            timeout(SAMPLE_INTERVAL, feed.arrived()).await.ok();
+            let _ = timeout(SAMPLE_INTERVAL, feed.arrived()).await;
             feed.take(&mut self.records.lock().await.0.samples);
             self.is_ready.send_modify(|it| it.1 = true);
         }
