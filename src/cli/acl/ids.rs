@@ -63,10 +63,10 @@ impl Kind {
 
     /// An id for an error. That of a token is cut, because people give the secret by mistake.
     pub(super) fn shown(self, id: &str) -> String {
-        match id.char_indices().nth(SHOWN_CHARS).filter(|_| self.name == TOKEN.name) {
-            Some((end, _)) => format!("{}...", &id[..end]),
-            None => id.to_owned(),
+        if self.name != TOKEN.name || id.chars().count() <= SHOWN_CHARS {
+            return id.to_owned();
         }
+        id.chars().take(SHOWN_CHARS).chain("...".chars()).collect()
     }
 
     /// Completes the id of the record that a command is about.
