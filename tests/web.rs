@@ -62,7 +62,8 @@ async fn the_port_of_an_agent_gives_only_the_rights_of_the_token() {
     assert_eq!(http.get("/").await.status, 404);
     let url = |page: &str| format!("http://{}/ui/{page}", http.address());
     let (mut user, mut stranger) = (Visitor::default(), Visitor::default());
-    assert!(user.send(&url("keys"), None).await.1.contains("There is no key here"));
+    let (_, keys) = user.send(&url("keys"), None).await;
+    assert!(keys.contains("There is no key here") && keys.contains("./sign-in"), "{keys}");
     let proof = user.proof(&url("sign-in")).await;
     assert_eq!(user.send(&url("sign-in"), Some(&format!("{proof}&token=wrong"))).await.0, 409);
     assert_eq!(user.send(&url("sign-in"), Some(&format!("{proof}&token={TOKEN}"))).await.0, 303);
@@ -114,6 +115,17 @@ async fn the_link_of_the_command_works_once_and_a_port_has_no_pages_unless_told(
     assert_eq!(stranger.send(&web.url("edit"), Some("key=a")).await.0, 403);
     let (status, page) = user.send(&web.url(""), None).await;
     assert!(status == 200 && page.contains("Compose projects are not checked here"), "{page}");
+}
+
+#[tokio::test]
+async fn without_access_control_no_page_offers_to_sign_in() {
+    if is_consul() {
+        return;
+    }
+    let _permit = beside_others().await;
+    let agent = Agent::dev().await;
+    let keys = agent.http().get("/ui/keys").await.text();
+    assert!(keys.contains("name=serving") && !keys.contains("sign-in"), "{keys}");
 }
 
 #[test]

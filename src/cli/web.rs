@@ -149,6 +149,7 @@ impl Site {
             headers: &head.headers,
             form: (head.method == Method::POST).then(|| body.as_deref().unwrap_or_default()),
             is_tls: false,
+            has_sign_in: false,
         };
         let ui::Response { status, kind, headers, body } = self.ui.answer(request, self).await;
         let mut response = Response::new(Body::from(body));

@@ -37,6 +37,7 @@ pub(super) async fn page(mut call: Call, is_post: bool) -> Outcome {
         headers: &call.headers,
         form: form.as_deref(),
         is_tls: call.common.guards.is_tls,
+        has_sign_in: call.common.guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on),
     };
     let ui::Response { status, kind, headers, body } = ui.answer(request, &call).await;
     let (kind, body) = (ContentType::Other(kind), Bytes::from(body));

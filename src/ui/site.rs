@@ -47,6 +47,8 @@ pub struct Request<'a> {
     pub form: Option<&'a [u8]>,
     /// Whether it came over HTTPS.
     pub is_tls: bool,
+    /// Whether signing in with a token can give rights.
+    pub has_sign_in: bool,
 }
 
 /// The answer.
@@ -167,9 +169,13 @@ impl Ui {
             Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
         };
         let mut page =
-            made.unwrap_or_else(|error| pages::failure(&visit, &error, door.folder.is_none()));
+            made.unwrap_or_else(|error| pages::failure(&visit, &error, request.has_sign_in));
         page.proof = door.proof(&guest);
-        self.render(&page, status, &guest, seen.ok_or(request.form.is_none()))
+        let account = match guest.token {
+            Some(_) => Some(Link::new("Sign out", "./sign-out".to_owned())),
+            None => request.has_sign_in.then(|| Link::new("Sign in", "./sign-in".to_owned())),
+        };
+        Self::render(&page, status, account, seen.ok_or(request.form.is_none()))
     }
 
     /// The inner error is the page again, with what was wrong.
@@ -202,10 +208,9 @@ impl Ui {
 
     /// `seen` is the hash of what the script has, or else whether the whole document may ask for itself again.
     fn render(
-        &self,
         page: &Page,
         status: StatusCode,
-        guest: &Guest,
+        account: Option<Link>,
         seen: Result<&str, bool>,
     ) -> Response {
         static EDITION: LazyLock<String> =
@@ -221,12 +226,6 @@ impl Ui {
             }
             Err(may_ask) => may_ask && page.is_live(),
         };
-        let (text, to) = if guest.token.is_some() {
-            ("Sign out", "./sign-out")
-        } else {
-            ("Sign in", "./sign-in")
-        };
-        let account = self.0.door.folder.is_none().then(|| Link::new(text, to.to_owned()));
         let seen = if may_ask { &hash } else { "" };
         let frame = Frame { page, content: &content, seen, edition: &EDITION, account };
         Response::new(status, HTML, frame.render().expect("a template only writes to a String"))
