@@ -25,13 +25,27 @@ impl Inner {
             Some(after) if after > Index(0) => self.wait(query, after, options.wait).await?,
             _ => self.view.query(&query),
         };
+        Ok(self.as_read(evaluated, barrier))
+    }
+
+    /// A read that doesn't block. Its future is much smaller than that of [`Self::read`].
+    pub(super) async fn read_now(
+        &self,
+        query: &Query,
+        consistency: Consistency,
+    ) -> Result<Read, Unavailable> {
+        let barrier = self.freshen(consistency).await?;
+        Ok(self.as_read(self.view.query(query), barrier))
+    }
+
+    fn as_read(&self, evaluated: Evaluation, barrier: bool) -> Read {
         let last_contact = if barrier { Duration::ZERO } else { self.last_contact() };
-        Ok(Read {
+        Read {
             answer: evaluated.answer,
             index: evaluated.index,
             known_leader: barrier || self.has_leader(),
             last_contact,
-        })
+        }
     }
 
     /// The index at which the answer to a query last changed.

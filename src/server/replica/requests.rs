@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base::model::{Consistency, Feature, Index, Query, Unavailable};
 use client::{Backend, Request, Response};
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 
 use super::access::{Origin, Sender};
 use super::handle::Replica;
@@ -70,7 +70,20 @@ impl Replica {
 
 impl Backend for Replica {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
-        self.answer(request).boxed()
+        // The frequent requests don't take the future of `answer`. It has over 1 KiB, and for each block of
+        // that size, glibc's allocator first merges all small free ones.
+        match request {
+            Request::Read(query, options) if options.after.is_none() => Box::pin(async move {
+                self.inner.read_now(&query, options.consistency).await.map(Response::Read)
+            }),
+            Request::Write(command) => {
+                self.inner.write_encoded(command).map_ok(Response::Written).boxed()
+            }
+            Request::As(credential, action) => {
+                self.act(Sender::new(Origin::Server, credential), action).boxed()
+            }
+            request => self.answer(request).boxed(),
+        }
     }
 
     fn changed_now(&self, query: &Query, consistency: Consistency) -> Option<Index> {

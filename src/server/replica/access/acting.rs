@@ -81,7 +81,7 @@ impl Replica {
         }
         // Without the boxes, each waiting read would need as much memory as the largest future here.
         match action {
-            Action::Read(query, options) => self.read_as(&sender, query, options).await,
+            Action::Read(..) => self.read_as(&sender, &action).await,
             Action::Ask(question, options) => {
                 Box::pin(inner.ask_as(&sender, &question, options)).await
             }
@@ -118,15 +118,11 @@ impl Replica {
         })
     }
 
-    async fn read_as(
-        &self,
-        sender: &Sender,
-        query: Query,
-        options: ReadOptions,
-    ) -> Result<Response, Unavailable> {
-        let (inner, action) = (&self.inner, Action::Read(query.clone(), options));
+    async fn read_as(&self, sender: &Sender, action: &Action) -> Result<Response, Unavailable> {
+        let Action::Read(query, options) = action else { unreachable!("`act` takes the others") };
+        let inner = &self.inner;
         let modes = inner.access.tokens.mode.subscribe();
-        let Permission { mut rights, refused, .. } = inner.permit(sender, &action).await?;
+        let Permission { mut rights, refused, .. } = inner.permit(sender, action).await?;
         if !refused.is_empty() {
             let (answer, index) = (Arc::new(Answer::Txn(Err(refused))), inner.view.index());
             return Ok(Response::Read(Read {
@@ -136,21 +132,23 @@ impl Replica {
                 last_contact: Duration::ZERO,
             }));
         }
-        let wider = rights.as_ref().and_then(|rights| acl::unabridged(rights, &query));
-        let reading = self.read(wider.unwrap_or(query), options);
+        let wider = rights.as_ref().and_then(|rights| acl::unabridged(rights, query));
+        let asked = wider.as_ref().unwrap_or(query);
         let read = if options.after.is_none() {
-            reading.await?
+            Box::pin(inner.read_now(asked, options.consistency)).await?
         } else {
             // Both branches are cancel safe, because they change nothing.
-            tokio::select! {
-                read = reading => read?,
-                denied = inner.revoked(sender, &action, rights.as_deref()) => return Err(denied.into()),
-            }
+            Box::pin(async {
+                tokio::select! {
+                    read = inner.read(asked.clone(), *options) => read,
+                    denied = inner.revoked(sender, action, rights.as_deref()) => Err(denied.into()),
+                }
+            })
+            .await?
         };
         if modes.has_changed().unwrap_or(true) {
-            rights = inner.decide(sender, &action)?.rights.or(rights);
+            rights = inner.decide(sender, action)?.rights.or(rights);
         }
-        let Action::Read(query, _) = &action else { unreachable!("it was made above") };
         let Some(rights) = rights else {
             return Ok(Response::Read(if sender.is_server() {
                 read
