@@ -107,9 +107,7 @@ impl Kind {
     /// Deletes a record.
     pub(super) async fn delete(self, api: &Api, id: &str) -> Result<()> {
         let deleted = api.delete(self.path(id), &[]).await.and_then(|answer| answer.flag());
-        deleted
-            .map(drop)
-            .with_context(|| format!("Error deleting {} {:?}", self.name, self.shown(id)))
+        deleted.map(drop).with_context(|| format!("Error deleting {} {id:?}", self.name))
     }
 
     async fn all(self, api: &Api) -> Result<Vec<Listed>> {
