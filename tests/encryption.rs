@@ -100,9 +100,13 @@ async fn generate_traffic(nodes: &Nodes) {
 async fn capture_traffic(network: &Network, fragments: &[&str]) -> Captured {
     let words = [SERVICE, TAG, STORED, VALUE, EVENT, SESSION, "agent-basalt"].map(str::to_owned);
     let capture = Capture::start(network, &words);
-    let nodes = Nodes::start(network.hosts(), fragments).await;
+    let mut nodes = Nodes::start(network.hosts(), fragments).await;
     generate_traffic(&nodes).await;
     let captured = capture.stop();
+    // The next nodes need the same ports, and a dropped agent ends only a little later.
+    for agent in nodes.cluster.servers.iter_mut().chain(&mut nodes.agents) {
+        agent.kill().await;
+    }
     println!("encryption: {:?} found: {:?}", captured.bytes, captured.found);
     let ports: BTreeSet<u16> = captured.bytes.keys().map(|(_, port)| *port).collect();
     assert!(
