@@ -182,6 +182,12 @@ impl Resolver {
         is_on || (!is_heard && self.0.client.supports(Feature::Tokens))
     }
 
+    /// Whether a request with this token, or with none, has one that the servers can read.
+    pub fn can_send_token(&self, token: Option<&str>) -> bool {
+        let has_default = || self.0.known.borrow().token(AgentToken::Default).is_some();
+        (token.is_some() || has_default()) && self.0.client.supports(Feature::Tokens)
+    }
+
     /// One of the agent's own tokens.
     pub fn token(&self, kind: AgentToken) -> Option<Secret> {
         self.0.known.borrow().token(kind).cloned()

@@ -124,7 +124,10 @@ impl Call {
     /// The credential for the servers; `None` if they need none.
     pub(in crate::http) fn credential(&self) -> Option<Credential> {
         let guards = &self.common.guards;
-        let acl = guards.acl.as_ref().filter(|acl| acl.may_count())?;
+        // The servers may begin to count tokens before an agent without a replica hears of it.
+        let acl = guards.acl.as_ref().filter(|acl| {
+            acl.may_count() || (guards.replica.is_none() && acl.can_send_token(self.token()))
+        })?;
         match (self.is_admin(), &guards.replica) {
             (true, Some(_)) => None,
             (true, None) if !NOT_OF_HOSTS.iter().any(|it| self.route.starts_with(it)) => {
