@@ -206,7 +206,8 @@ fn find_the_problems(browser: &Browser, web: &Web) {
     from_the_overview("billing-api-1 on h1 is unhealthy").see("the database refuses the password");
     from_the_overview("reports-render-1 has no place").see("node.labels.gpu == yes");
     from_the_overview("service search on h2").see("404 Not Found").examine("service");
-    from_the_overview("host h3").see("This host does not answer");
+    // Without the parenthesis, this could be a container that waits for the host.
+    from_the_overview("host h3 (").see("This host does not answer");
     browser.click("Overview").see("host h3").examine("overview");
 }
 
