@@ -70,8 +70,8 @@ impl Replica {
 
 impl Backend for Replica {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
-        // The frequent requests don't take the future of `answer`. It has over 1 KiB, and for each block of
-        // that size, glibc's allocator first merges all small free ones.
+        // The same as `answer`, but the frequent requests save its future. That has over 1 KiB, and for each
+        // block of that size, glibc's allocator first merges all small free ones.
         match request {
             Request::Read(query, options) if options.after.is_none() => Box::pin(async move {
                 self.inner.read_now(&query, options.consistency).await.map(Response::Read)
