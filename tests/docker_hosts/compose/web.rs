@@ -208,7 +208,7 @@ fn find_the_problems(browser: &Browser, web: &Web) {
     from_the_overview("service search on h2").see("404 Not Found").examine("service");
     // Without the parenthesis, this could be a container that waits for the host.
     from_the_overview("host h3 (").see("This host does not answer");
-    browser.click("Overview").see("host h3").examine("overview");
+    browser.click("Overview").see("host h3 (").examine("overview");
 }
 
 fn visit_the_other_pages(browser: &Browser, web: &Web) {
