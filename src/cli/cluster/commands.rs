@@ -36,7 +36,7 @@ pub(in crate::cli) struct Create {
     args: Vec<String>,
 }
 
-/// Makes this host a member of the cluster that has printed the token; `-` reads the token from
+/// Makes this host a member of the cluster that has printed the join line; `-` reads the line from
 /// standard input, which keeps it out of the shell's history. The first three hosts become servers.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Join {
@@ -45,7 +45,7 @@ pub(in crate::cli) struct Join {
     /// Join as an agent, even if the cluster has fewer than three servers.
     #[arg(long = "agent-only")]
     agent_only: bool,
-    #[arg(value_name = "TOKEN")]
+    #[arg(value_name = "LINE")]
     args: Vec<String>,
 }
 
@@ -95,14 +95,14 @@ impl Create {
 impl Join {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let [token] = self.args.as_slice() else {
-            return console.fail("Exactly one token is needed: portolan cluster join TOKEN");
+            return console.fail("Exactly one join line is needed: portolan cluster join LINE");
         };
         let token = match token.as_str() {
             "-" => ClusterToken::from_input()
                 .inspect_err(|_| {
                     console.because(Cause::InvalidToken);
                 })
-                .context("Error reading the token")?,
+                .context("Error reading the join line")?,
             token => token.parse(),
         };
         let token = match token {
@@ -114,7 +114,8 @@ impl Join {
         match earlier {
             None => {
                 if self.place.has_other_key(&token)? {
-                    console.print_error("The key of this host differs from that in the token.")?;
+                    console
+                        .print_error("The key of this host differs from that in the join line.")?;
                 }
                 self.place.must_be_free()?;
             }
@@ -129,7 +130,7 @@ impl Join {
         let bind = self.place.bind.map_or_else(|| address_towards(token.address), Ok);
         let bind = bind.map_err(|why| anyhow!("{why}"))?;
         if bind == token.address {
-            return console.fail(format_args!("The token is of this host itself, {bind}"));
+            return console.fail(format_args!("The join line is of this host itself, {bind}"));
         }
         let was_server = earlier == Some(true);
         let is_candidate = token.invitation.is_some() && !self.agent_only && !self.place.no_start;

@@ -67,12 +67,12 @@ pub(super) enum Role {
     Agent,
 }
 
-/// The member in the token has ended the handshake.
+/// The member in the join line has ended the handshake.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "The host in the token does not accept the key in it, or it is just stopping. The line may be of \
-     another cluster, or from before the removal of a host. \"portolan cluster token\" on a server prints \
-     the present one"
+    "The host in the join line does not accept the key in it, or it is just stopping. The line may be \
+     of another cluster, or from before the removal of a host. \"portolan cluster token\" on a server \
+     prints the present one"
 )]
 pub(super) struct KeyRefused;
 

@@ -1,4 +1,4 @@
-//! The token that a host needs to join a cluster: an address, the datacenter, the gossip key and, in a
+//! The join line, which a host needs to join a cluster: an address, the datacenter, the gossip key and, in a
 //! secure cluster, the fingerprint of the authority with the join secret.
 
 use std::fmt;
@@ -66,7 +66,7 @@ impl ClusterToken {
     /// Finds a token at the end of one of the first `lines`. So the input may be the token, the
     /// command with the token, or all that `cluster token` prints.
     fn find(input: impl BufRead, lines: usize) -> io::Result<Result<Self, &'static str>> {
-        let mut found = Err("standard input has no token");
+        let mut found = Err("standard input has no join line");
         for line in input.lines().take(lines) {
             found = line?.split_whitespace().last().map_or(found, str::parse);
             if found.is_ok() {
@@ -92,24 +92,24 @@ impl FromStr for ClusterToken {
         let parts: Vec<_> = text.split(',').collect();
         let [address, datacenter, key, rest @ ..] = parts.as_slice() else {
             return Err(
-                "the token has three parts or four, with commas between them; copy the whole line",
+                "the join line has three parts or four, with commas between them; copy all of it",
             );
         };
         let Ok(address) = address.parse() else {
-            return Err("the token does not begin with an IP address");
+            return Err("the join line does not begin with an IP address");
         };
         let allowed = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '_');
         if datacenter.is_empty() || !datacenter.chars().all(allowed) {
-            return Err("the second part of the token is not the name of a datacenter");
+            return Err("the second part of the join line is not the name of a datacenter");
         }
         let bytes = BASE64_STANDARD.decode(key).unwrap_or_default();
         if !matches!(bytes.len(), 16 | 24 | 32) {
-            return Err("the key in the token is not complete; copy the whole line");
+            return Err("the key in the join line is not complete; copy all of it");
         }
         let invitation = match rest {
             [] => None,
             [last] => Some(last.parse()?),
-            _ => return Err("the token has more than four parts; copy only one line"),
+            _ => return Err("the join line has more than four parts; copy only one line"),
         };
         Ok(Self {
             address,
@@ -132,7 +132,7 @@ impl FromStr for Invitation {
             {
                 Ok(Self { authority: authority.to_owned(), secret: Secret(secret.to_owned()) })
             }
-            _ => Err("the last part of the token is not complete; copy the whole line"),
+            _ => Err("the last part of the join line is not complete; copy all of it"),
         }
     }
 }
@@ -164,7 +164,7 @@ mod tests {
         {
             assert_eq!(find(&text).unwrap().to_string(), token);
         }
-        assert_eq!(find("\n"), Err("standard input has no token"));
+        assert_eq!(find("\n"), Err("standard input has no join line"));
         assert!(find("10.0.0.1,dc1,WbL6\n\n").unwrap_err().contains("not complete"));
     }
 
