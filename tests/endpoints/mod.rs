@@ -25,7 +25,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-problems",
     "/v1/internal/network-attach/",
 ];
-/// The routes of administrators, which `docs/security.md` lists.
+/// The routes of administrators, which `docs/http-api.md` lists.
 pub(crate) const FLEET_ROUTES: [&str; 21] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",

@@ -1,5 +1,5 @@
-//! The join line, which a host needs to join a cluster: an address, the datacenter, the gossip key and, in a
-//! secure cluster, the fingerprint of the authority with the join secret.
+//! The join line, which a host needs to join a cluster: an address, the datacenter, the gossip key and,
+//! in a secure cluster, the fingerprint of the authority with the join secret.
 
 use std::fmt;
 use std::io::{self, BufRead, IsTerminal as _, Read as _, Write as _};
