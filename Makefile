@@ -5,8 +5,13 @@
 CARGO ?= cargo
 SHELL := /bin/bash
 
+# Runs the process tests whose names follow, one at a time. `make test` runs each of them too, in a shorter form.
+LONG = .ci/nextest run --workspace --locked --test all --profile long --no-capture
+# The same against the release program, with the limits on time that `make test` only prints.
+MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
+
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: screenshots volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: timing screenshots volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -41,96 +46,72 @@ fmt: ## formats the code
 	$(CARGO) fmt --all
 
 docs: setup ## the generated parts of the pages below docs/
-	UPDATE_DOCS=1 $(CARGO) test --locked --test all -- docs:: chart::
+	UPDATE_DOCS=1 $(CARGO) test --workspace --locked --test all -- docs:: chart::
 
 demo: build ## three nodes, containers with checks, a leader killed, DNS before and after
 	.ci/demo target/release/portolan
 
 crash: setup ## 200 rounds of kill -9 under a writing load, replicas compared
-	PORTOLAN_CRASH_ROUNDS=$${ROUNDS:-200} $(CARGO) test --locked --test all crash -- --nocapture
+	PORTOLAN_CRASH_ROUNDS=$${ROUNDS:-200} $(LONG) crash::
 
 pressure: build ## busy clients, and how long all others wait: CASES
 	tests/peers/pressure target/release/portolan $(CASES)
 
-failpoints: setup ## three servers die at each point in the code, one after another, under a load
-	$(CARGO) test --locked --features failpoints --target-dir target/failpoints --test all failpoints:: -- --nocapture
+failpoints: setup ## three servers die at each point in the code, one after another, under a load: POINTS
+	PORTOLAN_FAILPOINT=$${POINTS:-all} $(LONG) failpoints::
 
 burst: build ## 5,000 registrations at once, 10,000 idle reads; the real Consul beside
 	.ci/peers
-	PORTOLAN_BURST_SERVICES=5000 PORTOLAN_IDLE_READS=10000 \
-	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --locked --test all load:: -- --nocapture
+	PORTOLAN_BURST_SERVICES=5000 PORTOLAN_IDLE_READS=10000 $(MEASURED) load::
 
 schedule: setup ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers, and autoscaling: SIZE, CONTAINERS, PROJECTS
 	PORTOLAN_SCHEDULE_HOSTS=$${SIZE:-1000} PORTOLAN_SCHEDULE_CONTAINERS=$${CONTAINERS:-5000} \
 	PORTOLAN_SCHEDULE_PROJECTS=$${PROJECTS:-10} PORTOLAN_SCHEDULE_IDLE_SECONDS=30 PORTOLAN_SCHEDULE_BACK=1 \
 	$(CARGO) test --release --locked --test all secure::scale:: -- --nocapture --test-threads=1
 
-# The process tests of this name, at full length, against the release program.
-AT_LENGTH = PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
-	$(CARGO) test --locked --test all $@:: -- --nocapture
+timing: build ## the limits on time of registrations, failovers, sessions and failure detection
+	$(MEASURED) -E 'test(/^(api::(blocking|docker_store)|cluster|containers|identity|pool)::/)'
 
 partition: build ## five servers in network namespaces, every cut three times
-	PORTOLAN_PARTITION_ROUNDS=$${ROUNDS:-3} $(AT_LENGTH)
+	PORTOLAN_PARTITION_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
 resize: build ## one server to five to three under 1,000 writes a second and more
-	PORTOLAN_RESIZE_WRITERS=$${WRITERS:-64} $(AT_LENGTH)
+	PORTOLAN_RESIZE_WRITERS=$${WRITERS:-64} $(MEASURED) $@::
 
 rolling: build ## three servers restarted and replaced one at a time, three times, under load
-	PORTOLAN_ROLLING_ROUNDS=$${ROUNDS:-3} $(AT_LENGTH)
+	PORTOLAN_ROLLING_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
-containers: build ## three hosts with Docker and the package; then 5,000 simulated containers on twelve hosts
-	tests/hosts/engines get
-	tests/hosts/debian get
-	tests/hosts/package target/release/portolan
-	tests/hosts/join target/release/portolan
-	tests/hosts/containers target/release/portolan
-	tests/hosts/harmless target/release/portolan
-	tests/hosts/names target/release/portolan
-	tests/hosts/lookups target/release/portolan
-	tests/hosts/restart target/release/portolan
-	OUTAGE=60 tests/hosts/networks target/release/portolan
-	tests/hosts/services target/release/portolan
-	tests/hosts/options target/release/portolan
-	tests/hosts/check target/release/portolan
-	tests/hosts/recipes target/release/portolan
-	tests/hosts/cni target/release/portolan
-	tests/hosts/tunnel target/release/portolan
-	.ci/peers
-	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all docker_hosts::
-	STEPS=100 tests/hosts/parity target/release/portolan
-	PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
-	$(CARGO) test --workspace --locked --test all containers::five_hundred -- --nocapture
+containers: build ## all scenarios on Docker hosts at length and with their limits on time; then 5,000 simulated containers
+	.ci/peers --all
+	OUTAGE=60 STEPS=100 PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} $(MEASURED) docker_hosts:: scripts::hosts:: containers::five_hundred
 
 screenshots: setup ## the pictures in docs/images, from three Docker hosts and Chromium; those of all pages in target/screenshots
-	tests/hosts/engines get
-	.ci/peers --clients
+	.ci/peers --all
 	mkdir -p target/screenshots
-	PORTOLAN_SCREENSHOTS=$(CURDIR)/target/screenshots $(CARGO) test --workspace --locked --test all compose::web::
+	PORTOLAN_SCREENSHOTS=$(CURDIR)/target/screenshots $(LONG) compose::web::
 	cp target/screenshots/{overview-light,overview-phone,container-dark,project-light}.png docs/images/
 
 compose-speed: build ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS
 	tests/hosts/engines get
 	.ci/peers
-	tests/hosts/compose target/release/portolan
-	PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(CARGO) test --workspace --locked --test all the_copies_of_a_dead_host -- --nocapture
+	PORTOLAN_BENCHMARK=1 tests/hosts/compose target/release/portolan
+	$(MEASURED) the_copies_of_a_dead_host
 
 balance-speed: setup ## the address of a service beside that of its copy, also among 1,000 services: ROUNDS
 	BALANCE_ROUNDS=$${ROUNDS:-100} $(CARGO) test --workspace --locked --lib among_a_thousand -- --nocapture
 
 update-speed: build ## an update of ten copies, and the last failed request after a power cut: ROUNDS
 	tests/hosts/engines get
-	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
-	$(CARGO) test --workspace --locked --test all -- compose::updates compose::addresses --nocapture --test-threads=1
+	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} $(MEASURED) compose::updates compose::addresses
 
 volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
 	tests/hosts/engines get
-	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan \
-	$(CARGO) test --workspace --locked --test all compose::volumes -- --nocapture
+	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} $(MEASURED) compose::volumes
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get
 	.ci/peers
-	tests/hosts/speed target/release/portolan
+	PORTOLAN_BENCHMARK=1 tests/hosts/speed target/release/portolan
 
 network-steps: build ## random steps on three hosts with Docker, and whether any host differs at the end: STEPS, SEED
 	tests/hosts/engines get
@@ -142,11 +123,11 @@ network-parity: build ## random operations of Docker on bridges and on networks 
 	tests/hosts/parity target/release/portolan
 
 network-scale: build ## 200 hosts with simulated containers: what agents cost, how soon all know a new container: SIZE, CONTAINERS, ROUNDS
-	tests/hosts/scale target/release/portolan
+	PORTOLAN_BENCHMARK=1 tests/hosts/scale target/release/portolan
 
 encryption: build ## five nodes under a key that changes every 10 s, for five minutes
 	.ci/peers
-	PORTOLAN_ROTATION_SECONDS=$${DURATION:-300} $(AT_LENGTH)
+	PORTOLAN_ROTATION_SECONDS=$${DURATION:-300} $(MEASURED) $@::
 
 pool: setup ## simulated pools of 1,000 and of 5,000 members: up to 18 minutes for each, 6 GB
 	PORTOLAN_POOL_MEMBERS=$${MEMBERS:-1000,5000} PORTOLAN_POOL_LOSS=$${LOSS:-0,10,100} \

@@ -10,8 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Agent, Cluster, Http, Role, Transport, back_off, beside_few, beside_others, dns_query,
-    free_address, is_consul, until,
+    Agent, Cluster, Http, Role, Transport, back_off, dns_query, free_address, is_consul, until,
 };
 
 /// The timeout of steps that are not measured.
@@ -73,7 +72,6 @@ async fn waiting_reads(cluster: &Cluster) -> Option<u64> {
 
 #[tokio::test]
 async fn a_local_registration_is_visible_on_all_agents() {
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1", "a2"]).await;
     let service = r#"{"Name":"web","Port":8080,"Check":{"TTL":"60s","Status":"passing"}}"#;
@@ -184,7 +182,6 @@ async fn a_blocking_read_wakes_and_is_released_on_disconnect() {
     if is_consul() {
         return; // Consul has no metric of waiting reads
     }
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1"]).await;
     let http = agents[0].http();
@@ -225,7 +222,6 @@ async fn a_blocking_read_wakes_and_is_released_on_disconnect() {
 
 #[tokio::test]
 async fn large_responses_and_snapshots_pass_through_an_agent() {
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1"]).await;
     let (http, server) = (agents[0].http(), cluster.servers[0].http());
@@ -291,7 +287,6 @@ async fn work(http: Http, done: watch::Sender<usize>, stop: watch::Receiver<bool
 
 #[tokio::test]
 async fn requests_continue_when_a_server_is_killed() {
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1"]).await;
     let (done, mut counted) = watch::channel(0);
@@ -335,7 +330,6 @@ async fn requests_continue_when_a_server_is_killed() {
 
 #[tokio::test]
 async fn an_agent_works_without_servers_and_syncs_its_changes_later() {
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1"]).await;
     let http = agents[0].http();
@@ -388,7 +382,6 @@ async fn an_agent_works_without_servers_and_syncs_its_changes_later() {
 
 #[tokio::test]
 async fn an_agent_without_servers_fails_fast_and_can_join_later() {
-    let _permit = beside_others().await;
     let agent = unjoined_agent("a1").await;
     let http = agent.http();
     for path in [
@@ -450,7 +443,6 @@ async fn a_catalog_write_to_an_agents_node_warns_and_is_reverted() {
     if is_consul() {
         return; // Consul gives no warning
     }
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let mut agents = agents_of(&cluster, &["a1"]).await;
     let server = cluster.servers[0].http();
@@ -496,7 +488,6 @@ async fn services_missing_from_a_restored_snapshot_are_registered_again() {
     if is_consul() {
         return; // Consul takes up to 81 s
     }
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let agents = agents_of(&cluster, &["a1"]).await;
     let (server, agent) = (cluster.servers[0].http(), agents[0].http());

@@ -8,8 +8,8 @@ use hickory_proto::rr::RecordType;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Cluster, Http, Transport, alone, back_off, beside_few, dns_query, is_consul, setting, skip,
-    until, within,
+    Cluster, Http, Transport, back_off, dns_query, is_consul, report_time, setting, skip, until,
+    within,
 };
 
 /// All servers must resolve a registration in DNS within this time after its acknowledgement.
@@ -74,7 +74,6 @@ async fn first_acknowledged(servers: &[Http], key: &str) {
 /// passes.
 #[tokio::test]
 async fn a_registration_is_found_everywhere() {
-    let _permit = alone().await;
     let cluster = Cluster::start().await;
     let agent = cluster.servers[0].http();
     let mut times = Vec::new();
@@ -85,8 +84,8 @@ async fn a_registration_is_found_everywhere() {
         agent.put_ok("/v1/agent/service/register", &service).await;
         times.push(wait_for_srv(&cluster, &[1, 2], &format!("web{nth}"), 1).await);
     }
-    println!("registered on one, answered by the other two after {times:?}");
-    assert!(is_consul() || times.iter().max() <= Some(&SEEN_LIMIT), "{times:?}");
+    let slowest = times.into_iter().max().expect("five times");
+    report_time("registered on one, and answered by the other two", slowest, SEEN_LIMIT);
 
     let service = r#"{"Name":"short","Port":80,"Check":{"TTL":"1500ms","Status":"passing"}}"#;
     agent.put_ok("/v1/agent/service/register", service).await;
@@ -95,8 +94,7 @@ async fn a_registration_is_found_everywhere() {
     println!("gone {gone:?} after it was seen, with a TTL of 1.5 s");
     agent.put_ok("/v1/agent/check/pass/service:short", "").await;
     let back = wait_for_srv(&cluster, &[1, 2], "short", 1).await;
-    println!("back {back:?} after it passed");
-    assert!(is_consul() || back <= SEEN_LIMIT, "{back:?}");
+    report_time("back after it passed", back, SEEN_LIMIT);
     agent.put_ok("/v1/agent/service/deregister/short", "").await;
     wait_for_srv(&cluster, &[0, 1, 2], "short", 0).await;
 }
@@ -104,7 +102,6 @@ async fn a_registration_is_found_everywhere() {
 /// Once any server has acknowledged a write, every server reads it.
 #[tokio::test]
 async fn every_server_reads_the_last_write() {
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let servers = cluster.http_clients();
     // Consul's default reads rely on a leader lease. Ours are linearizable without a parameter.
@@ -130,7 +127,6 @@ fn encoded(text: &str) -> String {
 /// Kills the leader repeatedly, and measures the time until the next write is acknowledged.
 #[tokio::test]
 async fn a_dead_leader_is_replaced() {
-    let _permit = alone().await;
     let mut cluster = Cluster::start().await;
     let rounds = setting("PORTOLAN_FAILOVER_ROUNDS").and_then(|text| text.parse().ok());
     let mut times = Vec::new();
@@ -150,17 +146,13 @@ async fn a_dead_leader_is_replaced() {
         cluster.servers[leader].start();
         cluster.servers[leader].wait_until_ready().await;
     }
-    let median_time = median(times.clone());
-    println!(
-        "kill -9 of the leader to the next acknowledged write: {times:?}, median {median_time:?}"
-    );
-    assert!(is_consul() || median_time < FAILOVER_LIMIT, "{times:?}");
+    println!("kill -9 of the leader to the next acknowledged write: {times:?}");
+    report_time("the median", median(times), FAILOVER_LIMIT);
 }
 
 /// A session survives the leader that created it, and still expires when it isn't renewed.
 #[tokio::test]
 async fn a_session_outlives_the_leader() {
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await[0];
@@ -180,16 +172,14 @@ async fn a_session_outlives_the_leader() {
         (reply.text() == "[]").then(|| last.elapsed())
     };
     let (lived, _) = until("the session ends", LIMIT, ended).await;
-    println!("a session with a TTL of 10 s ended {lived:?} after its last renewal");
+    report_time("a TTL of 10 s ended after the last renewal", lived, Duration::from_millis(21_500));
     assert!(lived >= Duration::from_millis(9900), "{lived:?}");
-    assert!(lived <= Duration::from_millis(21_500), "{lived:?}");
     assert!(http.get("/v1/kv/held").await.json()[0].get("Session").is_none());
 }
 
 /// A snapshot that is saved from one server and restored through another replaces the state on all.
 #[tokio::test]
 async fn a_restored_snapshot_reaches_all_servers() {
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let servers = cluster.http_clients();
     servers[0].put_ok("/v1/kv/kept", "then").await;
@@ -214,7 +204,6 @@ async fn a_restored_snapshot_reaches_all_servers() {
 /// A leader that receives SIGTERM transfers its leadership before it exits.
 #[tokio::test]
 async fn a_leader_hands_over() {
-    let _permit = alone().await;
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let others: Vec<Http> =
@@ -232,15 +221,13 @@ async fn a_leader_hands_over() {
     first_acknowledged(&others, "handed/over").await;
     let took = signalled.elapsed();
     let status = cluster.servers[leader].wait_for_exit().await;
-    println!("SIGTERM of the leader to the next leader's first write: {took:?}, {status}");
-    assert!(is_consul() || took < HANDOVER_LIMIT, "{took:?}");
+    report_time("SIGTERM of the leader to the next leader's first write", took, HANDOVER_LIMIT);
     assert!(is_consul() || status.success(), "{status}");
 }
 
 /// A server that missed more entries than the log retains catches up by snapshot.
 #[tokio::test]
 async fn a_lagging_server_catches_up_by_snapshot() {
-    let _permit = beside_few().await;
     let often = |pause| {
         format!(
             "raft_snapshot_threshold = 64 raft_trailing_logs = 16 raft_snapshot_interval = {pause:?}"
@@ -277,7 +264,6 @@ async fn a_lagging_server_catches_up_by_snapshot() {
 /// A paused leader is replaced. After it resumes, it serves no stale reads.
 #[tokio::test]
 async fn a_paused_leader_serves_no_stale_reads() {
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let others: Vec<Http> =
@@ -304,7 +290,6 @@ async fn replicas_agree() {
     if is_consul() {
         return skip("replicas_agree", "the real Consul exposes no hash of its state");
     }
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let servers = cluster.http_clients();
     let writes = (0..120_usize).map(|nth| {

@@ -7,9 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::harness::{
-    Agent, Cluster, Http, Role, beside_few, free_address, is_consul, skip, until,
-};
+use crate::harness::{Agent, Cluster, Http, Role, free_address, is_consul, skip, until};
 use crate::real_clients::{Cli, peers};
 
 const KEY: &str = "cG9ydG9sYW4gdGVzdCBrZXkgbnVtYmVyIG9uZSAhISE=";
@@ -114,7 +112,6 @@ fn real_consul(test: &str) -> Option<PathBuf> {
 #[tokio::test]
 async fn all_members_know_of_a_leave_when_it_returns() {
     let Some(program) = real_consul("all_members_know_of_a_leave_when_it_returns") else { return };
-    let _permit = beside_few().await;
     let mut fleet = Fleet::start(program, &["a1", "a2"]).await;
     fleet.agents[0].http().put_ok("/v1/agent/leave", "").await;
     let reported = fleet.statuses_of("a1").await;
@@ -149,7 +146,6 @@ async fn all_members_know_of_a_leave_when_it_returns() {
 #[tokio::test]
 async fn force_leave_removes_failed_members() {
     let Some(program) = real_consul("force_leave_removes_failed_members") else { return };
-    let _permit = beside_few().await;
     let mut fleet = Fleet::start(program, &["a1", "a2"]).await;
     for agent in &mut fleet.agents {
         agent.kill().await;
@@ -186,7 +182,6 @@ async fn force_leave_removes_failed_members() {
 #[tokio::test]
 async fn keyring_event_and_rtt_commands() {
     let Some(program) = real_consul("keyring_event_and_rtt_commands") else { return };
-    let _permit = beside_few().await;
     let fleet = Fleet::start(program, &["a1"]).await;
     let members = fleet.agent_cli(0).ok(&["members"]).await;
     for (name, kind) in [("c1", "server"), ("c2", "server"), ("c3", "server"), ("a1", "client")] {

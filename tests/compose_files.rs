@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::harness::{program, skip};
+use crate::harness::{program, shared_input, skip};
 use crate::real_clients::peers;
 
 const FILE: &str = "\
@@ -95,11 +95,8 @@ fn files_from_windows_are_read_and_other_encodings_are_named() {
 #[test]
 fn real_projects_give_the_same_json_as_with_docker_compose() {
     let test = "compose_files::real_projects";
-    let compare = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/compose/compare");
+    let Some(compare) = shared_input("compose/compare") else { return };
     let reference = peers().join("compose/bin/docker-compose");
-    if !compare.exists() {
-        return skip(test, "../shared/compose is missing");
-    }
     if !reference.exists() {
         return skip(test, "there is no Docker Compose; tests/peers/get fetches it");
     }

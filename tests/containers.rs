@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{
-    Agent, Container, Engine, Http, Role, alone, beside_few, beside_others, free_address,
-    is_consul, print_uncaptured, setting, until,
+    Agent, Container, Engine, Http, Role, free_address, is_consul, report_time, setting, until,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -57,15 +56,15 @@ async fn a_container_is_a_service_while_it_runs() {
     if is_consul() {
         return;
     }
-    let _permit = alone().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
     let web = container("web-1", 32768, &["SERVICE_NAME=web", "SERVICE_TAGS=a,b"]);
     engine.put(&web, "start");
-    assert!(
-        until_ports(&http, "web", &[32768]).await < IMMEDIATE_LIMIT,
-        "the container was registered too late"
+    report_time(
+        "the container was registered",
+        until_ports(&http, "web", &[32768]).await,
+        IMMEDIATE_LIMIT,
     );
     let service = &http.get("/v1/catalog/service/web").await.json()[0];
     assert_eq!(service["ServiceTags"], json!(["a", "b"]));
@@ -73,9 +72,10 @@ async fn a_container_is_a_service_while_it_runs() {
 
     // After a restart, the container has a different host port.
     engine.end(&web);
-    assert!(
-        until_ports(&http, "web", &[]).await < IMMEDIATE_LIMIT,
-        "the container was deregistered too late"
+    report_time(
+        "the container was deregistered",
+        until_ports(&http, "web", &[]).await,
+        IMMEDIATE_LIMIT,
     );
     engine.put(&Container { ports: vec![(80, 32769)], ..web.clone() }, "start");
     until_ports(&http, "web", &[32769]).await;
@@ -89,9 +89,10 @@ async fn a_container_is_a_service_while_it_runs() {
     assert_eq!(ports(&http, "app").await, Vec::<u64>::new());
     let healthy = Container { health: Some("healthy"), ..starting };
     engine.put(&healthy, "health_status: healthy");
-    assert!(
-        until_ports(&http, "app", &[5432]).await < IMMEDIATE_LIMIT,
-        "the health status was updated too late"
+    report_time(
+        "the health status was updated",
+        until_ports(&http, "app", &[5432]).await,
+        IMMEDIATE_LIMIT,
     );
 }
 
@@ -100,7 +101,6 @@ async fn a_restarted_agent_reconciles_containers_without_a_gap() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let engine = Engine::start();
     let mut server = server(&engine).await;
     let http = server.http();
@@ -136,7 +136,6 @@ async fn a_container_stays_in_maintenance_when_it_restarts() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -177,7 +176,6 @@ async fn a_container_keeps_its_id_until_it_ends() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -202,7 +200,6 @@ async fn without_an_engine_a_container_is_gone_when_its_process_ends() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let server = server(&engine).await;
     let http = server.http();
@@ -223,7 +220,6 @@ async fn services_of_registrator_are_taken_over() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let role = Role::Server { expect: 1, join: Vec::new() };
     let agent = Agent::new("h1", free_address(), &role, &[]);
@@ -250,12 +246,8 @@ async fn five_hundred_containers_start_at_once() {
     if is_consul() {
         return;
     }
-    let _permit = alone().await;
     let wanted = setting("PORTOLAN_CONTAINERS").map(|text| text.parse().expect("a number"));
-    let (count, hosts, limit) = match wanted {
-        Some(count) => (count, 12, Duration::from_secs(10)),
-        None => (500, 1, LIMIT),
-    };
+    let (count, hosts) = wanted.map_or((500, 1), |count| (count, 12));
     let engines: Vec<Engine> = (0..hosts).map(|_| Engine::start()).collect();
     let server = server(&engines[0]).await;
     let mut agents = Vec::new();
@@ -280,8 +272,9 @@ async fn five_hundred_containers_start_at_once() {
         sleep(Duration::from_millis(100)).await; // the list is long, and costs the agents time
         (ports(&http, "many").await.len() == count).then_some(())
     };
-    until("all containers are registered", limit, probe).await;
-    print_uncaptured(&format!("{count} containers on {hosts} hosts after {:?}", began.elapsed()));
+    until("all containers are registered", LIMIT * 2, probe).await;
+    let what = format!("{count} containers on {hosts} hosts");
+    report_time(&what, began.elapsed(), Duration::from_secs(10));
 }
 
 #[tokio::test]
@@ -289,7 +282,6 @@ async fn containers_are_forgotten_when_the_option_is_off() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let mut server = server(&engine).await;
     engine.put(&container("web", 1, &["SERVICE_NAME=web"]), "start");

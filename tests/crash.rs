@@ -21,9 +21,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::harness::{
-    Cluster, Http, Outcome, alone, back_off, decoded, is_consul, setting, until, write,
-};
+use crate::harness::{Cluster, Http, Outcome, back_off, decoded, is_consul, setting, until, write};
 
 const ROUNDS: usize = 30;
 const WRITERS: usize = 9;
@@ -195,7 +193,6 @@ async fn round(cluster: &mut Cluster, history: &History, rng: &mut Rng) {
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost() {
-    let _permit = alone().await;
     let rounds = setting("PORTOLAN_CRASH_ROUNDS").and_then(|text| text.parse().ok());
     let rounds: usize = rounds.unwrap_or(ROUNDS);
     let mut rng = Rng::from_setting();

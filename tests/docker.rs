@@ -11,7 +11,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::harness::{Cluster, alone, is_consul, skip, until};
+use crate::harness::{Cluster, is_consul, skip, until};
 use crate::real_clients::peers;
 
 /// Where the servers listen, as the engines see them.
@@ -65,7 +65,6 @@ fn output_text(output: &Output) -> String {
 
 #[tokio::test]
 async fn containers_connect_over_the_overlay() {
-    let _permit = alone().await;
     let hosts = match Hosts::create().await {
         Ok(hosts) => hosts,
         Err(why) => return skip("containers_connect_over_the_overlay", &why),
@@ -78,7 +77,6 @@ async fn containers_connect_over_the_overlay() {
 
 #[tokio::test]
 async fn containers_connect_although_the_leader_is_killed() {
-    let _permit = alone().await;
     let hosts = match Hosts::create().await {
         Ok(hosts) => hosts,
         Err(why) => return skip("containers_connect_although_the_leader_is_killed", &why),

@@ -15,8 +15,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
 use crate::harness::{
-    Agent, Capture, Captured, Cluster, Host, Http, Network, Role, beside_few, is_consul,
-    on_network, setting, skip, until, within,
+    Agent, Capture, Captured, Cluster, Host, Http, Network, Role, is_consul, on_network, setting,
+    skip, until, within,
 };
 use crate::real_clients::{Cli, peers};
 
@@ -124,7 +124,6 @@ fn a_capture_shows_no_names() {
         return skip(name, "the real Consul encrypts server traffic only with certificates");
     }
     on_network(name, 5, |network| async move {
-        let _permit = beside_few().await;
         // Without a key all names must be visible. This proves that the capture works.
         let plain = capture_traffic(&network, &[]).await;
         assert_eq!(plain.found.len(), 7, "a word was not found without a key: {:?}", plain.found);
@@ -142,7 +141,6 @@ fn a_capture_shows_no_names() {
 fn a_node_with_another_key_cannot_join() {
     let name = "a_node_with_another_key_cannot_join";
     on_network(name, 6, |network| async move {
-        let _permit = beside_few().await;
         let nodes = Nodes::start(network.hosts(), &[&format!("encrypt = \"{KEY}\"")]).await;
         let join = nodes.cluster.addresses();
         let host = &network.hosts()[5];
@@ -198,7 +196,6 @@ fn key_rotation_causes_no_member_failures() {
     let seconds: Option<u64> =
         setting("PORTOLAN_ROTATION_SECONDS").map(|text| text.parse().expect("a number of seconds"));
     on_network(name, 5, move |network| async move {
-        let _permit = beside_few().await;
         let nodes = Nodes::start(network.hosts(), &[&format!("encrypt = \"{KEY}\"")]).await;
         let clients = nodes.http_clients();
         let until_then = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));

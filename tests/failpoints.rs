@@ -1,12 +1,11 @@
 //! Aborts the process at each failpoint under a write load, and checks that no acknowledged write
 //! is lost.
 //!
-//! This needs a program built with the feature `failpoints` (`make failpoints`), and is otherwise
-//! reported as skipped. The comparison of the tables with the source always runs.
+//! The program of the tests has the feature `failpoints`. `make failpoints` goes through all points.
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_FAILPOINT` | runs only the failpoints with this prefix |
+//! | `PORTOLAN_FAILPOINT` | runs the failpoints with this prefix, or `all`; by default, those on the path of a write |
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -17,10 +16,12 @@ use std::time::Duration;
 use portolan::failpoint::POINTS;
 use raft::failpoint::{POINTS as RAFT_POINTS, Point};
 
-use crate::harness::{Cluster, Load, alone, setting, skip, within};
+use crate::harness::{Cluster, Load, setting, skip, within};
 
 /// Fewer points than this would test too little.
 const POINTS_MIN: usize = 40;
+/// The failpoints that a short run goes through.
+const USUAL_PREFIXES: [&str; 3] = ["store.apply.", "persist.write.", "write.propose."];
 const WRITERS: usize = 4;
 /// The number of acknowledged writes to wait for before a failpoint is armed.
 const WRITES: u64 = 20;
@@ -109,17 +110,21 @@ async fn die_at(cluster: &mut Cluster, load: &Load, point: &str) -> usize {
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_at_any_point() {
-    if !cfg!(feature = "failpoints") {
-        return skip("failpoints", "the program was built without failpoints: make failpoints");
+    if setting("PORTOLAN_TEST_BINARY").is_some() {
+        return skip("failpoints", "only the program of the tests has failpoints");
     }
-    let _permit = alone().await;
-    let prefix = setting("PORTOLAN_FAILPOINT").unwrap_or_default();
+    let chosen = setting("PORTOLAN_FAILPOINT");
+    let is_chosen = |name: &&str| match chosen.as_deref() {
+        Some("all") => true,
+        Some(prefix) => name.starts_with(prefix),
+        None => USUAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+    };
     let mut cluster = Cluster::start_with_failpoints(&[FREQUENT_SNAPSHOTS]).await;
     let load = Load::start(WRITERS, &cluster.addresses());
     let mut never = Vec::new();
     let mut died = 0;
     let all = RAFT_POINTS.iter().chain(POINTS).map(|point| point.name);
-    for point in all.filter(|name| name.starts_with(&prefix)) {
+    for point in all.filter(is_chosen) {
         match die_at(&mut cluster, &load, point).await {
             0 => never.push(point),
             times => died += times,

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::harness::{
-    Agent, Container, Engine, Http, Role, beside_others, command, free_address, is_consul, until,
+    Agent, Container, Engine, Http, Role, command, free_address, is_consul, until,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -50,7 +50,6 @@ async fn the_check_of_a_container_reaches_only_this_container() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let agent = docker_agent(&engine).await;
     let (http, api) = (agent.http(), agent.http().address());
@@ -99,7 +98,6 @@ async fn a_web_page_cannot_use_the_api() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let settings = r#"http_config { allowed_hosts = ["ui.test"]
         response_headers { "access-control-allow-origin" = "https://app.test" } }"#;
     let agent = Agent::dev_with(&[settings]).await;
@@ -141,7 +139,6 @@ async fn attach_is_refused_for_checks_watches_and_proxies() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let engine = Engine::start();
     let agent = docker_agent(&engine).await;
     let http = agent.http();
@@ -177,7 +174,6 @@ async fn a_saved_snapshot_is_readable_only_by_its_owner() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
@@ -192,7 +188,6 @@ async fn a_failing_check_is_logged_once_and_without_its_output() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let url = format!("http://{}:1/?token=secret", agent.address());

@@ -12,8 +12,8 @@ use hickory_proto::rr::RecordType;
 use serde_json::Value;
 
 use crate::harness::{
-    Agent, Cluster, Http, Role, Transport, beside_few, beside_others, dns_query, free_address,
-    is_consul, program, skip, until, within,
+    Agent, Cluster, Http, Role, Transport, dns_query, free_address, is_consul, program,
+    report_time, skip, until, within,
 };
 
 /// The timeout of each step.
@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 const WATCHED: Duration = Duration::from_secs(6);
 /// An agent can be paused this long without being declared dead.
 const PAUSED: Duration = Duration::from_secs(2);
-/// A killed agent rejoins within this time, even on a busy machine.
+/// A killed agent rejoins within this time.
 const REJOIN_LIMIT: Duration = Duration::from_secs(3);
 /// After an agent has regained its membership, its services return within this time after
 /// [`WATCHED`].
@@ -146,7 +146,6 @@ async fn a_second_agent_on_a_data_folder_exits_at_once() {
     if !is_applicable("a_second_agent_on_a_data_folder_exits_at_once") {
         return;
     }
-    let _permit = beside_others().await;
     let server = server("s1").await;
     let mut first = agent("a1", &server).await;
     for second in [&server, &first] {
@@ -178,7 +177,6 @@ async fn a_cloned_agent_waits_until_the_original_has_ended() {
     if !is_applicable("a_cloned_agent_waits_until_the_original_has_ended") {
         return;
     }
-    let _permit = beside_others().await;
     let server = server("s1").await;
     let mut original = agent("a1", &server).await;
     let role = Role::Client { join: vec![server.address()] };
@@ -213,7 +211,6 @@ async fn a_paused_agent_regains_its_membership_from_a_clone() {
     if !is_applicable("a_paused_agent_regains_its_membership_from_a_clone") {
         return;
     }
-    let _permit = beside_others().await;
     let server = server("s1").await;
     let original = agent("a1", &server).await;
     let mut clone = clone_of(&original, "a2", &Role::Client { join: vec![server.address()] });
@@ -233,7 +230,7 @@ async fn a_paused_agent_regains_its_membership_from_a_clone() {
     assert_eq!(within(WATCHED, gone).await, None, "only the server and the original are alive");
     let back = || async { check_registered(&server, &original).await.ok() };
     let ((), took) = until("its service is back", LIMIT, back).await;
-    assert!(took < SERVICES_BACK, "its service was back after {took:?}");
+    report_time("its service was back", took, SERVICES_BACK);
     let lines = original.log().lines().count();
     assert!(lines < 100, "{lines} lines in the log of the original");
 }
@@ -244,7 +241,6 @@ async fn a_newcomer_with_the_name_of_another_node_waits() {
     if !is_applicable("a_newcomer_with_the_name_of_another_node_waits") {
         return;
     }
-    let _permit = beside_others().await;
     let server = server("s1").await;
     let mut original = agent("a1", &server).await;
     let role = Role::Client { join: vec![server.address()] };
@@ -263,7 +259,6 @@ async fn a_cloned_server_does_not_take_part() {
     if !is_applicable("a_cloned_server_does_not_take_part") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start().await;
     let role = Role::Server { expect: 3, join: cluster.addresses() };
     cluster.servers[0].http().put_ok("/v1/kv/kept", "x").await;
@@ -293,15 +288,13 @@ async fn a_killed_agent_is_back_at_a_new_address() {
     if !is_applicable("a_killed_agent_is_back_at_a_new_address") {
         return;
     }
-    let _permit = beside_few().await;
     let server = server("s1").await;
     let mut moved = agent("a1", &server).await;
     moved.kill().await;
     moved.move_to(free_address(), &[server.address()]);
     moved.start();
     let took = wait_until_alive(&server.http(), "a1", moved.address()).await;
-    println!("a killed agent was a member at its new address after {took:?}");
-    assert!(took < REJOIN_LIMIT, "{took:?}");
+    report_time("a killed agent was a member at its new address", took, REJOIN_LIMIT);
     until("its service moved, too", LIMIT, || async {
         check_registered(&server, &moved).await.ok()
     })
@@ -316,7 +309,6 @@ async fn an_agent_is_back_although_its_clock_was_set_back() {
     if !is_applicable(test) {
         return;
     }
-    let _permit = beside_few().await;
     let folder = tempfile::tempdir().expect("a folder");
     let Some(behind) = clock_behind(folder.path(), 86_400) else {
         return skip(test, "libfaketime is not installed");
@@ -335,7 +327,7 @@ async fn an_agent_is_back_although_its_clock_was_set_back() {
         println!(
             "an agent whose clock is a day behind rejoined after {took:?}; generation kept: {keeps}"
         );
-        assert!(took < REJOIN_LIMIT, "{took:?}");
+        report_time("it was a member again", took, REJOIN_LIMIT);
         until("the agent is registered", LIMIT, || async {
             check_registered(&server, &agent).await.ok()
         })

@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::harness::{
-    Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, beside_few, command,
-    create_token, free_address, is_consul, program, skip, until,
+    Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, command, create_token,
+    free_address, is_consul, program, skip, until,
 };
 use crate::real_clients::peers;
 
@@ -179,7 +179,6 @@ async fn a_real_consuls_snapshot_is_imported() {
         );
         return skip("a_real_consuls_snapshot_is_imported", &why);
     }
-    let _permit = beside_few().await;
     // Consul gets the name of one of our servers, because users who migrate on the same hosts keep
     // their names.
     let old = Agent::new("c2", free_address(), &Role::Dev, &[]);
@@ -283,7 +282,6 @@ async fn clients_keep_their_tokens_after_an_import() {
             "no real Consul (tests/peers/get)",
         );
     }
-    let _permit = beside_few().await;
     let old = Agent::dev_of(real_program, &[DENY_BY_DEFAULT]).await;
     let paths = fill_acls(&old).await;
     let folder = TempDir::new().expect("a temporary folder");

@@ -14,7 +14,7 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::harness::{Agent, Cluster, Role, beside_others, free_address, is_consul, skip, until};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, skip, until};
 
 const KEY: &str = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"";
 const OTHER_KEY: &str = "encrypt = \"cg8StVXbQJ0gPvMd9o7yrg==\"";
@@ -134,7 +134,6 @@ async fn a_capture_shows_no_plain_words() {
     if is_consul() {
         return skip("keys", "Consul encrypts only gossip with this key");
     }
-    let _permit = beside_others().await;
     let Some((read, _)) = capture_traffic(&[]).await else {
         return skip("keys", "this user may not capture packets on the loopback device");
     };
@@ -156,7 +155,6 @@ async fn peers_without_the_key_are_refused_and_logged_once() {
     if is_consul() {
         return skip("keys", "Consul has a different peer protocol");
     }
-    let _permit = beside_others().await;
     let mut server =
         Agent::new("n1", free_address(), &Role::Server { expect: 1, join: Vec::new() }, &[KEY]);
     server.start();
@@ -192,7 +190,6 @@ async fn a_server_with_another_key_cannot_join() {
     if is_consul() {
         return skip("keys", "Consul's servers trust every peer that reaches their port");
     }
-    let _permit = beside_others().await;
     let cluster = Cluster::start_with(&[KEY]).await;
     let join = vec![cluster.servers[0].address()];
     let role = Role::Server { expect: 0, join };
@@ -228,7 +225,6 @@ async fn a_server_with_another_key_cannot_join() {
 
 #[tokio::test]
 async fn an_invalid_key_fails_the_start() {
-    let _permit = beside_others().await;
     let log_of_start = async |key: &str| {
         let fragment = format!("encrypt = \"{key}\"");
         let mut agent = Agent::new("n1", free_address(), &Role::Dev, &[&fragment]);

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use tokio::net::UnixDatagram;
 use tokio::time::{Instant, timeout};
 
-use crate::harness::{Agent, Role, beside_others, free_address, is_consul, until};
+use crate::harness::{Agent, Role, free_address, is_consul, until};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -48,7 +48,6 @@ async fn systemd_is_notified_of_each_state_change() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let manager = Manager::new();
     // This agent finds no server, and is ready nevertheless: its clients get clear errors.
     let role = Role::Client { join: vec![free_address()] };
@@ -73,7 +72,6 @@ async fn a_reload_does_not_cut_the_drain_time_short() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let drain = r#"performance { leave_drain_time = "3s" } leave_on_terminate = true"#;
     let role = Role::Server { expect: 1, join: Vec::new() };
     let mut agent = Agent::new("n1", free_address(), &role, &[drain]);

@@ -9,8 +9,8 @@ use hickory_proto::rr::RecordType;
 use tokio::net::TcpStream;
 
 use crate::harness::{
-    Agent, Http, Role, Transport, beside_others, command, dns_query, free_address, is_consul,
-    on_network, skip, until,
+    Agent, Http, Role, Transport, command, dns_query, free_address, is_consul, on_network, skip,
+    until,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -21,7 +21,6 @@ async fn until_logged(agent: &Agent, text: &str) {
 
 #[tokio::test]
 async fn commands_and_watches_use_a_unix_socket() {
-    let _permit = beside_others().await;
     let folder = tempfile::tempdir().expect("a folder");
     let (socket, seen) = (folder.path().join("http"), folder.path().join("seen"));
     let address = format!("unix://{}", socket.display());
@@ -64,7 +63,6 @@ fn addresses_are_served_when_they_appear() {
         return skip(name, "Consul does not start with a missing address");
     }
     on_network(name, 1, |network| async move {
-        let _permit = beside_others().await;
         let host = &network.hosts()[0];
         let [fixed, selected] = [100, 101].map(|n| Ipv4Addr::from(host.address().to_bits() + n));
         let addresses = format!("{fixed} {{{{ GetInterfaceIPs `^late$` }}}} fe80::7");
@@ -114,7 +112,6 @@ async fn until_served(address: Ipv4Addr) {
 #[test]
 fn the_command_line_uses_the_proxy_of_the_environment() {
     on_network("the_command_line_uses_the_proxy_of_the_environment", 2, |network| async move {
-        let _permit = beside_others().await;
         let mut agent = Agent::on_host("n1", &network.hosts()[0], &Role::Dev, &[]);
         agent.start();
         agent.wait_until_ready().await;

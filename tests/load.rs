@@ -2,7 +2,7 @@
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `PORTOLAN_BURST_SERVICES` | the number of services (1,000); if it is set, the limits are strict |
+//! | `PORTOLAN_BURST_SERVICES` | the number of services (1,000) |
 //! | `PORTOLAN_IDLE_READS` | the number of idle blocking reads (5,000) |
 //!
 //! `make burst` runs both at full size against the release program, and compares with the real
@@ -25,7 +25,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::harness::{
-    Agent, Cluster, Http, Transport, alone, dns_query, is_consul, setting, skip, until, within,
+    Agent, Cluster, Http, Transport, dns_query, is_benchmark, is_consul, report_time, setting,
+    skip, until, within,
 };
 use crate::real_clients::peers;
 
@@ -54,26 +55,11 @@ const IDLE_SERVICES: usize = 100;
 const OWN_CONNECTIONS: usize = 5;
 /// File descriptors that are needed in addition to those of the reads.
 const SPARE_FILES: usize = 1_000;
-const LIMIT: Duration = Duration::from_mins(1);
+/// Less than the minute after which an idle connection is closed anyway.
+const LIMIT: Duration = Duration::from_secs(45);
 
 fn number(name: &str, usual: usize) -> usize {
     setting(name).map_or(usual, |text| text.parse().expect("a number"))
-}
-
-/// Whether this is a full measuring run, which has the machine to itself.
-fn is_full() -> bool {
-    setting("PORTOLAN_BURST_SERVICES").is_some()
-}
-
-/// Returns the limit for resolving a new service. It is higher on a shared machine with debug
-/// builds.
-fn seen_limit() -> Duration {
-    if is_full() { SEEN_LIMIT } else { SEEN_LIMIT * 10 }
-}
-
-/// Returns the limit for releasing disconnected clients. It is higher on a shared machine.
-fn gone_limit() -> Duration {
-    if is_full() { GONE_LIMIT } else { GONE_LIMIT * 5 }
 }
 
 /// Raises this process's limit of open files, which its children inherit. Returns false on failure.
@@ -316,10 +302,9 @@ async fn burst(cluster: &Cluster, api: Api, services: usize) {
         percentiles(responded)
     );
     println!("  {} other questions: {}", questions.len(), percentiles(questions));
-    let late = sent.iter().filter(|sent| **sent > seen_limit()).count();
-    assert!(late == 0, "{late} services were resolved late, the slowest after {latest:?}");
+    report_time("  the last service was resolved", latest, SEEN_LIMIT);
     let none_waits = || async { (all_waiting(&clients).await == 0).then_some(()) };
-    until("no reader is left", gone_limit(), none_waits).await;
+    until("no reader is left", LIMIT, none_waits).await;
 }
 
 /// Counts the blocking reads on all servers.
@@ -383,7 +368,6 @@ async fn report(burst: &Burst, waited: &BTreeMap<String, usize>, clients: &[Http
 /// and resolved.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_is_resolved_at_once_and_wakes_only_its_readers() {
-    let _permit = alone().await;
     if is_consul() {
         return;
     }
@@ -487,19 +471,16 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
         let connections = metric_sum(&http, "portolan_http_connections ", "").await;
         (waiters == 0 && connections <= OWN_CONNECTIONS).then_some(())
     };
-    let ((), took) = until("the disconnected clients are released", gone_limit(), none).await;
-    let left = resident(agent).saturating_sub(before) / reads;
-    println!(
-        "all {reads} reads were released {took:?} after the disconnect; {left} bytes \
-         each stay allocated"
-    );
+    let ((), took) = until("the disconnected clients are released", LIMIT, none).await;
+    report_time(&format!("all {reads} reads were released"), took, GONE_LIMIT);
+    println!("{} bytes each stay allocated", resident(agent).saturating_sub(before) / reads);
     // A memory leak would grow with each round.
     let mut again = first;
     for _ in 0..3 {
         let streams = start_idle_reads(&http, reads, real).await;
         again = resident(agent).saturating_sub(before) / reads;
         drop(streams);
-        until("the disconnected clients are released", gone_limit(), none).await;
+        until("the disconnected clients are released", LIMIT, none).await;
     }
     (first, again)
 }
@@ -507,7 +488,6 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
 /// Blocking reads need little memory, and are released when their clients disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_reads_are_cheap_and_leave_nothing() {
-    let _permit = alone().await;
     if is_consul() {
         return;
     }
@@ -522,6 +502,9 @@ async fn idle_reads_are_cheap_and_leave_nothing() {
     assert!(first <= IDLE_BYTES_MAX, "{first} bytes for each idle read");
     assert!(again <= 2 * first, "{first} bytes for each, then {again}");
     drop(agent);
+    if !is_benchmark() {
+        return;
+    }
 
     let consul = peers().join("usr/bin/consul");
     if !consul.exists() {

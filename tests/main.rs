@@ -1,6 +1,7 @@
 //! The process tests: real servers as child processes, driven over HTTP, DNS and signals.
 //!
-//! All tests live in one program, so that they compile and link once. Every server gets a
+//! All tests live in one program, so that they compile and link once. `.config/nextest.toml` says
+//! which of them run at the same time. Every server gets a
 //! loopback address of its own and keeps Consul's default ports there, so no test names a port.
 //! `PORTOLAN_TEST_BINARY=/path/to/consul` runs the same expectations against another program
 //! with Consul's command line: the tables were checked that way against the real Consul 1.8.7.
@@ -77,6 +78,8 @@ mod recover;
 mod resize;
 #[cfg(test)]
 mod rolling;
+#[cfg(test)]
+mod scripts;
 #[cfg(test)]
 mod secure;
 #[cfg(test)]

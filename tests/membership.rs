@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{
-    Agent, Cluster, Http, Role, beside_few, beside_others, free_address, is_consul, skip, until,
-};
+use crate::harness::{Agent, Cluster, Http, Role, free_address, is_consul, skip, until};
 
 /// The timeout of each step.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -128,7 +126,6 @@ async fn a_dead_server_is_removed_once_there_are_enough_others() {
     if !is_applicable("a_dead_server_is_removed_once_there_are_enough_others") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start_with(&[QUICK]).await;
     let dead = cluster.followers().await[0];
     let name = cluster.servers[dead].name().to_owned();
@@ -174,7 +171,6 @@ async fn two_of_five_that_die_together_are_removed() {
     if !is_applicable("two_of_five_that_die_together_are_removed") {
         return;
     }
-    let _permit = beside_few().await;
     let addresses: Vec<Ipv4Addr> = (0..5).map(|_| free_address()).collect();
     let mut cluster = Cluster::start_at(&addresses, &[QUICK]).await;
     let leader = cluster.leader().await;
@@ -211,7 +207,6 @@ async fn a_removed_server_serves_no_stale_reads() {
     if !is_applicable("a_removed_server_serves_no_stale_reads") {
         return;
     }
-    let _permit = beside_few().await;
     let addresses: Vec<Ipv4Addr> = (0..4).map(|_| free_address()).collect();
     let mut cluster = Cluster::start_at(&addresses, &[QUICK]).await;
     let paused = cluster.followers().await[0];
@@ -246,7 +241,6 @@ async fn a_wiped_disk_comes_back_as_another_server() {
     if !is_applicable("a_wiped_disk_comes_back_as_another_server") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = cluster_with_node_ids().await;
     let wiped = cluster.followers().await[0];
     let leader = cluster.leader().await;
@@ -275,7 +269,6 @@ async fn a_name_is_taken_over_by_a_new_id() {
     if !is_applicable("a_name_is_taken_over_by_a_new_id") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start_with(&[QUICK]).await;
     let lost = cluster.followers().await[0];
     let leader = cluster.leader().await;
@@ -306,7 +299,6 @@ async fn a_name_that_is_taken_is_refused() {
     if !is_applicable("a_name_that_is_taken_is_refused") {
         return;
     }
-    let _permit = beside_few().await;
     let cluster = Cluster::start_with(&[QUICK]).await;
     let http = cluster.servers[cluster.leader().await].http();
     let before = expect_voters(&http, &["c1", "c2", "c3"]).await;
@@ -337,7 +329,6 @@ async fn a_cluster_comes_back_with_new_addresses() {
     if !is_applicable("a_cluster_comes_back_with_new_addresses") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start_with(&[QUICK]).await;
     let before = expect_voters(&cluster.http_clients()[0], &["c1", "c2", "c3"]).await;
     cluster.http_clients()[0].put_ok("/v1/kv/kept", "x").await;
@@ -386,7 +377,6 @@ async fn servers_leave_one_after_another() {
     if !is_applicable("servers_leave_one_after_another") {
         return;
     }
-    let _permit = beside_few().await;
     let mut cluster = Cluster::start_with(&[QUICK, SHORT_DRAIN]).await;
     let follower = cluster.followers().await[0];
     let leader = cluster.leader().await;
@@ -426,7 +416,6 @@ async fn a_removal_never_breaks_the_quorum() {
     if !is_applicable("a_removal_never_breaks_the_quorum") {
         return;
     }
-    let _permit = beside_others().await;
     let mut cluster = Cluster::start_with(&[QUICK, SHORT_DRAIN]).await;
     let leader = cluster.leader().await;
     let [dead, other] = cluster.followers().await[..] else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Role, beside_others, command, free_address, is_consul, until};
+use crate::harness::{Agent, Role, command, free_address, is_consul, until};
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -20,7 +20,6 @@ async fn status_says_why_an_agent_has_not_joined() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let server = Agent::dev().await;
     let (first, own) = (server.address(), free_address());
     // A server's join list often includes its own address, and that one responds.
@@ -48,7 +47,6 @@ async fn status_has_advice_for_a_wrong_key() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let server = Agent::dev_with(&[r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==""#]).await;
     for (address, is_key) in [(server.address(), true), (free_address(), false)] {
         let role = Role::Client { join: vec![address] };
@@ -65,7 +63,6 @@ async fn reload_names_the_options_that_it_does_not_apply() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let file = tempfile::Builder::new().suffix(".hcl").tempfile().unwrap();
     let at_start = r#"encrypt = "cg8StVXbQJ0gPvMd9o7yrg==" bootstrap = true"#;
     std::fs::write(&file, at_start).unwrap();
@@ -94,7 +91,6 @@ async fn a_member_that_was_replaced_under_its_name_is_listed_once() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let server = Agent::dev().await;
     let role = Role::Client { join: vec![server.address()] };
     let [mut old, mut new] = ["h2", "H2"].map(|name| Agent::new(name, free_address(), &role, &[]));
@@ -113,7 +109,6 @@ async fn a_sidecar_in_a_request_is_warned_about() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     for (connect, warns) in [
         (r#""Connect": {"SidecarService": {}}"#, true),
@@ -132,7 +127,6 @@ async fn mistakes_of_new_users_lead_to_the_next_step() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let address = format!("{}:8500", agent.address());
     let stopped = format!("members -http-addr={}:8500", free_address());
@@ -174,7 +168,6 @@ async fn status_says_at_once_why_a_new_check_fails() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let closed = free_address();
     let config = format!(
         r#"ports {{ https = 8501 }}
@@ -194,7 +187,6 @@ async fn a_check_of_an_unknown_service_is_named_with_its_file() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let config = r#"check { name = "c" ttl = "5s" service_id = "nope" }"#;
     let mut agent = Agent::new("n1", free_address(), &Role::Dev, &[config]);
     agent.start();

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-use crate::harness::{Agent, Http, beside_others, program, skip};
+use crate::harness::{Agent, Http, program, skip};
 use crate::real_clients::{Cli, peers};
 
 /// Keys that a URL library or a server would normalize unless they are escaped, and the keys that
@@ -75,7 +75,6 @@ fn sorted(keys: &[&str]) -> Vec<String> {
 
 #[tokio::test]
 async fn each_key_is_written_read_and_deleted_by_its_own_name() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     http.send("DELETE", "/v1/kv/?recurse", &[], "").await.expect("the store can be emptied");
@@ -110,7 +109,6 @@ async fn each_key_is_written_read_and_deleted_by_its_own_name() {
 /// This happens when a script builds the prefix from an empty variable.
 #[tokio::test]
 async fn a_prefix_with_an_empty_segment_deletes_nothing_else() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     http.send("DELETE", "/v1/kv/?recurse", &[], "").await.expect("the store can be emptied");
@@ -134,7 +132,6 @@ async fn a_prefix_with_an_empty_segment_deletes_nothing_else() {
 
 #[tokio::test]
 async fn services_and_events_are_named_exactly() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     let neighbours = ["8", "dock", "dock/7", "dock/8"];
@@ -182,7 +179,6 @@ async fn a_server_that_changes_names_is_not_written_to() {
         let test = "a_server_that_changes_names_is_not_written_to";
         return skip(test, "real Consul not fetched (tests/peers/get)");
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev_of(consul, &[]).await;
     let (cli, http) = (ours(&agent), agent.http());
     for key in ["cfg/db", "b", "serving"] {
@@ -229,7 +225,6 @@ const AGENT_FILES: [(&str, &str, &str); 6] = [
 /// Only the JSON API accepts a number as a duration, as Go does, and there it means nanoseconds.
 #[tokio::test]
 async fn a_duration_without_a_unit_is_refused() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let (cli, http) = (ours(&agent), agent.http());
     let folder = TempDir::new().expect("a temporary folder");
@@ -319,7 +314,6 @@ async fn proxy(agent: SocketAddr) -> (SocketAddr, JoinSet<()>) {
 
 #[tokio::test]
 async fn an_address_with_a_path_works_only_through_a_proxy() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let cli = ours(&agent);
     cli.ok(&["kv", "put", "a", "x"]).await;

@@ -5,16 +5,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{
-    Agent, Cluster, Role, alone, beside_others, free_address, is_consul, program, skip, until,
-    within,
-};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, skip, until, within};
 
 /// The timeout of each step.
 const LIMIT: Duration = Duration::from_mins(1);
 /// An agent follows its only server to a new cluster within this time. Otherwise it would wait
 /// until the old server is declared dead, which takes eleven seconds.
-const FOLLOWED: Duration = Duration::from_secs(5);
+const FOLLOWED: Duration = Duration::from_secs(9);
 /// How long the tests watch for something that must not happen.
 const WATCHED: Duration = Duration::from_secs(3);
 
@@ -80,7 +77,6 @@ async fn two_clusters_with_data_are_not_joined() {
     if is_consul() {
         return skip("two_clusters_with_data_are_not_joined", "Consul joins them");
     }
-    let _permit = beside_others().await;
     let (one, mut two) = (bootstrap_cluster("one").await, bootstrap_cluster("two").await);
     assert_refused(&one, &two);
     assert_refused(&two, &one);
@@ -132,7 +128,6 @@ async fn a_new_agent_with_addresses_of_two_clusters_joins_one() {
     if is_consul() {
         return skip("a_new_agent_with_addresses_of_two_clusters_joins_one", "Consul joins them");
     }
-    let _permit = beside_others().await;
     let (one, two) = (bootstrap_cluster("one").await, bootstrap_cluster("two").await);
     let join = vec![one.address(), two.address()];
     let mut client = Agent::new("client", free_address(), &Role::Client { join }, &[]);
@@ -152,7 +147,6 @@ async fn an_agent_follows_its_only_server_to_a_new_cluster() {
     if is_consul() {
         return skip("an_agent_follows_its_only_server_to_a_new_cluster", "Consul has no such id");
     }
-    let _permit = alone().await;
     let mut server = bootstrap_cluster("one").await;
     let join = vec![server.address()];
     let mut client = Agent::new("client", free_address(), &Role::Client { join }, &[]);
@@ -175,7 +169,6 @@ async fn a_wiped_server_that_bootstraps_does_not_disturb_its_old_cluster() {
     if is_consul() {
         return skip(test, "Consul joins them");
     }
-    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
     let mut lost = cluster.servers.remove(cluster.followers().await[0]);
     lost.kill().await;

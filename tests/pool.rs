@@ -12,14 +12,12 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Agent, Cluster, Http, Role, alone, free_address, is_consul, setting, until, within,
+    Agent, Cluster, Http, Role, free_address, report_time, setting, until, within,
 };
 
 const AGENTS: usize = 20;
 /// The catalog must mark all dead agents within this time.
 const SEEN_LIMIT: Duration = Duration::from_secs(10);
-/// The same limit for the real Consul, which has slower timers.
-const SEEN_LIMIT_CONSUL: Duration = Duration::from_mins(1);
 /// How long the surviving agents are watched after that.
 const STABLE_PERIOD: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_mins(2);
@@ -64,7 +62,6 @@ async fn watch(
 /// The test takes about half a minute.
 #[tokio::test(flavor = "multi_thread")]
 async fn half_of_twenty_agents_die_at_once() {
-    let _permit = alone().await;
     let count: usize = setting("PORTOLAN_POOL_AGENTS")
         .map_or(AGENTS, |text| text.parse().expect("a number of agents"));
     let cluster = Cluster::start().await;
@@ -91,8 +88,7 @@ async fn half_of_twenty_agents_die_at_once() {
     }
     let dead: BTreeSet<String> = dying.iter().map(|agent| agent.name().to_owned()).collect();
     join_all(dying.iter_mut().map(Agent::kill)).await;
-    let limit = if is_consul() { SEEN_LIMIT_CONSUL } else { SEEN_LIMIT };
-    let seen = join_all(servers.iter().map(|http| watch(http, &dead, limit))).await;
+    let seen = join_all(servers.iter().map(|http| watch(http, &dead, LIMIT))).await;
     for (server, seen) in cluster.servers.iter().zip(&seen) {
         let (first, last) = (seen.values().min(), seen.values().max());
         println!(
@@ -104,7 +100,8 @@ async fn half_of_twenty_agents_die_at_once() {
     }
     for seen in &seen {
         let unseen: Vec<_> = dead.iter().filter(|name| !seen.contains_key(*name)).collect();
-        assert!(unseen.is_empty(), "not detected within {limit:?}: {unseen:?}");
+        assert!(unseen.is_empty(), "not detected within {LIMIT:?}: {unseen:?}");
+        report_time("the last failure", *seen.values().max().expect("a failure"), SEEN_LIMIT);
     }
     assert_stable(&servers, &living, &dead).await;
 

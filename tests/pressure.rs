@@ -1,20 +1,18 @@
-//! Tests that a few busy clients don't delay all others, with a short run of
+//! Tests that a few busy clients make no request of the others fail, with a short run of
 //! `tests/peers/pressure`.
 //!
-//! `make pressure` runs the same cases at full length against the release program.
+//! `make pressure` runs the same cases at full length against the release program, and also limits
+//! how long the others wait.
 
 use std::process::Stdio;
 
 use tokio::process::Command;
 
-use crate::harness::{alone, is_consul, program, skip};
+use crate::harness::{is_consul, program, skip};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers/pressure");
-/// The number of keys under a large prefix. They would block a debug build for seconds if it
-/// handled them all at once.
+/// The number of keys under a large prefix.
 const KEYS: &str = "30000";
-/// The factor by which a debug build on a busy machine may be slower.
-const PATIENCE: &str = "8";
 
 async fn run_case(case: &str) {
     if is_consul() {
@@ -23,9 +21,8 @@ async fn run_case(case: &str) {
     if Command::new("python3").arg("--version").output().await.is_err() {
         return skip(case, "no python3 here");
     }
-    let _permit = alone().await;
     let mut command = Command::new("python3");
-    command.arg(SCRIPT).args(["--keys", KEYS, "--patience", PATIENCE]).arg(program()).arg(case);
+    command.arg(SCRIPT).args(["--keys", KEYS, "--untimed"]).arg(program()).arg(case);
     let ran = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let ran = ran.expect("the script starts");
     let output = String::from_utf8_lossy(&ran.stdout);

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{
-    Agent, Cluster, Role, beside_few, command, free_address, is_consul, until, within,
-};
+use crate::harness::{Agent, Cluster, Role, command, free_address, is_consul, until, within};
 
 const LIMIT: Duration = Duration::from_mins(1);
 const QUICK_VOTE: &str = r#"autopilot { server_stabilization_time = "500ms" }"#;
@@ -54,7 +52,6 @@ async fn no_agent_reports_a_leader_that_has_lost_its_quorum() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let addresses: Vec<_> = (0..4).map(|_| free_address()).collect();
     let mut cluster = Cluster::start_at(&addresses, &[]).await;
     let mut agent = Agent::new("a", free_address(), &Role::Client { join: addresses }, &[]);
@@ -104,7 +101,6 @@ async fn the_second_server_gets_its_vote_with_the_third() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let mut second = host("h2", Some(&first)).await;
     assert_eq!(until_status(&second, "only server h1 votes").await.0, 1);
@@ -132,7 +128,6 @@ async fn the_second_server_takes_over_when_the_first_leaves() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let second = host("h2", Some(&first)).await;
     assert_eq!(first.http().put_ok("/v1/kv/color", "blue").await, true);
@@ -148,7 +143,6 @@ async fn the_second_server_is_recovered_when_the_first_is_lost() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let mut first = host("h1", None).await;
     let mut second = host("h2", Some(&first)).await;
     assert_eq!(first.http().put_ok("/v1/kv/color", "blue").await, true);

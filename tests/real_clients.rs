@@ -12,8 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use crate::harness::{
-    Agent, Cluster, Login, MANAGEMENT_TOKEN, Role, beside_few, free_address, program, setting,
-    skip, until,
+    Agent, Cluster, Login, MANAGEMENT_TOKEN, Role, free_address, program, setting, skip, until,
 };
 
 /// How long one command may take.
@@ -102,7 +101,6 @@ async fn the_real_command_line() {
     if !program.exists() {
         return skip("the_real_command_line", "real Consul CLI not fetched (tests/peers/get)");
     }
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let folder = TempDir::new().expect("a temporary folder");
     for server in &cluster.servers {
@@ -127,7 +125,6 @@ async fn the_real_command_line_at_an_agent() {
         let why = "real Consul CLI not fetched (tests/peers/get)";
         return skip("the_real_command_line_at_an_agent", why);
     }
-    let _permit = beside_few().await;
     let cluster = Cluster::start().await;
     let folder = TempDir::new().expect("a temporary folder");
     let join = cluster.servers.iter().map(Agent::address).collect();
@@ -173,7 +170,6 @@ async fn the_real_command_line_with_a_token_over_https() {
         let why = "real Consul CLI not fetched (tests/peers/get)";
         return skip("the_real_command_line_with_a_token_over_https", why);
     }
-    let _permit = beside_few().await;
     let (cluster, login) = Login::start_cluster(RULES).await;
     let folder = TempDir::new().expect("a temporary folder");
     let server = &cluster.servers[cluster.followers().await[0]];

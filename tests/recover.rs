@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use crate::harness::{
-    Agent, Cluster, Role, beside_others, free_address, is_consul, program, skip, until,
-};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, skip, until};
 
 /// The number of keys that are written before the servers are lost.
 const KEYS: usize = 300;
@@ -41,7 +39,6 @@ async fn one_server_of_three_is_left_and_two_new_ones_join() {
     if is_consul() {
         return skip("recover", "Consul recovers with a peers.json file");
     }
-    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
     let http = cluster.servers[0].http();
     let writes = (0..KEYS).map(|at| {

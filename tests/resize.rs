@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Agent, Cluster, Load, alone, free_address, is_consul, program, setting, skip, until,
+    Agent, Cluster, Load, free_address, is_consul, program, report_time, setting, skip, until,
 };
 
 /// The number of writers, unless `PORTOLAN_RESIZE_WRITERS` is set.
@@ -23,8 +23,6 @@ const WRITERS: usize = 16;
 const RATE_MIN: f64 = 1000.0;
 /// The longest allowed time without an acknowledged write.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The same limit on a shared machine.
-const PAUSE_BESIDE_OTHERS_MAX: Duration = Duration::from_secs(8);
 /// The number of writes between two steps. It is enough to trigger a snapshot.
 const WRITES_BETWEEN: u64 = 300;
 /// The same number in a measuring run.
@@ -118,14 +116,12 @@ impl Resizing {
     }
 }
 
-/// The test takes about half a minute with a debug build.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_to_five_and_back_to_three() {
     let name = "from_one_to_five_and_back_to_three";
     if is_consul() {
         return skip(name, "the real Consul exposes no hash of its state");
     }
-    let _permit = alone().await;
     let configured: Option<usize> =
         setting("PORTOLAN_RESIZE_WRITERS").map(|text| text.parse().expect("a number of writers"));
     let cluster = Cluster::start_at(&[free_address()], &[SHORT_LOG, STABLE]).await;
@@ -156,8 +152,7 @@ async fn from_one_to_five_and_back_to_three() {
     record.verify(&cluster.addresses()).await;
     let (pause, ended) = record.longest_pause;
     let during = steps.iter().rfind(|(at, _)| *at < ended).map(|(_, step)| step.as_str());
-    let most = if configured.is_some() { PAUSE_MAX } else { PAUSE_BESIDE_OTHERS_MAX };
-    assert!(pause <= most, "no write was acknowledged for {pause:?}, after: {during:?}");
+    report_time(&format!("the longest pause of writes, after {during:?}"), pause, PAUSE_MAX);
     if configured.is_some() {
         assert!(record.rate() >= RATE_MIN, "{}", record.summary());
     }

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Http, Load, alone, free_address, is_consul, program, setting, skip, until};
+use crate::harness::{Http, Load, free_address, is_consul, program, setting, skip, until};
 
 const WRITERS: usize = 6;
 /// The session's TTL, which is the minimum in Consul and here.
@@ -179,14 +179,12 @@ fn three_addresses() -> Vec<Ipv4Addr> {
     (0..3).map(|_| free_address()).collect()
 }
 
-/// The test takes about half a minute with a debug build.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_servers_restarted_and_replaced_one_at_a_time() {
     let name = "all_servers_restarted_and_replaced_one_at_a_time";
     if is_consul() {
         return skip(name, "the real Consul exposes no hash of its state");
     }
-    let _permit = alone().await;
     let rounds = setting("PORTOLAN_ROLLING_ROUNDS");
     let rounds: usize = rounds.map_or(1, |text| text.parse().expect("a number of rounds"));
     let cluster = ScriptCluster { folder: TempDir::new().expect("a temporary folder") };

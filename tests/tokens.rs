@@ -8,19 +8,17 @@ use hickory_proto::rr::RecordType;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Agent, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, beside_others, command,
-    create_token, dns_query, free_address, is_consul, skip, until,
+    Agent, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, command, create_token,
+    dns_query, free_address, is_consul, shared_input, skip, until,
 };
 
-const RELEASE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/released/2d4a3ae/portolan.xz");
 const LIMIT: Duration = Duration::from_mins(1);
 const DNS_TOKEN: &str = "dddddddd-dddd-dddd-dddd-dddddddddddd";
 
-fn unpack_release(folder: &Path) -> PathBuf {
+fn unpack_release(packed: &Path, folder: &Path) -> PathBuf {
     let program = folder.join("portolan");
     let mut xz = std::process::Command::new("xz");
-    xz.args(["-dc", RELEASE]).stdout(std::fs::File::create(&program).unwrap());
+    xz.arg("-dc").arg(packed).stdout(std::fs::File::create(&program).unwrap());
     assert!(xz.status().unwrap().success());
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     program
@@ -42,12 +40,12 @@ async fn wait_for_records(agent: &Agent, count: usize) {
 
 #[tokio::test]
 async fn tokens_wait_for_the_last_server_and_old_agents_keep_their_services() {
-    if is_consul() || !Path::new(RELEASE).exists() {
-        return skip("tokens in a mixed cluster", "there is no earlier release");
+    if is_consul() {
+        return skip("tokens in a mixed cluster", "the earlier release can't join Consul");
     }
-    let _permit = beside_others().await;
+    let Some(packed) = shared_input("released/2d4a3ae/portolan.xz") else { return };
     let folder = TempDir::new().unwrap();
-    let release = unpack_release(folder.path());
+    let release = unpack_release(&packed, folder.path());
     let join = vec![free_address(), free_address()];
     let role = Role::Server { expect: 1, join: Vec::new() };
     let mut new = Agent::new("new", join[0], &role, &[]);

@@ -2,7 +2,7 @@
 
 use reqwest::header::{CONTENT_SECURITY_POLICY, COOKIE, SET_COOKIE};
 
-use crate::harness::{Agent, DENY_BY_DEFAULT, Web, beside_others, create_token, is_consul};
+use crate::harness::{Agent, DENY_BY_DEFAULT, Web, create_token, is_consul};
 
 const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
 
@@ -45,7 +45,6 @@ async fn the_port_of_an_agent_gives_only_the_rights_of_the_token() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&[DENY_BY_DEFAULT]).await;
     let http = agent.http();
     create_token(
@@ -103,7 +102,6 @@ async fn the_link_of_the_command_works_once_and_a_port_has_no_pages_unless_told(
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["ui_config { enabled = false }"]).await;
     assert_eq!(agent.http().get("/ui/").await.status, 404);
     let web = Web::start(&agent.http().address().to_string());
@@ -122,7 +120,6 @@ async fn without_access_control_no_page_offers_to_sign_in() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let keys = agent.http().get("/ui/keys").await.text();
     assert!(keys.contains("name=serving") && !keys.contains("sign-in"), "{keys}");

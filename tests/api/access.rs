@@ -1,6 +1,6 @@
 //! Tests of `http_config`: blocked endpoints, extra headers and restricted writes.
 
-use crate::harness::{Agent, beside_others};
+use crate::harness::Agent;
 
 use super::table::Expected::{Any, Empty, Is, Json};
 use super::table::{Row, get, other, put, run_table_on};
@@ -40,7 +40,6 @@ const ROWS: &[Row] = &[
 
 #[tokio::test]
 async fn http_config_is_applied() {
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&[SETTINGS]).await;
     run_table_on(&agent, ROWS).await;
 }
@@ -56,7 +55,6 @@ const RESTRICTED: &[Row] = &[
 
 #[tokio::test]
 async fn writes_are_restricted_by_source_address() {
-    let _permit = beside_others().await;
     let fragment = r#"http_config { allow_write_http_from = ["10.0.0.0/8"] }"#;
     let role = crate::harness::Role::Dev;
     let mut agent = Agent::new("n1", crate::harness::free_address(), &role, &[fragment]);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Agent, Http, Role, beside_others, free_address, until};
+use crate::harness::{Agent, Http, Role, free_address, until};
 
 use super::table::Expected::{Any, Empty, Is, Json, Like, Starts};
 use super::table::{Row, get, put, run_table};
@@ -132,7 +132,6 @@ async fn local_ids(http: &Http) -> Vec<String> {
 /// Services registered through the API stay. A file with an error changes nothing.
 #[tokio::test]
 async fn services_removed_from_the_configuration_are_deregistered() {
-    let _permit = beside_others().await;
     let file = tempfile::Builder::new().suffix(".json").tempfile().expect("the file is created");
     let write = |text: &str| std::fs::write(file.path(), text).expect("the file is written");
     let role = Role::Server { expect: 1, join: Vec::new() };
@@ -166,7 +165,6 @@ async fn services_removed_from_the_configuration_are_deregistered() {
 /// that the file itself defined. A check that has not passed since the restart is critical.
 #[tokio::test]
 async fn api_checks_on_a_service_from_a_file_survive_reload_and_restart() {
-    let _permit = beside_others().await;
     let file = tempfile::Builder::new().suffix(".json").tempfile().expect("the file is created");
     let write = |text: &str| std::fs::write(file.path(), text).expect("the file is written");
     let role = Role::Server { expect: 1, join: Vec::new() };
@@ -204,7 +202,6 @@ async fn instances(http: &Http, query: &str) -> Vec<Value> {
 /// The registration, check status and deregistration of a local service reach the catalog.
 #[tokio::test]
 async fn local_registrations_are_synced_to_the_catalog() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let limit = Duration::from_secs(10);
@@ -224,7 +221,6 @@ async fn local_registrations_are_synced_to_the_catalog() {
 /// HTTP and TCP checks probe their target: they pass while it is up, and fail once it is gone.
 #[tokio::test]
 async fn http_and_tcp_checks_probe_their_targets() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");

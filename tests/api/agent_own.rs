@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, beside_others, is_consul};
+use crate::harness::{Agent, is_consul};
 
 use super::table::Expected::{Any, Empty, Is, Json, Like, Starts};
 use super::table::{Row, get, other, put, run_table, run_table_on};
@@ -141,7 +141,6 @@ async fn service_health_is_reported_in_the_status_code() {
 /// ends.
 #[tokio::test]
 async fn a_read_with_a_hash_blocks_until_the_service_changes() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let register = "/v1/agent/service/register";
@@ -178,7 +177,6 @@ async fn metric_names_follow_the_configuration() {
     if is_consul() {
         return; // Consul treats the prefix and the host name differently
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&[TELEMETRY]).await;
     let http = agent.http();
     let names = async || {
@@ -235,7 +233,6 @@ async fn monitor_streams_the_log() {
     if is_consul() {
         return; // Debian's build labels the stream as gzip
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["log_level = \"ERR\""]).await;
     let mut text = stream(&agent, "/v1/agent/monitor").await;
     let mut json = stream(&agent, "/v1/agent/monitor?loglevel=debug&logjson").await;
@@ -259,7 +256,6 @@ async fn metrics_are_streamed() {
     if is_consul() {
         return; // Consul has this only since 1.10
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let mut chunks = stream(&agent, "/v1/agent/metrics/stream").await;
     let first = read_until(&mut chunks, "\n").await;
@@ -275,7 +271,6 @@ async fn metrics_are_streamed() {
 /// An agent with `retry_max` exits with an error when it has used up its attempts.
 #[tokio::test]
 async fn the_agent_exits_after_retry_max_failed_joins() {
-    let _permit = beside_others().await;
     let unreachable = crate::harness::free_address();
     let role = crate::harness::Role::Server { expect: 3, join: vec![unreachable] };
     let at = crate::harness::free_address();
@@ -288,7 +283,6 @@ async fn the_agent_exits_after_retry_max_failed_joins() {
 /// a response.
 #[tokio::test]
 async fn a_leaving_agent_serves_for_the_drain_time() {
-    let _permit = beside_others().await;
     let mut agent = Agent::dev_with(&["performance { leave_drain_time = \"3s\" }"]).await;
     let http = agent.http();
     let began = tokio::time::Instant::now();

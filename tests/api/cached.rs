@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Http, Reply, beside_others, is_consul, until};
+use crate::harness::{Agent, Http, Reply, is_consul, until};
 
 use super::table::Expected::{Any, Is, Json};
 use super::table::{Row, get, run_table};
@@ -97,7 +97,6 @@ async fn register(http: &Http, id: &str) {
 /// A change refreshes the cached entry and wakes the blocking reads of it.
 #[tokio::test]
 async fn a_cached_response_is_refreshed_when_the_catalog_changes() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let path = "/v1/health/service/web?cached";
@@ -131,7 +130,6 @@ async fn filtered_requests_share_a_cache_entry() {
     if is_consul() {
         return; // Consul has an entry for each filter
     }
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     register(&http, "one").await;

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::process::Command;
 
-use crate::harness::{Agent, Http, beside_others, is_consul, skip, until, within};
+use crate::harness::{Agent, Http, is_consul, skip, until, within};
 use crate::real_clients::peers;
 
 use super::table::Expected::{Any, Empty, Is, Json, Like};
@@ -104,7 +104,6 @@ const CATALOG: &[Row] = &[
 
 #[tokio::test]
 async fn the_catalog_shows_no_secrets_of_checks() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let service = r#"{"Name":"web","Check":{"HTTP":"http://127.0.0.1:1/","Header":{"X-Key":["secret"]},
@@ -159,7 +158,6 @@ fn row(id: &'static str, fields: &str, status: &'static str, output: impl Into<S
 
 #[tokio::test]
 async fn script_checks() {
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["enable_script_checks = true"]).await;
     let sh = |script: &str, more: &str| {
         format!(r#""Args":["/bin/sh","-c","{script}"],"Interval":"1s"{more}"#)
@@ -280,7 +278,6 @@ fn http_checks(at: &str, silent_address: &str, closed_address: &str) -> Vec<Chec
 
 #[tokio::test]
 async fn network_checks_of_open_and_closed_ports() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let at = listener.local_addr().expect("the socket has an address").to_string();
@@ -357,7 +354,6 @@ async fn udp_checks(http: &Http) {
 /// etcd serves as a real gRPC server, because it implements the standard health protocol.
 #[tokio::test]
 async fn grpc_and_http2_of_a_real_server() {
-    let _permit = beside_others().await;
     let etcd = peers().join("usr/bin/etcd");
     if !etcd.exists() {
         let why = format!("no {} (tests/peers/get)", etcd.display());
@@ -407,7 +403,6 @@ async fn grpc_and_http2_of_a_real_server() {
 /// Tests aliases of a local service and of a service that exists only in the catalog.
 #[tokio::test]
 async fn aliases_follow_services() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let remote = r#"{"Node":"n2","Address":"10.0.0.2","Service":{"Service":"db"},

@@ -1,6 +1,6 @@
 //! Tests of the rules that apply to every route: methods, paths, query parameters and headers.
 
-use crate::harness::{Agent, beside_others, is_consul};
+use crate::harness::{Agent, is_consul};
 
 use super::table::Expected::{Any, Empty, Is, Json, Starts};
 use super::table::{Row, get, other, put, run_table};
@@ -94,7 +94,6 @@ async fn common_rules() {
 async fn gzip_decompresses_to_the_same_bytes() {
     use std::io::Read;
 
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     http.put_ok("/v1/kv/packed", &"sea ".repeat(500)).await;
@@ -113,7 +112,6 @@ async fn gzip_decompresses_to_the_same_bytes() {
 /// The size limit of a value applies to the bytes received, also without `Content-Length`.
 #[tokio::test]
 async fn the_size_limit_applies_to_a_chunked_body() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let value = "x".repeat(524_289);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Http, beside_others, until};
+use crate::harness::{Agent, Http, until};
 
 use super::table::Expected::{Any, Empty, Is, Json, Like, Starts};
 use super::table::{Row, get, other, post, put, run_table_on};
@@ -148,7 +148,6 @@ async fn stored(http: &Http) {
 
 #[tokio::test]
 async fn coordinates_are_stored_and_used_for_sorting() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, NODES).await;
     run_table_on(&agent, UPDATES).await;
@@ -160,7 +159,6 @@ async fn coordinates_are_stored_and_used_for_sorting() {
 /// A new coordinate wakes a blocking read of the list.
 #[tokio::test]
 async fn the_list_supports_blocking_reads() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, NODES).await;
     let http = agent.http();

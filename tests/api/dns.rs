@@ -11,8 +11,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::harness::{
-    Agent, DnsResponse, Role, Transport, beside_others, dns_query, free_address, is_consul,
-    on_network, until,
+    Agent, DnsResponse, Role, Transport, dns_query, free_address, is_consul, on_network, until,
 };
 
 /// A query, with the expected response code and sorted answer lines.
@@ -145,7 +144,6 @@ async fn agent_with_catalog(fragments: &[&str]) -> Agent {
 
 #[tokio::test]
 async fn names() {
-    let _permit = beside_others().await;
     let agent = agent_with_catalog(&[]).await;
     // The leader registers the `consul` service shortly after its election.
     let servers = || async {
@@ -175,7 +173,6 @@ async fn names() {
 
 #[tokio::test]
 async fn sections() {
-    let _permit = beside_others().await;
     let agent = agent_with_catalog(&[]).await;
     let srv = query(&agent, "web.service.consul.", RecordType::SRV, Transport::Edns(1232)).await;
     let addresses: Vec<String> =
@@ -199,7 +196,6 @@ async fn sections() {
 /// A UDP response without EDNS has at most three answers. A TCP response has all of them.
 #[tokio::test]
 async fn many_instances() {
-    let _permit = beside_others().await;
     let agent = Agent::dev_with(&["dns_config { enable_truncate = true }"]).await;
     for nth in 1..=40 {
         let instance = format!(
@@ -231,7 +227,6 @@ async fn many_instances() {
 
 #[tokio::test]
 async fn ttls_and_domain_follow_the_configuration() {
-    let _permit = beside_others().await;
     let agent = agent_with_catalog(&[
         "dns_config { node_ttl = \"7s\" only_passing = true service_ttl { \"*\" = \"3s\" \"we*\" = \"5s\" } }",
         "domain = \"harbour\"",
@@ -253,7 +248,6 @@ async fn ttls_and_domain_follow_the_configuration() {
 /// A reload applies changes of `dns_config`, also to cached responses.
 #[tokio::test]
 async fn a_reload_applies_dns_config() {
-    let _permit = beside_others().await;
     let file = tempfile::Builder::new().suffix(".json").tempfile().expect("the file is created");
     let write = |text: &str| std::fs::write(file.path(), text).expect("the file is written");
     write(r#"{"dns_config":{"service_ttl":{"*":"3s"}}}"#);
@@ -285,7 +279,6 @@ async fn a_reload_applies_dns_config() {
 /// metadata or a deregistration.
 #[tokio::test]
 async fn answers_follow_the_catalog_at_once() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let records = async || {
@@ -390,7 +383,6 @@ async fn query_each(pairs: &[(IpAddr, SocketAddr)]) {
 #[test]
 fn responses_come_from_the_queried_address() {
     on_network("responses_come_from_the_queried_address", 1, |network| async move {
-        let _permit = beside_others().await;
         let host = &network.hosts()[0];
         let space = host.namespace();
         let added = ["10.77.0.201/24", "fd77::1/64", "fd77::2/64", "fe80::77/64"];

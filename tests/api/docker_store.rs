@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, beside_others, is_consul};
+use crate::harness::{Agent, report_time};
 
 use super::table::Expected::{Any, Empty, Is, Json, Like};
 use super::table::{Row, delete, get, put, run_table};
@@ -92,7 +92,6 @@ async fn requests_of_a_docker_engine() {
 /// A heartbeat that changes nothing must not wake the discovery watch, but a new node must.
 #[tokio::test]
 async fn heartbeats_do_not_wake_watches() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     http.put_ok("/v1/kv/docker/nodes/a", "a").await;
@@ -100,17 +99,17 @@ async fn heartbeats_do_not_wake_watches() {
     let path = format!("/v1/kv/docker/nodes?recurse=&index={index}&wait=2000ms");
     let (timed_out, _) = tokio::join!(http.get(&path), http.put_ok("/v1/kv/docker/nodes/a", "a"));
     assert!(timed_out.took >= Duration::from_secs(2), "woken after {:?}", timed_out.took);
-    assert!(timed_out.took <= Duration::from_millis(2600), "{:?}", timed_out.took);
+    report_time("a wait of 2 s", timed_out.took, Duration::from_millis(2600));
     assert_eq!(timed_out.index(), index);
+    let path = path.replace("wait=2000ms", "wait=20s");
     let (woken, _) = tokio::join!(http.get(&path), http.put_ok("/v1/kv/docker/nodes/b", "b"));
-    assert!(woken.took < Duration::from_secs(2), "{:?}", woken.took);
+    assert!(woken.took < Duration::from_secs(20), "woken, not timed out: {:?}", woken.took);
     assert!(woken.index() > index);
 }
 
 /// A session that isn't renewed expires after one to two TTLs, and its key is deleted.
 #[tokio::test]
 async fn a_dead_engine_disappears() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let session = r#"{"Behavior":"delete","LockDelay":"1ms","TTL":"10s"}"#;
@@ -121,8 +120,7 @@ async fn a_dead_engine_disappears() {
     let path = format!("/v1/kv/docker/nodes?recurse=&index={index}&wait=30s");
     let woken = http.get(&path).await;
     assert!(woken.took >= Duration::from_millis(9900), "after {:?}", woken.took);
-    let latest = Duration::from_secs(if is_consul() { 22 } else { 21 });
-    assert!(woken.took <= latest, "after {:?}", woken.took);
+    report_time("a TTL of 10 s ended", woken.took, Duration::from_secs(21));
     assert_eq!(woken.status, 404);
     assert_eq!(http.put(&format!("/v1/session/renew/{id}"), "").await.status, 404);
 }

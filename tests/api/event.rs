@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Agent, Cluster, Http, beside_others, until};
+use crate::harness::{Agent, Cluster, Http, until};
 
 use super::table::Expected::{Any, Empty, Is, Json, Starts};
 use super::table::{Row, get, other, put, run_table};
@@ -74,7 +74,6 @@ async fn listed(http: &Http, name: &str, count: usize) -> (Vec<Value>, String) {
 
 #[tokio::test]
 async fn filters_are_evaluated_by_the_receiver() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     http.put_ok("/v1/agent/service/register", r#"{"Name":"web","Tags":["blue"]}"#).await;
@@ -103,7 +102,6 @@ async fn filters_are_evaluated_by_the_receiver() {
 
 #[tokio::test]
 async fn the_index_identifies_the_newest_event_and_a_new_event_wakes_reads() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let fired = http.put_ok("/v1/event/fire/first", "").await;
@@ -124,7 +122,6 @@ async fn the_index_identifies_the_newest_event_and_a_new_event_wakes_reads() {
 
 #[tokio::test]
 async fn large_events_are_refused_and_the_last_256_are_kept() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let fits = "x".repeat(400);
@@ -148,7 +145,6 @@ async fn large_events_are_refused_and_the_last_256_are_kept() {
 /// All servers list an event that was fired at one of them, once and in the same order.
 #[tokio::test]
 async fn an_event_reaches_every_server_once() {
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let clients = cluster.http_clients();
     for (nth, http) in clients.iter().enumerate() {

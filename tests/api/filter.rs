@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::harness::{Agent, Http, beside_others, is_consul};
+use crate::harness::{Agent, Http, is_consul};
 
 use super::table::Expected::{Json, Like, Starts};
 use super::table::{Row, get, put, run_table_on};
@@ -317,7 +317,6 @@ async fn mismatch(http: &Http, path: &str, expression: &str, want: &str) -> Opti
 
 #[tokio::test]
 async fn filters() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, RECORDS).await;
     let http = agent.http();

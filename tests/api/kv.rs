@@ -1,6 +1,6 @@
 //! Tests of `/v1/kv`: single keys, prefixes, check-and-set, locks and limits.
 
-use crate::harness::{Agent, beside_others};
+use crate::harness::Agent;
 
 use super::table::Expected::{Any, Empty, Is, Json, Like, Starts};
 use super::table::{Row, delete, get, put, run_table};
@@ -157,7 +157,6 @@ async fn locks() {
 
 #[tokio::test]
 async fn the_size_of_a_value_is_limited() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let (fits, too_long) = ("x".repeat(524_288), "x".repeat(524_289));
@@ -174,7 +173,6 @@ async fn the_size_of_a_value_is_limited() {
 /// In an empty store, `?keys` returns an empty list, but `?recurse` returns 404.
 #[tokio::test]
 async fn an_empty_store_has_no_keys() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     http.send("DELETE", "/v1/kv/?recurse", &[], "").await.expect("the server responds");

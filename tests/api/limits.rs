@@ -9,9 +9,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::harness::{
-    Agent, Role, back_off, beside_others, free_address, is_consul, program, within,
-};
+use crate::harness::{Agent, Role, back_off, free_address, is_consul, program, within};
 
 /// The timeout of each step.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -55,7 +53,6 @@ async fn open_connections(agent: &Agent, most: usize) -> Vec<TcpStream> {
 
 #[tokio::test]
 async fn connections_per_client_are_limited_and_a_reload_raises_the_limit() {
-    let _permit = beside_others().await;
     let folder = TempDir::with_prefix("portolan-test-").expect("a temporary folder");
     let file = folder.path().join("limits.hcl");
     std::fs::write(&file, settings(3)).expect("the file can be written");
@@ -81,7 +78,6 @@ async fn connections_per_client_are_limited_and_a_reload_raises_the_limit() {
 
 #[tokio::test]
 async fn oversized_headers_are_refused() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let mut stream = TcpStream::connect((agent.address(), 8500)).await.expect("a connection");
     let head = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Long: ";
@@ -102,7 +98,6 @@ async fn oversized_headers_are_refused() {
 /// A client that is still sending its body receives the refusal, not a connection reset.
 #[tokio::test]
 async fn a_refused_body_is_drained() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let mut stream =
         TcpStream::connect((agent.address(), 8500)).await.expect("the agent accepts connections");
@@ -120,7 +115,6 @@ async fn a_refused_body_is_drained() {
 /// Idle client connections don't use up the file descriptors that the store needs.
 #[tokio::test]
 async fn idle_connections_leave_file_descriptors_for_writes() {
-    let _permit = beside_others().await;
     let folder = TempDir::with_prefix("portolan-test-").expect("a temporary folder");
     let limited = folder.path().join("limited");
     let script = format!("#!/bin/sh\nulimit -n 256\nexec '{}' \"$@\"\n", program().display());
@@ -151,7 +145,6 @@ async fn idle_connections_leave_file_descriptors_for_writes() {
 /// Large responses are complete: plain, compressed and raw.
 #[tokio::test]
 async fn large_responses_are_complete() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     for number in 0..3 {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Cluster, beside_others, is_consul, until};
+use crate::harness::{Agent, Cluster, is_consul, until};
 
 use super::table::Expected::{Any, Is, Json, Like};
 use super::table::{Row, delete, get, other, put, run_table, run_table_on};
@@ -73,7 +73,6 @@ const AUTOPILOT: &[Row] = &[
 
 #[tokio::test]
 async fn autopilot() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     // The first leader stores the settings right after its election.
@@ -86,7 +85,6 @@ async fn autopilot() {
 
 #[tokio::test]
 async fn a_single_server_is_healthy_with_zero_failure_tolerance() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let probe = || async {
@@ -110,7 +108,6 @@ async fn autopilot_reports_a_dead_server() {
     if is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
     cluster.wait_for_voters().await;
     let limit = Duration::from_secs(30);

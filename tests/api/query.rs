@@ -1,6 +1,6 @@
 //! Tests of `/v1/query`: storing, executing and explaining prepared queries.
 
-use crate::harness::{Agent, beside_others};
+use crate::harness::Agent;
 
 use super::table::Expected::{Empty, Is, Json, Like, Starts};
 use super::table::{Row, delete, get, other, post, put, run_table, run_table_on};
@@ -373,7 +373,6 @@ async fn bad_queries_are_refused() {
 
 #[tokio::test]
 async fn queries_run() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, INSTANCES).await;
     run_table_on(&agent, RUN).await;
@@ -381,7 +380,6 @@ async fn queries_run() {
 
 #[tokio::test]
 async fn templates_are_rendered() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, INSTANCES).await;
     run_table_on(&agent, TEMPLATES).await;
@@ -395,7 +393,6 @@ async fn queries_end_with_their_session() {
 /// A new query wakes a blocking read of the list.
 #[tokio::test]
 async fn the_list_supports_blocking_reads() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let index = http

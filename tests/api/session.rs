@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, beside_others, until};
+use crate::harness::{Agent, until};
 
 use super::table::Expected::{Is, Json, Like, Starts};
 use super::table::{Row, get, put, run_table};
@@ -80,7 +80,6 @@ async fn sessions() {
 /// A check that becomes critical ends the sessions that depend on it. A warning does not.
 #[tokio::test]
 async fn a_critical_check_ends_its_sessions() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let check = r#"{"ID":"alive","Name":"alive","TTL":"60s","Status":"passing"}"#;

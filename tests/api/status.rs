@@ -1,6 +1,6 @@
 //! Tests of `/v1/status`, `/v1/operator/raft` and `/v1/snapshot` on a single node.
 
-use crate::harness::{Agent, beside_others};
+use crate::harness::Agent;
 
 use super::table::Expected::{Is, Json, Like};
 use super::table::{Row, get, other, run_table};
@@ -38,7 +38,6 @@ async fn status() {
 
 #[tokio::test]
 async fn restoring_a_snapshot_replaces_the_state() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     http.put_ok("/v1/kv/before", "x").await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::harness::{Agent, Http, Reply, beside_others, is_consul};
+use crate::harness::{Agent, Http, Reply, is_consul};
 
 /// The expected body. `{name}` is replaced by a value that an earlier row saved.
 #[derive(Clone, Copy, Debug)]
@@ -119,7 +119,6 @@ pub(super) type Saved = BTreeMap<String, String>;
 
 /// Starts a node and runs the rows against it, in order.
 pub(super) async fn run_table(rows: &[Row]) {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     run_table_on(&agent, rows).await;
 }

@@ -1,6 +1,6 @@
 //! Tests of `/v1/txn` with keys: a transaction applies all of its operations or none.
 
-use crate::harness::{Agent, beside_others, is_consul};
+use crate::harness::{Agent, is_consul};
 
 use super::table::Expected::{Is, Json, Like, Starts};
 use super::table::{Row, get, other, put, run_table};
@@ -90,7 +90,6 @@ async fn transactions() {
 /// A transaction has at most 64 operations in Consul 1.8.7, and 128 since 1.14.
 #[tokio::test]
 async fn the_number_of_operations_is_limited() {
-    let _permit = beside_others().await;
     let agent = Agent::dev().await;
     let http = agent.http();
     let bound = if is_consul() { 64 } else { 128 };

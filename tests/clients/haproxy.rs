@@ -11,7 +11,7 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 
 use super::program::{Program, find};
-use crate::harness::{Cluster, Http, beside_others, is_consul, skip, until, within};
+use crate::harness::{Cluster, Http, is_consul, skip, until, within};
 
 /// HAProxy is configured to query every 500 ms, and uses our servers in turn.
 const SEEN_LIMIT: Duration = Duration::from_secs(30);
@@ -81,7 +81,6 @@ async fn haproxy_follows_srv_records() {
         let why = "no HAProxy here (tests/peers/get --clients)";
         return skip("haproxy_follows_srv_records", why);
     };
-    let _permit = beside_others().await;
     let mut cluster = Cluster::start().await;
     let servers = cluster.http_clients();
     let folder = TempDir::with_prefix("portolan-client-").expect("a temporary folder");

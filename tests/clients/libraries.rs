@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-use crate::harness::{Agent, Cluster, Login, beside_others, is_consul, skip};
+use crate::harness::{Agent, Cluster, Login, is_consul, skip};
 use crate::real_clients::peers;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
@@ -82,7 +82,6 @@ async fn client_libraries_run_their_common_calls() {
     if installed.is_empty() || is_consul() {
         return;
     }
-    let _permit = beside_others().await;
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = cluster.followers().await[0];
@@ -100,7 +99,6 @@ async fn py_consul_runs_its_calls_with_a_token_over_https() {
         let why = "py-consul not fetched (tests/peers/get --clients)";
         return skip("py_consul_runs_its_calls_with_a_token_over_https", why);
     }
-    let _permit = beside_others().await;
     let (cluster, login) = Login::start_cluster(RULES).await;
     library.run(&cluster.servers[cluster.followers().await[0]], Some(&login)).await;
 }

@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::program::{Program, find};
-use crate::harness::{Cluster, Http, Login, beside_few, free_address, is_consul, skip, until};
+use crate::harness::{Cluster, Http, Login, free_address, is_consul, skip, until};
 
 /// How long it may take to create a database, or copy it from the primary, and start it.
 const READY_LIMIT: Duration = Duration::from_mins(2);
@@ -118,7 +118,6 @@ async fn patroni_fails_over_and_never_has_two_primaries() {
     if find("patroni").is_none() || find("initdb").is_none() || is_consul() {
         return skip(test, "no Patroni or PostgreSQL 15 here (tests/peers/get --clients)");
     }
-    let _permit = beside_few().await;
     let (mut cluster, login) = Login::start_cluster(RULES).await;
     // Patroni accepts only one address, so the members use followers, which are not killed.
     let others = cluster.followers().await;

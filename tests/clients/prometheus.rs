@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::program::{Program, find};
-use crate::harness::{Cluster, Http, Login, beside_others, free_address, is_consul, skip, until};
+use crate::harness::{Cluster, Http, Login, free_address, is_consul, skip, until};
 use crate::real_clients::peers;
 
 const START_LIMIT: Duration = Duration::from_mins(1);
@@ -157,7 +157,6 @@ async fn vmagent_discovers_and_drops_targets() {
 }
 
 async fn check_discovery(scraper: Scraper) {
-    let _permit = beside_others().await;
     let (mut cluster, login) = Login::start_cluster(RULES).await;
     let address = SocketAddr::from((free_address(), 9090));
     let _program = scraper.start(&settings(&cluster, &login), address);

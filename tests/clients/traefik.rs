@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::program::Program;
-use crate::harness::{Http, Login, beside_others, free_address, is_consul, skip, until};
+use crate::harness::{Http, Login, free_address, is_consul, skip, until};
 use crate::real_clients::peers;
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -24,7 +24,6 @@ async fn traefik_routes_to_the_services_that_its_token_may_read() {
         let why = "Traefik not fetched (tests/peers/get --clients)";
         return skip("traefik_routes_to_the_services_that_its_token_may_read", why);
     }
-    let _permit = beside_others().await;
     let (cluster, login) = Login::start_cluster(RULES).await;
     let server = &cluster.servers[0];
     // The service behind Traefik is the server's own HTTP port, which names the leader to everybody.

@@ -17,9 +17,7 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::harness::{
-    Agent, DENY_BY_DEFAULT, MANAGEMENT_TOKEN, beside_few, is_consul, program, skip, until,
-};
+use crate::harness::{Agent, DENY_BY_DEFAULT, MANAGEMENT_TOKEN, is_consul, program, skip, until};
 use crate::real_clients::peers;
 
 use super::acl_lines::ACL_LINES;
@@ -182,7 +180,6 @@ async fn compare(test: &str, lines: &[Line], settings: &[&str], token: &'static 
     if !real.exists() || is_consul() {
         return skip(test, "the real Consul is missing, or is itself under test");
     }
-    let _permit = beside_few().await;
     let links = TempDir::new().expect("a temporary folder");
     let folder = || {
         let folder = TempDir::with_prefix("portolan-cli-").expect("a temporary folder");
@@ -235,7 +232,6 @@ async fn an_event_watch_delivers_each_event_once() {
             "the real Consul is missing, or is itself under test",
         );
     }
-    let _permit = beside_few().await;
     let agent = Agent::dev().await;
     let folder = TempDir::new().expect("a temporary folder");
     let mut watching = Vec::new();

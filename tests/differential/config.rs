@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{Agent, Http, beside_few, is_consul, program, skip, until};
+use crate::harness::{Agent, Http, is_consul, program, skip, until};
 use crate::real_clients::peers;
 
 /// A configuration to validate. It is JSON if it begins with a brace, otherwise HCL.
@@ -216,7 +216,6 @@ async fn definitions_are_applied_in_consuls_order() {
             "the real Consul is missing, or is itself under test",
         );
     }
-    let _permit = beside_few().await;
     let theirs = Agent::dev_of(real, &[DEFINITIONS]).await;
     let ours = Agent::dev_with(&[DEFINITIONS]).await;
     let wanted = local_registrations(&theirs.http()).await;

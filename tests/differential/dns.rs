@@ -20,7 +20,7 @@ use super::dns_questions::{
     ALIASES, CATALOG, CONFIGURED, LARGE_SERVICES, NODES, OTHER_NAMES, PREPARED, QUERIES, RECURSION,
     SECOND_DOMAIN, SERVICES, UNUSUAL_MESSAGES,
 };
-use crate::harness::{Agent, Transport, beside_others, is_consul, print_uncaptured, skip, until};
+use crate::harness::{Agent, Transport, is_consul, print_uncaptured, skip, until};
 use crate::real_clients::peers;
 
 /// How long the agents may take to register themselves.
@@ -180,7 +180,6 @@ impl Pair {
 
 #[tokio::test]
 async fn names() {
-    let _permit = beside_others().await;
     let Some(mut pair) = Pair::start("names", &[]).await else { return };
     pair.compare(NODES, &[]).await;
     pair.compare(SERVICES, &[&TRUNCATION_FLAG, &NO_DUPLICATE_ADDITIONALS]).await;
@@ -219,7 +218,6 @@ async fn register_large_services(pair: &Pair) {
 
 #[tokio::test]
 async fn sizes() {
-    let _permit = beside_others().await;
     let Some(mut pair) = Pair::start("sizes", &[]).await else { return };
     register_large_services(&pair).await;
     pair.compare(LARGE_SERVICES, &[&TRUNCATION_FLAG]).await;
@@ -228,7 +226,6 @@ async fn sizes() {
 
 #[tokio::test]
 async fn sizes_with_truncation_enabled() {
-    let _permit = beside_others().await;
     let settings = ["dns_config { enable_truncate = true udp_answer_limit = 5 }"];
     let Some(mut pair) = Pair::start("sizes_with_truncation_enabled", &settings).await else {
         return;
@@ -240,7 +237,6 @@ async fn sizes_with_truncation_enabled() {
 
 #[tokio::test]
 async fn settings() {
-    let _permit = beside_others().await;
     let settings = ["dns_config { node_ttl = \"7s\" only_passing = true a_record_limit = 4
         disable_compression = true enable_truncate = true
         enable_additional_node_meta_txt = false
@@ -254,7 +250,6 @@ async fn settings() {
 
 #[tokio::test]
 async fn a_second_domain() {
-    let _permit = beside_others().await;
     let settings = ["alt_domain = \"harbour.example\""];
     let Some(mut pair) = Pair::start("a_second_domain", &settings).await else { return };
     pair.compare(SECOND_DOMAIN, &[]).await;
@@ -265,7 +260,6 @@ async fn a_second_domain() {
 /// another domain.
 #[tokio::test]
 async fn recursors() {
-    let _permit = beside_others().await;
     let upstream = Agent::dev_with(&["domain = \"example.com\""]).await;
     for registration in CATALOG {
         upstream.http().put_ok("/v1/catalog/register", registration).await;
@@ -286,7 +280,6 @@ async fn recursors() {
 
 #[tokio::test]
 async fn prepared_queries() {
-    let _permit = beside_others().await;
     let Some(mut pair) = Pair::start("prepared_queries", &[]).await else { return };
     pair.prepare().await;
     pair.compare(PREPARED, &[]).await;

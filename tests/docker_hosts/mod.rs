@@ -1,7 +1,7 @@
 //! Scenarios on several hosts with real Docker Engines. Each file but `harness` is one topic.
 //!
-//! They need root and `tests/hosts/engines get`, and print SKIPPED without. CI runs them once, from
-//! `.ci/hosts`, and never repeats one that fails. To write a new one, start with [`harness`].
+//! They need root and `tests/hosts/engines get`, and are skipped without. To write a new one, start
+//! with [`harness`].
 
 mod attach;
 mod compose;

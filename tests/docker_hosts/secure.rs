@@ -1,13 +1,9 @@
 //! `portolan secure` converts a cluster of the second release, with a network and services, while it is in use.
 //! Afterwards, `node rm` takes a host out of the network.
 
-use std::path::Path;
-
 use super::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::skip;
+use crate::harness::shared_input;
 
-const RELEASE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/released/2d4a3ae/portolan.xz");
 const ENGINES: [Engine; 5] =
     [Engine::V28, Engine::Absent, Engine::Absent, Engine::V28, Engine::V28];
 /// No machine has this address, so questions that the agents don't answer leave no host.
@@ -91,10 +87,9 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
 fn start_and_upgrade(hosts: &Hosts<5>) {
     let all @ [h1, _, _, h4, h5] = hosts.all();
     let mut old = hosts.folder().join("released").display().to_string();
-    if Path::new(RELEASE).exists() {
-        h1.run(&format!("xz -dc {RELEASE} >{old}; chmod +x {old}"));
+    if let Some(release) = shared_input("released/2d4a3ae/portolan.xz") {
+        h1.run(&format!("xz -dc {} >{old}; chmod +x {old}", release.display()));
     } else {
-        skip("the upgrade before a conversion", "there is no copy of the release");
         "portolan".clone_into(&mut old);
     }
     let key = h1.run("portolan keygen").stdout;

@@ -6,9 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::harness::{
-    Agent, Engine, Http, Reply, Role, beside_others, free_address, is_consul, skip,
-};
+use crate::harness::{Agent, Engine, Http, Reply, Role, free_address, is_consul, skip};
 
 use super::acl_requests::{POLICY_ID, ROLE_ID};
 use super::requests::{Completion, KEY, QUERY_ID, REQUESTS, Request, SESSION_ID};
@@ -76,7 +74,6 @@ async fn the_examples_work() {
     if is_consul() {
         return skip("the_examples_work", "some endpoints are newer than Consul 1.8");
     }
-    let _permit = beside_others().await;
     // The example of `network-attach` looks up a container, which must not reach a real Engine.
     let engine = Engine::start();
     let agent = Agent::new("n1", free_address(), &Role::Dev, &[&format!("encrypt = \"{KEY}\"")]);

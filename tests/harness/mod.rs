@@ -4,6 +4,7 @@
 //! of them. [`Http`] and [`dns_query`] are the clients for the two protocols. Tests don't sleep:
 //! they poll with a deadline, see [`until`].
 
+mod address;
 mod browser;
 mod capture;
 mod cluster;
@@ -12,11 +13,13 @@ mod engine;
 mod http;
 mod network;
 mod process;
+mod skip;
 mod tokens;
 mod wait;
 mod web;
 mod writes;
 
+pub(crate) use address::free_address;
 pub(crate) use browser::{Browser, LOOKS};
 pub(crate) use capture::{Capture, Captured};
 pub(crate) use cluster::Cluster;
@@ -24,10 +27,9 @@ pub(crate) use dns::{DnsResponse, Transport, dns_query};
 pub(crate) use engine::{Container, Engine};
 pub(crate) use http::{Http, Reply};
 pub(crate) use network::{Host, Network, on_network};
-pub(crate) use process::{
-    Agent, Role, command, free_address, is_consul, print_uncaptured, program, setting, skip,
-};
+pub(crate) use process::{Agent, Role, command, is_consul, program, setting};
+pub(crate) use skip::{print_uncaptured, shared_input, skip};
 pub(crate) use tokens::{DENY_BY_DEFAULT, Login, MANAGEMENT_TOKEN, create_token};
-pub(crate) use wait::{Permit, alone, back_off, beside_few, beside_others, until, within};
+pub(crate) use wait::{back_off, is_benchmark, poll_interval, report_time, until, within};
 pub(crate) use web::Web;
 pub(crate) use writes::{Load, Outcome, decoded, is_definite_refusal, write};

@@ -1,17 +1,16 @@
 //! Runs an agent as a child process, with an address, a folder and a log file of its own.
 
 use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::process::Child;
 
-use super::{DENY_BY_DEFAULT, Host, Http, MANAGEMENT_TOKEN, until};
+use super::{DENY_BY_DEFAULT, Host, Http, MANAGEMENT_TOKEN, free_address, until};
 
 /// How many of the last lines of a log are shown when a test fails.
 const LOG_LINES_SHOWN: usize = 60;
@@ -19,9 +18,6 @@ const LOG_LINES_SHOWN: usize = 60;
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// How long a graceful shutdown may take.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-
-/// The next host number on this test program's own loopback network.
-static NEXT_HOST: AtomicU32 = AtomicU32::new(1);
 
 /// Whether the program under test is the real Consul. It is asked only once.
 static IS_CONSUL: LazyLock<bool> = LazyLock::new(|| {
@@ -44,42 +40,6 @@ pub(crate) fn program() -> PathBuf {
 /// Whether the tests run against the real Consul. They then expect its known differences.
 pub(crate) fn is_consul() -> bool {
     *IS_CONSUL
-}
-
-/// Reports on stderr that a test could not run here, so that it isn't mistaken for a pass.
-pub(crate) fn skip(test: &str, why: &str) {
-    print_uncaptured(&format!("SKIPPED: {test}: {why}"));
-}
-
-/// Writes a line to stderr, bypassing the test runner's capture, so that it is shown for passing
-/// tests too.
-pub(crate) fn print_uncaptured(text: &str) {
-    let shown = std::io::Write::write_all(&mut std::io::stderr(), format!("{text}\n").as_bytes());
-    shown.expect("stderr is writable");
-}
-
-/// How many agents fit into one loopback /24.
-const HOSTS: u32 = 254;
-/// The networks that one run of the tests may use: 127.64.0.0/11 and the three that follow.
-const NETWORKS: [u32; 4] = [0x7f40_0000, 0x7f60_0000, 0x7f80_0000, 0x7fa0_0000];
-
-/// Returns an unused loopback address 127.x.y.z. The part x.y is derived from this process's id.
-pub(crate) fn free_address() -> Ipv4Addr {
-    let own = (std::process::id() & 0x1fff) << 8;
-    loop {
-        let next = NEXT_HOST.fetch_add(1, Ordering::Relaxed) - 1;
-        let network =
-            NETWORKS.get(usize::try_from(next / HOSTS).expect("the number fits the type"));
-        let network = network.expect("one run of the tests may start at most 1,016 agents");
-        let address = Ipv4Addr::from_bits(network | own | (next % HOSTS + 1));
-        if [8300, 8500, 8600].iter().all(|port| is_free(address, *port)) {
-            return address;
-        }
-    }
-}
-
-fn is_free(address: Ipv4Addr, port: u16) -> bool {
-    TcpListener::bind(SocketAddr::from((address, port))).is_ok()
 }
 
 /// Runs the command line with these environment variables. Returns its exit code and all that it

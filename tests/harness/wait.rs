@@ -1,41 +1,36 @@
-//! Polling with a deadline, and a semaphore that keeps tests from slowing each other down.
+//! Polling with a deadline, and the limits on time that only benchmarks enforce.
 
 use std::future::Future;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-/// The interval between two polls.
+use super::{is_consul, setting};
+
+/// The shortest interval between two polls.
 const POLL: Duration = Duration::from_millis(5);
+/// The longest interval between two polls of [`until`].
+const POLL_MAX: Duration = Duration::from_millis(100);
 
-/// The machine is divided into this many shares. The semaphore is fair, so later tests don't
-/// overtake one that waits for many shares.
-const SHARES: u32 = 12;
-static MACHINE: Semaphore = Semaphore::const_new(SHARES as usize);
-
-/// Shares of the machine that a test holds until it drops this.
-pub(crate) type Permit = SemaphorePermit<'static>;
-
-async fn acquire(shares: u32) -> Permit {
-    MACHINE.acquire_many(shares).await.expect("the semaphore is never closed")
+/// Whether this run measures. A benchmark has the machine to itself and uses the release program,
+/// so only its times say something about Portolan.
+pub(crate) fn is_benchmark() -> bool {
+    setting("PORTOLAN_BENCHMARK").is_some()
 }
 
-/// Takes all shares, so that no other test runs meanwhile. Tests that measure time use this.
-pub(crate) async fn alone() -> Permit {
-    acquire(SHARES).await
+/// Prints how long something took. In a benchmark of Portolan, also asserts that it kept its limit.
+#[track_caller]
+pub(crate) fn report_time(what: &str, took: Duration, limit: Duration) {
+    println!("{what}: {took:.1?}");
+    if is_benchmark() && !is_consul() {
+        assert!(took <= limit, "{what}: {took:?}, but the limit is {limit:?}");
+    }
 }
 
-/// Takes a third of the shares, so that at most three such tests run at once. It suits tests with
-/// several servers that mostly wait for elections and timeouts.
-pub(crate) async fn beside_few() -> Permit {
-    acquire(SHARES / 3).await
-}
-
-/// Takes one share. Waits while a test that measures, or three tests with several servers, hold all
-/// shares.
-pub(crate) async fn beside_others() -> Permit {
-    acquire(1).await
+/// The pause before the next poll of a condition that has been awaited for `waited`. It grows,
+/// because polls take the processor from the programs under test. A benchmark needs exact times.
+pub(crate) fn poll_interval(waited: Duration, least: Duration, most: Duration) -> Duration {
+    if is_benchmark() { least } else { (waited / 8).clamp(least, most) }
 }
 
 /// Polls `probe` until it returns a value, and returns that value and the time it took.
@@ -47,27 +42,36 @@ where
     Fut: Future<Output = Option<T>>,
 {
     let began = Instant::now();
-    match within(limit, probe).await {
+    match poll(limit, POLL_MAX, probe).await {
         Some(seen) => (seen, began.elapsed()),
         None => panic!("timed out after {limit:?} waiting until: {what}"),
     }
 }
 
-/// Polls `probe` until it returns a value. Returns `None` after `limit`.
-pub(crate) async fn within<T, F, Fut>(limit: Duration, mut probe: F) -> Option<T>
+/// Polls `probe` until it returns a value. Returns `None` after `limit`. It polls often all the time,
+/// so it also suits a state that must never appear.
+pub(crate) async fn within<T, F, Fut>(limit: Duration, probe: F) -> Option<T>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Option<T>>,
 {
-    let deadline = Instant::now() + limit;
+    poll(limit, POLL, probe).await
+}
+
+async fn poll<T, F, Fut>(limit: Duration, interval_max: Duration, mut probe: F) -> Option<T>
+where
+    F: FnMut() -> Fut,
+    Fut: Future<Output = Option<T>>,
+{
+    let began = Instant::now();
     loop {
         if let Some(seen) = probe().await {
             return Some(seen);
         }
-        if Instant::now() >= deadline {
+        if began.elapsed() >= limit {
             return None;
         }
-        sleep(POLL).await;
+        sleep(poll_interval(began.elapsed(), POLL, interval_max)).await;
     }
 }
 

@@ -31,8 +31,14 @@ def say(text):
     print(f"{time.monotonic() - BEGAN:8.1f} s  {text}", flush=True)
 
 
+def deadline(limit):
+    """The seconds for something that takes at most `limit` on a quiet machine. `common` has the same rule for bash."""
+    return limit if os.environ.get("PORTOLAN_BENCHMARK") else limit * 2 + 15
+
+
 def until(limit, work):
     """Returns the result of `work` as soon as it succeeds."""
+    limit = deadline(limit)
     end = time.monotonic() + limit
     while True:
         try:

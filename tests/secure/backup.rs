@@ -1,10 +1,13 @@
 //! Backups through the admin socket and through the open port.
 
-use super::fleet::{Member, permit};
+use super::fleet::Member;
+use crate::harness::is_consul;
 
 #[tokio::test]
 async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let mut server = Member::create("s1").await;
     let line = server.line().await;
     let (kept, removed) =

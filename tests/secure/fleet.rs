@@ -6,17 +6,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{
-    Agent, Permit, Reply, Role, beside_few, command, free_address, is_consul, within,
-};
+use crate::harness::{Agent, Reply, Role, command, free_address, within};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(40);
 pub(super) const SERVER: &str = "server = true";
-
-/// The share of the machine for one test; `None` against Consul, which has no identities.
-pub(super) async fn permit() -> Option<Permit> {
-    if is_consul() { None } else { Some(beside_few().await) }
-}
 
 /// A token with a policy of its own.
 pub(super) struct Token {

@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::fleet::{Member, permit};
-use crate::harness::skip;
+use super::fleet::Member;
+use crate::harness::{is_consul, skip};
 
 #[tokio::test]
 async fn a_line_that_does_not_fit_is_named() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let (server, foreign) = tokio::join!(Member::create("s1"), Member::create("s1"));
     let (old, other) = (server.line().await, foreign.line().await);
     let line = server.line_with(&["-rotate"]).await;
@@ -29,7 +31,9 @@ async fn a_line_that_does_not_fit_is_named() {
 
 #[tokio::test]
 async fn a_lost_or_damaged_key_and_a_clone_are_named() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let server = Member::create("s1").await;
     let line = server.line().await;
     let mut host = Member::join("a1", &line, &[]).await;
@@ -69,7 +73,9 @@ async fn a_lost_or_damaged_key_and_a_clone_are_named() {
 
 #[tokio::test]
 async fn a_host_whose_clock_is_years_off_works_and_is_named() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let library =
         format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
     if !Path::new(&library).exists() {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::fleet::{LIMIT, Member, SERVER, gossip_key, without_secret};
 use super::peer::Peer;
 use super::requests::{operation, write};
-use crate::harness::{alone, is_consul, until};
+use crate::harness::{is_consul, until};
 
 /// How long after the command a removed host may still do anything.
 const REMOVAL_TIME: Duration = Duration::from_secs(2);
@@ -19,7 +19,6 @@ async fn a_removed_host_can_do_nothing_after_two_seconds() {
     if is_consul() {
         return;
     }
-    let _permit = alone().await;
     let first = Member::create("s1").await;
     let line = first.line().await;
     let (second, third, awake, asleep, absent) = tokio::join!(

@@ -20,9 +20,9 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::engines::link_to_engines;
-use super::fleet::{LIMIT, Member, gossip_key, permit};
+use super::fleet::{LIMIT, Member, gossip_key};
 use super::peer::Peer;
-use crate::harness::{command, until};
+use crate::harness::{command, is_consul, until};
 
 /// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +47,9 @@ const AUTHORITY: &str = "\0access/cluster";
 
 #[tokio::test]
 async fn each_certificate_gives_only_its_rights() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let (server, foreign) = tokio::join!(Member::create("s1"), Member::create("s1"));
     let line = server.line().await;
     let (owner, other, gone) = tokio::join!(
@@ -132,7 +134,9 @@ async fn assert_only_the_called_host_calls_back(server: &Member, callers: &[(&st
 
 #[tokio::test]
 async fn neither_consuls_routes_nor_another_host_end_a_lease() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let server = Member::create("a1").await;
     let host = Peer::new(&server, None, Some(&server)).await;
     let lease = SessionId::new_lease();

@@ -1,11 +1,13 @@
 //! Which hosts become members, and which become servers.
 
-use super::fleet::{Member, SERVER, permit, without_secret};
-use crate::harness::{Load, Outcome};
+use super::fleet::{Member, SERVER, without_secret};
+use crate::harness::{Load, Outcome, is_consul};
 
 #[tokio::test]
 async fn only_an_administrator_adds_a_fourth_server_or_a_host_without_the_secret() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let first = Member::create("h1").await;
     let line = first.line().await;
     let (_second, third) =
@@ -42,7 +44,9 @@ async fn only_an_administrator_adds_a_fourth_server_or_a_host_without_the_secret
 
 #[tokio::test]
 async fn a_cluster_comes_back_after_all_its_hosts_were_killed() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let first = Member::create("h1").await;
     let line = first.line().await;
     let (second, third, agent) = tokio::join!(
@@ -69,7 +73,9 @@ async fn a_cluster_comes_back_after_all_its_hosts_were_killed() {
 
 #[tokio::test]
 async fn a_server_that_has_just_died_does_not_count_for_a_demotion() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let first = Member::create("h1").await;
     let line = first.line().await;
     let (second, mut third) =

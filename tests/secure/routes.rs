@@ -6,12 +6,15 @@ use tokio::io::{
 };
 use tokio::net::{TcpStream, UnixStream};
 
-use super::fleet::{Member, SERVER, permit, without_secret};
+use super::fleet::{Member, SERVER, without_secret};
 use crate::endpoints::{FLEET_ROUTES, is_open};
+use crate::harness::is_consul;
 
 #[tokio::test]
 async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let first = Member::create("s1").await;
     let line = first.line().await;
     let guest = Member::prepare("g1", &["join", without_secret(&line)], &[]).await.started();

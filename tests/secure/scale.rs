@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use super::fleet::{Member, SERVER};
 use super::pages;
 use super::simulated_host::{Hosts, Traffic};
-use crate::harness::{beside_few, is_consul, setting, until};
+use crate::harness::{is_consul, setting, until};
 
 const LIMIT: Duration = Duration::from_mins(3);
 /// How long the read of a project waits for a change.
@@ -131,7 +131,6 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let Fleet { servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
     let (projects, containers) = (number("PROJECTS", 2), number("CONTAINERS", 100));
     for at in 1..=projects {
@@ -157,7 +156,6 @@ async fn a_service_on_many_hosts_follows_its_load() {
     if is_consul() {
         return;
     }
-    let _permit = beside_few().await;
     let Fleet { servers: _servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
     let max = number("CONTAINERS", 100);
     let (min, traffic) = (max * 2 / 5, &hosts.traffic);

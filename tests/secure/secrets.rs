@@ -7,11 +7,14 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::fleet::{Member, SERVER, gossip_key, permit};
+use super::fleet::{Member, SERVER, gossip_key};
+use crate::harness::is_consul;
 
 #[tokio::test]
 async fn no_secret_is_where_others_can_read_it() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let verbose = r#"log_level = "trace""#;
     let first = Member::prepare("s1", &["create"], &[verbose]).await;
     let authority = fs::read_to_string(first.config.path().join("authority.secret")).unwrap();

@@ -3,8 +3,9 @@
 use portolan::http::{RouteText, routes};
 use serde_json::json;
 
-use super::fleet::{Member, permit};
+use super::fleet::Member;
 use crate::endpoints::FLEET_ROUTES;
+use crate::harness::is_consul;
 
 /// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,7 +137,9 @@ fn rules(level: &str) -> String {
 
 #[tokio::test]
 async fn each_token_gives_only_its_rights_on_each_route() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let server = Member::create("s1").await;
     let line = server.line().await;
     let (agent, other) =

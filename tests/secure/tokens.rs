@@ -9,10 +9,10 @@ use hickory_proto::rr::RecordType;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use super::fleet::{LIMIT, Member, SERVER, gossip_key, permit};
+use super::fleet::{LIMIT, Member, SERVER, gossip_key};
 use super::peer::Peer;
 use super::requests::{operation, write};
-use crate::harness::{Transport, command, dns_query, print_uncaptured, until};
+use crate::harness::{Transport, command, dns_query, is_consul, print_uncaptured, until};
 
 const APP: &str = r#"key_prefix "app/" { policy = "write" } service "web" { policy = "write" }
     node_prefix "" { policy = "read" } event_prefix "" { policy = "read" } agent_prefix "" { policy = "write" }"#;
@@ -45,7 +45,9 @@ async fn wait_for_waiters(server: &Member, count: u64) {
 
 #[tokio::test]
 async fn turning_tokens_on_names_the_callers_and_keeps_dns_and_hosts_working() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let server = Member::create("s1").await;
     let agent = Member::join("a1", &server.line().await, &[]).await;
     assert_eq!(agent.send("", "GET", "/v1/acl/tokens", "").await.status, 401);
@@ -194,7 +196,9 @@ async fn assert_hosts_need_a_token_for_data(server: &Member, agent: &Member, tok
 
 #[tokio::test]
 async fn a_new_token_works_everywhere_at_once_and_a_deleted_one_ends_each_wait() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let trace = r#"log_level = "trace""#;
     let first = Member::create("s1").await;
     let line = first.line().await;
@@ -266,7 +270,9 @@ async fn a_new_token_works_everywhere_at_once_and_a_deleted_one_ends_each_wait()
 
 #[tokio::test]
 async fn without_servers_an_agent_keeps_its_tokens_and_follows_its_down_policy() {
-    let Some(_permit) = permit().await else { return };
+    if is_consul() {
+        return;
+    }
     let mut server = Member::create("s1").await;
     let line = server.line().await;
     let policy = |word: &str| {

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::files::{Authority, LIMIT, over_https, until_logged};
 use crate::harness::{
-    Agent, Cluster, DENY_BY_DEFAULT, Role, beside_few, command, create_token, free_address, until,
+    Agent, Cluster, DENY_BY_DEFAULT, Role, command, create_token, free_address, until,
 };
 
 const VERIFY: &str = "verify_incoming = true verify_outgoing = true verify_server_hostname = true";
@@ -34,7 +34,6 @@ fn start(name: &str, role: &Role, fragments: &[&str]) -> Agent {
 
 #[tokio::test]
 async fn certificates_of_the_authority_make_servers_and_agents_and_nothing_else_does() {
-    let _permit = beside_few().await;
     let (ca, other) = (Authority::new("ours"), Authority::new("other"));
     let (trust, server) = (ca.option(), ca.issue("server", "server.dc1.consul", 9));
     let client = ca.issue("client", "client.dc1.consul", 9);
@@ -83,7 +82,6 @@ async fn certificates_of_the_authority_make_servers_and_agents_and_nothing_else_
 
 #[tokio::test]
 async fn an_agent_trusts_only_the_name_of_a_server_and_needs_no_gossip_key() {
-    let _permit = beside_few().await;
     let ca = Authority::new("ours");
     let (trust, own) = (ca.option(), ca.issue("own", "client.dc1.consul", 9));
     let mut server = Agent::dev_with(&[VERIFY, &trust, &own]).await;
@@ -102,7 +100,6 @@ async fn an_agent_trusts_only_the_name_of_a_server_and_needs_no_gossip_key() {
 
 #[tokio::test]
 async fn with_acls_only_a_token_for_the_node_gets_a_certificate() {
-    let _permit = beside_few().await;
     let ca = Authority::new("ours");
     let (trust, own) = (ca.option(), ca.issue("own", "server.dc1.consul", 9));
     let allow = "auto_encrypt { allow_tls = true }";

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::files::{Authority, LIMIT, over_https, run, until_logged};
-use crate::harness::{Agent, Http, Role, beside_others, command, free_address, skip, until};
+use crate::harness::{Agent, Http, Role, command, free_address, skip, until};
 
 const NAME: &str = "server.dc1.consul";
 
@@ -26,7 +26,6 @@ struct Setup {
 
 #[tokio::test]
 async fn an_agent_with_only_https_serves_clients_and_names_each_failure() {
-    let _permit = beside_others().await;
     let ca = Authority::new("ours");
     ca.issue("cli", "cli.dc1.consul", 100);
     let (at, own, seen) = (free_address(), ca.issue("own", NAME, 100), ca.path("seen"));

@@ -128,7 +128,7 @@ pub(super) async fn two_hosts() -> Option<[TestHost; 2]> {
     let first = match new_namespace(&visitor).await {
         Ok(namespace) => namespace,
         Err(error) => {
-            println!("skipped: no network namespaces here: {error}");
+            println!("SKIPPED: no network namespaces here: {error}");
             return None;
         }
     };

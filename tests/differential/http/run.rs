@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::join;
 
 use crate::harness::{
-    Agent, Http, Permit, Reply, Role, back_off, beside_others, free_address, is_consul,
-    print_uncaptured, program, skip, until,
+    Agent, Http, Reply, Role, back_off, free_address, is_consul, print_uncaptured, program, skip,
+    until,
 };
 use crate::real_clients::peers;
 
@@ -51,8 +51,6 @@ pub(super) struct Pair {
     request_count: usize,
     failures: Vec<String>,
     seen: BTreeMap<&'static str, (usize, &'static str)>,
-    /// Keeps tests that measure time from running meanwhile.
-    _permit: Permit,
 }
 
 /// Sends a section's rows to both programs in order, and panics with all unexpected differences.
@@ -104,12 +102,11 @@ impl Pair {
             skip(&format!("differential::http::{section}"), &why);
             return None;
         }
-        let permit = beside_others().await;
         let both =
             join(Side::start(target, consul, settings), Side::start(target, program(), settings));
         let (theirs, ours) = both.await;
         let (request_count, failures, seen) = (0, Vec::new(), BTreeMap::new());
-        Some(Self { section, global, theirs, ours, request_count, failures, seen, _permit: permit })
+        Some(Self { section, global, theirs, ours, request_count, failures, seen })
     }
 
     /// The clients of the real Consul and of ours.

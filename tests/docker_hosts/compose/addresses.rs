@@ -1,10 +1,12 @@
 //! The addresses and the published ports of services, while copies, agents and hosts come and go.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::failover::leader;
 use super::fleet::{NO_RESOLVER, Project, start_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+use crate::harness::report_time;
 
 const SHOP: &str = r"
 x-server: &server
@@ -68,7 +70,7 @@ fn a_service_keeps_its_address_and_its_ports() {
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
-    let shop = Project::new(&all[0], hosts.folder(), "shop", SHOP);
+    let shop = Project::new(&all[0], "shop", SHOP);
     all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
     let up = shop.shell("compose up -d --wait");
     assert!(up.contains(&format!("{}:8082->80", all[0].address())), "{up:?}");
@@ -181,10 +183,11 @@ fn lose_the_leader(all: &[Host; 3]) {
         victim.power_off();
         wait_until("five seconds pass", seconds(10), uptime, |now| *now > cut + 5.0);
     });
-    let last = failed.iter().copied().fold(f64::NAN, f64::max) - cut;
-    println!(
-        "power cut of the leader: the last of {} failed requests began after {last:.1} s",
-        failed.len()
-    );
-    assert!(failed.is_empty() || last <= 2.5, "{failed:?} after {cut}");
+    let last = failed.iter().copied().fold(cut, f64::max) - cut;
+    let what = format!("power cut of the leader: the last of {} failed requests", failed.len());
+    report_time(&what, Duration::from_secs_f64(last), Duration::from_millis(2500));
+    let all_succeed =
+        "for n in $(seq 30); do timeout 2 wget -qO /dev/null http://web/cgi-bin/who || exit; done";
+    let answers = || inside(rest[0], "client", &format!("({all_succeed}) && echo ok || true"));
+    wait_until("no request goes to the dead host", seconds(5), answers, |answer| answer == "ok");
 }

@@ -11,7 +11,7 @@ use super::authority::{self_signed, unpacked};
 use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use super::webhook::Webhook;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::{print_uncaptured, skip};
+use crate::harness::{report_time, skip};
 
 const SECRET_PATH: &str = "/hook/t0ps3cr3t";
 const SHOP: &str = r#"
@@ -74,14 +74,14 @@ fn each_alert_is_sent_once_and_ends_although_the_leader_and_the_quorum_are_lost(
     let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
         return;
     };
-    let (all @ [h1, ..], began) = (hosts.all(), Instant::now());
+    let all @ [h1, ..] = hosts.all();
     // This disk can be filled. h1 never loses its power.
     h1.run(&format!(
         "d={}; mkdir $d; mount -t tmpfs -o size=1g,mode=700 tmpfs $d",
         h1.file("agent").display()
     ));
     start_cluster(&all.each_ref(), 3);
-    let project = |name, yaml| Project::new(h1, hosts.folder(), name, yaml);
+    let project = |name, yaml| Project::new(h1, name, yaml);
     let (shop, web, site) = (project("shop", SHOP), project("web", WEB), project("site", SITE));
     let story = Story { hosts: all, webhook: Webhook::start(h1), shop, web, site };
     story.add_webhooks(&alertmanager);
@@ -91,7 +91,6 @@ fn each_alert_is_sent_once_and_ends_although_the_leader_and_the_quorum_are_lost(
     story.lose_the_quorum();
     story.mend_everything();
     story.check_the_record();
-    print_uncaptured(&format!("alerts: the story took {:.0?}", began.elapsed()));
 }
 
 impl Story<'_> {
@@ -258,7 +257,7 @@ impl Story<'_> {
         all
     }
 
-    /// Asserts that these alerts get a state within 20 s of their cause.
+    /// Waits until these alerts have a state, which should be within 20 s of their cause.
     #[track_caller]
     fn expect(&self, subjects: &[&str], state: &str, cause: Instant) {
         let delays = || {
@@ -271,8 +270,9 @@ impl Story<'_> {
         };
         let delays =
             wait_until(state, seconds(40), delays, |all| all.values().all(Option::is_some));
-        print_uncaptured(&format!("alerts: {state} after {delays:.1?}"));
-        assert!(delays.values().all(|delay| *delay < Some(seconds(20))), "{delays:?}");
+        for (subject, delay) in delays {
+            report_time(&format!("{subject} is {state}"), delay.unwrap(), seconds(20));
+        }
     }
 
     #[track_caller]

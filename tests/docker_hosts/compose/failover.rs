@@ -71,7 +71,7 @@ fn the_copies_of_a_dead_host_run_elsewhere_and_it_gets_its_share_back() {
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
-    let web = Project::new(&all[0], hosts.folder(), "web", WEB);
+    let web = Project::new(&all[0], "web", WEB);
     for is_leader in [false, true] {
         web.shell("compose up -d --scale web=0; compose up -d");
         let leader = leader(all, true);
@@ -104,7 +104,7 @@ fn fill_again(web: &Project<'_>, victim: &Host, other: &Host) {
     let began = Instant::now();
     come_back(victim);
     let has_its_share = "[ \"$(compose ps | awk '$4 ~ /^h/ { print $4 }' | sort | xargs)\" = 'h1 h1 h1 h2 h2 h2 h3 h3 h3' ]";
-    web.wait_for(has_its_share, seconds(180).saturating_sub(began.elapsed()));
+    web.wait_for(has_its_share, seconds(180));
     println!(
         "a host has its share {:.0?} after its boot; none of {} requests has failed",
         began.elapsed(),
@@ -120,7 +120,7 @@ fn a_deployment_outlives_its_leader_and_a_singleton_never_runs_twice() {
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
-    let single = Project::new(&all[0], hosts.folder(), "single", SINGLETON);
+    let single = Project::new(&all[0], "single", SINGLETON);
     single.shell("compose up -d");
     let starts = || ["ID", "StartedAt"].map(|field| single.field("", field));
     let (before, owner) = (starts(), single.host_of("one", all));
@@ -159,9 +159,8 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
     let (rest, number) =
         (others(all, victim), all.iter().position(|it| std::ptr::eq(it, victim)).unwrap() + 1);
     let prelude = format!("export VICTIM=h{number}");
-    let chain =
-        Project { prelude: &prelude, ..Project::new(rest[0], hosts.folder(), "chain", CHAIN) };
-    let tick = Project { prelude: &prelude, ..Project::new(rest[0], hosts.folder(), "tick", TICK) };
+    let chain = Project { prelude: &prelude, ..Project::new(rest[0], "chain", CHAIN) };
+    let tick = Project { prelude: &prelude, ..Project::new(rest[0], "tick", TICK) };
     let since = rest[0].run("date +%s").stdout;
     tick.shell("compose up -d");
     std::thread::scope(|scope| {

@@ -1,6 +1,6 @@
 //! A secure cluster of Docker hosts, and a project in a folder.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -9,7 +9,6 @@ use crate::docker_hosts::harness::{Host, Output, seconds, wait_until};
 
 /// No machine has this address, so questions that the agents don't answer leave no host.
 pub(super) const NO_RESOLVER: &[&str] = &["--dns=192.0.2.53"];
-pub(super) const SHARED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared");
 /// Where `tests/peers/get` puts the real Docker Compose.
 pub(super) const DOCKER_COMPOSE: &str =
     "${PEERS:-$HOME/.cache/portolan-peers}/compose/bin/docker-compose";
@@ -49,37 +48,53 @@ pub(super) fn wait_for_cluster(server: &Host, hosts: usize, servers: usize) {
     server.wait_for_success(&are_up, seconds(60));
 }
 
-/// A project's folder, and the host on which its commands run.
+/// A project in `/srv/NAME` of one host, where its commands run. No other host has its files.
 #[derive(Clone)]
 pub(super) struct Project<'a> {
     pub(super) host: &'a Host,
-    pub(super) folder: PathBuf,
+    pub(super) name: &'a str,
     /// What the shell does before each command.
     pub(super) prelude: &'a str,
 }
 
 impl<'a> Project<'a> {
-    pub(super) fn new(host: &'a Host, folder: &Path, name: &str, yaml: &str) -> Self {
-        let project = Self { host, folder: folder.join(name), prelude: "" };
-        std::fs::create_dir_all(&project.folder).unwrap();
+    pub(super) fn new(host: &'a Host, name: &'a str, yaml: &str) -> Self {
+        let project = Self { host, name, prelude: "" };
+        std::fs::create_dir_all(project.folder()).unwrap();
         project.write("compose.yaml", yaml);
         project
     }
 
+    /// The same project on another host, which gets a copy of `compose.yaml` and no other file.
     pub(super) fn on(&self, host: &'a Host) -> Self {
-        Self { host, ..self.clone() }
+        let other = Self { host, ..self.clone() };
+        std::fs::create_dir_all(other.folder()).unwrap();
+        self.send("compose.yaml", &other);
+        other
+    }
+
+    /// Copies a file to the project's folder on another host.
+    pub(super) fn send(&self, file: &str, to: &Project<'_>) {
+        if self.folder() != to.folder() {
+            std::fs::copy(self.folder().join(file), to.folder().join(file)).unwrap();
+        }
+    }
+
+    /// The path at which the test itself finds the project's folder.
+    pub(super) fn folder(&self) -> PathBuf {
+        self.host.file("srv").join(self.name)
     }
 
     pub(super) fn write(&self, file: &str, text: &str) {
-        std::fs::write(self.folder.join(file), text).unwrap();
+        std::fs::write(self.folder().join(file), text).unwrap();
     }
 
     /// Runs a line of bash in the folder. `compose` is `portolan compose`.
     #[track_caller]
     pub(super) fn try_shell(&self, line: &str) -> Output {
-        let (folder, prelude) = (self.folder.display(), self.prelude);
+        let Self { name, prelude, .. } = self;
         self.host.try_run(&format!(
-            "cd {folder}; {prelude}\ncompose() {{ portolan compose \"$@\"; }}\n{line}"
+            "cd /srv/{name}; {prelude}\ncompose() {{ portolan compose \"$@\"; }}\n{line}"
         ))
     }
 

@@ -37,7 +37,7 @@ fn images_secrets_and_files_travel() {
     let registry = h1.start_registry();
     start_cluster(&[h1, h2, h3], 1);
     let prelude = format!("export DOCKER_CONFIG=$PWD/../login REGISTRY={registry}");
-    let app = Project { prelude: &prelude, ..Project::new(h1, hosts.folder(), "app", YAML) };
+    let app = Project { prelude: &prelude, ..Project::new(h1, "app", YAML) };
     app.write("Dockerfile", "FROM box:1\nRUN echo built >/built\nCMD sleep 1000\n");
     app.write("password", "first-secret");
     app.write("greeting", "hello");

@@ -9,7 +9,7 @@ use super::authority::{Authority, create_image, programs, self_signed};
 use super::failover::{leader, others};
 use super::fleet::{NO_RESOLVER, Project, start_cluster_with};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::{print_uncaptured, skip};
+use crate::harness::{print_uncaptured, report_time, skip};
 
 /// The lifetime of certificates, in seconds. The last third is for the failover.
 const LIFETIME: u64 = 63;
@@ -67,13 +67,6 @@ fn name(host: &Host) -> String {
     host.run("hostname").stdout
 }
 
-/// Whether other work takes so much of this machine that times say nothing.
-fn is_overloaded() -> bool {
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap();
-    let load: usize = load.split('.').next().unwrap().parse().unwrap();
-    load > 5 * std::thread::available_parallelism().unwrap().get()
-}
-
 #[test]
 fn https_takes_one_line_and_no_connection_is_dropped() {
     let Some(programs) = programs() else {
@@ -107,7 +100,7 @@ impl<'a> Story<'a> {
         let [h1, h2, h3] = hosts.all();
         start_cluster_with(&[h1, h2, h3], 3, "ui = true");
         let idle = "services: {a: {image: 'box:1', scale: 0}}";
-        Project::new(h1, hosts.folder(), "idle", idle).shell("compose up -d");
+        Project::new(h1, "idle", idle).shell("compose up -d");
         let orderer = leader(hosts.all(), true);
         let [entry, third] = others(hosts.all(), orderer)[..] else { unreachable!() };
         std::thread::scope(|scope| {
@@ -123,12 +116,12 @@ impl<'a> Story<'a> {
             third.run(&format!("portolan node label {} ingress=yes", name(host)));
             assert_eq!(host.run("docker ps -aq").stdout, "");
         }
-        let shop = Project::new(third, hosts.folder(), "shop", SHOP);
+        let shop = Project::new(third, "shop", SHOP);
         shop.write(
             ".env",
             &format!("THIRD={}\nCADDY={}", name(third), entry.file("image").display()),
         );
-        let blog = Project::new(third, hosts.folder(), "blog", BLOG);
+        let blog = Project::new(third, "blog", BLOG);
         blog.write(".env", "PLACE=/blog");
         Self { orderer, entry, third, authority, shop, blog }
     }
@@ -146,8 +139,7 @@ impl<'a> Story<'a> {
             let answer = self.shop.wait_for(&format!("{curl} -f https://shop.test"), seconds(60));
             assert_eq!(answer.stdout, "shop");
         }
-        print_uncaptured(&format!("from up to HTTPS at two hosts: {:.1?}", began.elapsed()));
-        assert!(began.elapsed() < seconds(15) || is_overloaded());
+        report_time("from up to HTTPS at two hosts", began.elapsed(), seconds(15));
         assert_eq!(self.authority.counts(), [1, 1]);
         assert!(!self.third.file("agent/ingress").exists());
         for curl in &curls {
@@ -188,7 +180,7 @@ impl<'a> Story<'a> {
     }
 
     fn log(&self, file: &str) -> String {
-        std::fs::read_to_string(self.shop.folder.join(file)).unwrap_or_default()
+        std::fs::read_to_string(self.shop.folder().join(file)).unwrap_or_default()
     }
 
     fn loads_go_on(&self) {

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::fleet::{DOCKER_COMPOSE, NO_RESOLVER, Project, SHARED};
+use super::fleet::{DOCKER_COMPOSE, NO_RESOLVER, Project};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
-use crate::harness::skip;
+use crate::harness::{shared_input, skip};
 
 const NOTES: &str = "
 services:
@@ -40,7 +40,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     let Some(hosts) = Hosts::boot_with([Engine::V28], NO_RESOLVER) else { return };
     let [host] = hosts.all();
     host.start_agent("-dev");
-    let notes = Project::new(host, hosts.folder(), "notes", NOTES);
+    let notes = Project::new(host, "notes", NOTES);
     notes.wait_for("compose up --dry-run", seconds(30));
     plan_real_projects(host);
     take_over(&notes);
@@ -50,7 +50,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
             .contains("sched/")
     );
 
-    let broken = Project::new(host, hosts.folder(), "broken", BROKEN);
+    let broken = Project::new(host, "broken", BROKEN);
     broken
         .fails("compose up -d --wait sick", &["broken-sick-1 on h1 is unhealthy", "| no database"]);
     broken.fails("compose up -d dependent", &["dependent can't go on: broken-sick-1 is unhealthy"]);
@@ -123,9 +123,7 @@ fn take_over(notes: &Project<'_>) {
 
 /// Each project gets a plan, or a message that says what is missing.
 fn plan_real_projects(host: &Host) {
-    let Ok(folders) = std::fs::read_dir(Path::new(SHARED).join("compose/files")) else {
-        return skip("real projects", "there are none beside the checkout");
-    };
+    let Some(projects) = shared_input("compose/files") else { return };
     let script = |folder: &Path| {
         format!(
             "cd {}; if [ -f shell.env ]; then while IFS= read -r it; do export \"$it\"; done < <(grep '^[A-Za-z_]' shell.env); fi
@@ -133,7 +131,7 @@ fn plan_real_projects(host: &Host) {
             folder.display()
         )
     };
-    for folder in folders {
+    for folder in std::fs::read_dir(projects).unwrap() {
         let output = host.try_run(&script(&folder.unwrap().path()));
         let is_planned = output.stdout.starts_with("ACTION")
             && output.succeeded() != output.contains("no place");

@@ -1,11 +1,9 @@
 //! The first example of the README, with real PostgreSQL, Redis and nginx, from a machine that is no member.
 
-use std::path::Path;
-
-use super::fleet::{NO_RESOLVER, Project, SHARED, running, start_cluster, wait_for_cluster};
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
-use crate::harness::skip;
+use crate::harness::{shared_input, skip};
 
 const README: &str = include_str!("../../../README.md");
 const IMAGES: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images";
@@ -13,8 +11,8 @@ const ROWS: &str = "[ $(compose exec -T db psql -U shop -Atc 'SELECT count(*) FR
 
 #[test]
 fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
-    if !Path::new(SHARED).join("peers/images").exists() {
-        return skip("the first example", "there are no images of PostgreSQL, Redis and nginx");
+    if shared_input("peers/images").is_none() {
+        return;
     }
     let engines = [Engine::V28, Engine::V28, Engine::V26, Engine::Absent];
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
@@ -36,7 +34,7 @@ fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
         "export HOME=/run/home XDG_CONFIG_HOME= PORTOLAN_HOST=ssh://admin@{}",
         h1.address()
     );
-    let shop = Project { prelude: &prelude, ..Project::new(laptop, hosts.folder(), "shop", yaml) };
+    let shop = Project { prelude: &prelude, ..Project::new(laptop, "shop", yaml) };
 
     let up = shop.shell("compose up -d --wait");
     assert!(up.contains(&format!("{}:8080->80/tcp", h1.address())), "{up:?}");

@@ -31,14 +31,14 @@ done"#;
 
 #[test]
 fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
-    let Some(hosts) = Hosts::boot_alone([Engine::V28; 5], NO_RESOLVER) else { return };
+    let Some(hosts) = Hosts::boot_with([Engine::V28; 5], NO_RESOLVER) else { return };
     let all @ [h1, h2, _, h4, h5] = hosts.all();
     start_cluster_with(
         &all.each_ref(),
         3,
         r#"ports { https = 8501 } addresses { http = "0.0.0.0" https = "0.0.0.0" }"#,
     );
-    let site = Project::new(h1, hosts.folder(), "site", PROJECT);
+    let site = Project::new(h1, "site", PROJECT);
     site.shell("compose up -d --wait");
     register(h4, "plain", &[h2, h4, h5]);
     for (name, secret, rules) in [("app", APP, APP_RULES), ("ci", CI, r#"deploy = "write""#)] {
@@ -48,7 +48,7 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
         ));
     }
     site.write("client", CLIENT);
-    let (load, script) = (Load::start(h1, 2, 50), site.folder.join("client"));
+    let (load, script) = (Load::start(h1, 2, 50), site.folder().join("client"));
     for host in [h2, h4, h5] {
         let (script, rounds) = (script.display(), host.file("rounds").display().to_string());
         host.run(&format!("setsid bash {script} {APP} </dev/null >{rounds} 2>&1 &"));

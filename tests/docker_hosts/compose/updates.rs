@@ -1,12 +1,10 @@
 //! Updates, rollbacks, `scale`, `restart` and a drain behind a real nginx, under a load that never repeats a
 //! request. With `PORTOLAN_UPDATE_ROUNDS`, so many more updates are timed under a light load.
 
-use std::path::Path;
-
-use super::fleet::{NO_RESOLVER, Project, SHARED, running, start_cluster};
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
 use super::load::Load;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::{setting, skip};
+use crate::harness::{is_benchmark, setting, shared_input, skip};
 
 const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx.tar";
 const PROXY: &str = "server { listen 80; access_log off; location / { proxy_pass http://web; } }";
@@ -49,11 +47,10 @@ fn versions(hosts: &[Host]) -> String {
 
 #[test]
 fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
-    if !Path::new(SHARED).join("peers/images").exists() {
-        return skip("updates behind nginx", "there is no image of nginx");
+    if shared_input("peers/images").is_none() {
+        return;
     }
-    let Some(hosts) = Hosts::boot_alone([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER)
-    else {
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
         return;
     };
     let all @ [h1, _, h3] = hosts.all();
@@ -62,10 +59,12 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     }
     h1.run(&format!("docker load -qi {NGINX}"));
     start_cluster(&all.each_ref(), 3);
-    let site = Project::new(h1, hosts.folder(), "site", PROJECT);
+    let site = Project::new(h1, "site", PROJECT);
     site.write("proxy.conf", PROXY);
     site.shell("compose up -d --wait");
-    let (load, proxy) = (Load::start(h1, 4, 100), site.field("proxy", "StartedAt"));
+    // A benchmark has both processors for its load.
+    let (clients, requests_min) = if is_benchmark() { (4, 20_000) } else { (1, 2_000) };
+    let (load, proxy) = (Load::start(h1, clients, 100), site.field("proxy", "StartedAt"));
 
     load.during(&site, "VERSION=2 compose up -d");
     assert_eq!(versions(all), "2".repeat(10));
@@ -82,12 +81,17 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     );
     load.during(&site, "compose rollback 1");
     assert_eq!(versions(all), "1".repeat(10));
-    let count = wait_until("enough requests", seconds(120), || load.count(), |it| *it >= 20_000);
+    let count = wait_until(
+        "enough requests",
+        seconds(120),
+        || load.count(),
+        |count| *count >= requests_min,
+    );
     println!("none of {count} requests has failed");
     assert_eq!(site.field("proxy", "StartedAt"), proxy);
     load.stop();
 
-    keep_data_through_a_rollback(&Project::new(h1, hosts.folder(), "data", DATA));
+    keep_data_through_a_rollback(&Project::new(h1, "data", DATA));
     let rounds = setting("PORTOLAN_UPDATE_ROUNDS").map_or(0, |text| text.parse().unwrap());
     for round in 0..rounds {
         let load = Load::start(h1, 1, 50);

@@ -63,7 +63,7 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
     let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
     let all @ [h1, _] = hosts.all();
     start_cluster(&all.each_ref(), 1);
-    let site = Project::new(h1, hosts.folder(), "site", SITE);
+    let site = Project::new(h1, "site", SITE);
     site.shell("compose up -d --wait");
     let load = Load::inside(h1, "site_default", RATE);
     // What a request costs depends on the machine. The first load is to be enough for one copy.
@@ -91,7 +91,7 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
     h1.run("pkill -f 'hostname[?]rus[h]'");
     let ended = Instant::now();
 
-    let chores = Project::new(h1, hosts.folder(), "chores", CHORES);
+    let chores = Project::new(h1, "chores", CHORES);
     run_jobs(&chores, all);
     heal(&chores);
     assert_eq!(chores.shell("compose run --rm -T job").stdout, "begin");

@@ -37,10 +37,10 @@ fn use_is_shown_and_disks_are_kept_free() {
     let [h1, h2] = hosts.all();
     let registry = h1.start_registry();
     start_cluster_with(&[h1, h2], 1, r#"docker { remove_images_after = "6s" }"#);
-    let app = Project::new(h1, hosts.folder(), "app", YAML);
+    let app = Project::new(h1, "app", YAML);
     app.shell("compose up -d");
     let prelude = format!("export DOCKER_CONFIG=$PWD/../login REGISTRY={registry}");
-    let old = Project { prelude: &prelude, ..Project::new(h1, hosts.folder(), "old", VERSIONS) };
+    let old = Project { prelude: &prelude, ..Project::new(h1, "old", VERSIONS) };
     let [pushed_out, kept, tagged, used] = deploy_versions(&old, h2);
     let has =
         |host: &Host, id: &str| host.try_run(&format!("docker image inspect {id}")).succeeded();

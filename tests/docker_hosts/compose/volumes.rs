@@ -3,15 +3,13 @@
 //! `PORTOLAN_VOLUME_MB=1000` sets its size, and prints speed and memory beside those of `tar | nc`.
 //! `PORTOLAN_VOLUME_CUTS=12` cuts the power of each host at each moment of a move, and then forgets the volume.
 
-use std::path::Path;
-
 use tokio::time::Instant;
 
 use super::failover::{leader, others};
-use super::fleet::{NO_RESOLVER, Project, SHARED, start_cluster, wait_for_cluster};
+use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
-use crate::harness::{setting, skip};
+use crate::harness::{setting, shared_input, skip};
 
 const IMAGE: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/postgres.tar";
 const YAML: &str = "
@@ -30,8 +28,8 @@ const ROWS: &str = "sql 'SELECT count(*), sum(hashtext(text)) FROM rows'";
 
 #[test]
 fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
-    if !Path::new(SHARED).join("peers/images").exists() {
-        return skip("volumes", "there is no image of PostgreSQL");
+    if shared_input("peers/images").is_none() {
+        return;
     }
     let engines = [Engine::V28, Engine::V28, Engine::V26, Engine::Absent];
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
@@ -47,7 +45,7 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
         h2.run("docker volume create --label kept=yes pg_data");
         start_cluster(&[h1, h2, h3], 3);
     });
-    let pg = Project { prelude: SQL, ..Project::new(h1, hosts.folder(), "pg", YAML) };
+    let pg = Project { prelude: SQL, ..Project::new(h1, "pg", YAML) };
     let number = |name| setting(name).map(|it| it.parse::<usize>().unwrap());
     let rows = number("PORTOLAN_VOLUME_MB").unwrap_or(10) * 1000;
     pg.shell("compose up -d");
@@ -116,6 +114,7 @@ fn back_up_and_restore(pg: &Project<'_>, laptop: &Project<'_>) {
     let backup = laptop.shell("portolan volume backup -stop pg_data pg.tar; stat -c %a pg.tar");
     assert!(backup.stdout == "600" && backup.contains("needs -trust"), "{backup:?}");
     assert!(!laptop.shell("tar -tf pg.tar").contains("postmaster.pid"), "it had stopped");
+    laptop.send("pg.tar", pg);
     assert_eq!(rows(pg), saved);
     let later = add_row(pg);
 
@@ -209,6 +208,7 @@ fn cut_during_a_move(pg: &Project<'_>, servers: &[Host], round: usize) {
 fn lose_the_host(pg: &Project<'_>, servers: &[Host]) {
     pg.shell("portolan volume backup -stop pg_data pg.tar");
     let saved = rows(pg);
+    servers.iter().for_each(|host| pg.send("pg.tar", &pg.on(host)));
     for restores in [true, false] {
         let victim = pg.host_of("db", servers);
         let (pg, gone) = (&pg.on(others(servers, victim)[0]), name(victim));
@@ -253,7 +253,7 @@ fn measure(pg: &Project<'_>, servers: [&Host; 3], link: &str) {
             listener.join().unwrap();
             began.elapsed()
         });
-        pg.shell("rm -r plain; sync -f .");
+        pg.on(to).shell("rm -r plain; sync -f .");
         let memory = |host: &Host, field: &str| -> u64 {
             let line = format!(
                 "cd /proc/$(cat {}); awk '/^{field}/ {{ print $2 }}' status; echo 5 >clear_refs",

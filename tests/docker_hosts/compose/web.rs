@@ -49,7 +49,7 @@ const SHOWN: &str = "<img src=x onerror=alert(1)>⟨U+202E⟩gpj.exe␛[2J";
 
 #[test]
 fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
-    let Some(hosts) = Hosts::boot_alone([Engine::V28; 3], NO_RESOLVER) else { return };
+    let Some(hosts) = Hosts::boot_with([Engine::V28; 3], NO_RESOLVER) else { return };
     let Some(browser) = Browser::start("the web interface") else { return };
     let all @ [h1, h2, h3] = hosts.all();
     start_cluster(&all.each_ref(), 1);
@@ -57,7 +57,7 @@ fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
     browser.open(&web.link);
     browser.see("All is well").see("portolan compose up -d").examine("empty");
 
-    let shop = Project::new(h1, hosts.folder(), "shop", SHOP);
+    let shop = Project::new(h1, "shop", SHOP);
     shop.shell("compose up -d --wait; VERSION=1.1 compose up -d --wait");
     h1.run("portolan node label h2 zone=east; portolan kv put config/shop/limits '{\"cart\":50}'");
     h2.run("docker run -d -p 80 -e SERVICE_NAME=cache -e SERVICE_TAGS=primary,v7 -e SERVICE_CHECK_TCP=1 box:1 httpd -f");
@@ -65,9 +65,8 @@ fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
     change_keys(&browser, &web, h1);
     change_the_fleet(&browser, &web, &shop, all);
 
-    Project::new(h1, hosts.folder(), "billing", BILLING).try_shell("compose up -d");
-    Project::new(h1, hosts.folder(), "reports", REPORTS)
-        .try_shell("timeout 3 portolan compose up -d");
+    Project::new(h1, "billing", BILLING).try_shell("compose up -d");
+    Project::new(h1, "reports", REPORTS).try_shell("timeout 3 portolan compose up -d");
     h2.run("docker run -d -p 80 -e SERVICE_NAME=search -e SERVICE_CHECK_HTTP=/health -e SERVICE_CHECK_INTERVAL=1s box:1 httpd -f");
     h3.power_off();
     find_the_problems(&browser, &web);

@@ -14,7 +14,7 @@ use super::{Output, wait_until};
 use crate::harness::setting;
 
 /// How long one command may take, in the notation of `timeout`.
-const COMMAND_LIMIT: &str = "120s";
+const COMMAND_LIMIT: &str = "300s";
 /// The exit code of `timeout` for a command that it has ended.
 const TIMED_OUT: i32 = 124;
 /// How many lines of each log a failed test prints.

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
-use tokio::sync::SemaphorePermit;
 
 use super::{Engine, Host, Output};
-use crate::harness::{alone, beside_few, program, skip};
+use crate::harness::{program, skip};
 
 /// The script that creates the hosts.
 pub(super) const ENGINES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/engines");
@@ -19,41 +18,24 @@ pub(super) const ENGINES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hos
 pub(crate) struct Hosts<const N: usize> {
     all: [Host; N],
     folder: Folder,
-    /// Limits how many tests run at once, and keeps this one away from tests that measure.
-    _machine_share: SemaphorePermit<'static>,
 }
 
 impl<const N: usize> Hosts<N> {
     /// Boots a host for each Engine, and waits until all Engines answer and have the image `box:1`
-    /// (busybox). Prints SKIPPED and returns `None` if this machine can't run them.
+    /// (busybox). Skips the test and returns `None` if this machine can't run them.
     pub(crate) fn boot(engines: [Engine; N]) -> Option<Self> {
         Self::boot_with(engines, &[])
     }
 
     /// Like [`Hosts::boot`], with options for every `dockerd`.
     pub(crate) fn boot_with(engines: [Engine; N], dockerd_options: &[&str]) -> Option<Self> {
-        Self::boot_after(beside_few(), engines, dockerd_options)
-    }
-
-    /// Like [`Hosts::boot_with`], for a test whose load takes all processors. No other test runs meanwhile.
-    pub(crate) fn boot_alone(engines: [Engine; N], dockerd_options: &[&str]) -> Option<Self> {
-        Self::boot_after(alone(), engines, dockerd_options)
-    }
-
-    fn boot_after(
-        share: impl Future<Output = SemaphorePermit<'static>>,
-        engines: [Engine; N],
-        dockerd_options: &[&str],
-    ) -> Option<Self> {
         if let Some(reason) = reason_to_skip(&engines) {
             skip(std::thread::current().name().unwrap_or("docker_hosts"), &reason);
             return None;
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let share = runtime.block_on(share);
         let folder = Folder::create();
         let all = std::array::from_fn(|index| Host::new(index + 1, &folder.path));
-        let hosts = Self { all, folder, _machine_share: share };
+        let hosts = Self { all, folder };
 
         // `up` creates the network with the first host, and `back` adds a host to it.
         let boot = |verb: &str, index: usize| {
@@ -74,7 +56,8 @@ impl<const N: usize> Hosts<N> {
         &self.all
     }
 
-    /// A folder for the test's files. It has the same path on all hosts, and every user can read it.
+    /// A folder for the tools of a test. It has the same path on all hosts, and every user can read
+    /// it. The files of a user belong below a host's own `/srv`.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder.path
     }

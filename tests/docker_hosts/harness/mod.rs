@@ -1,8 +1,8 @@
 //! Boots hosts with Docker Engines for a test, and runs agents and commands on them.
 //!
 //! A host is a set of namespaces that `tests/hosts/engines` creates. It has its own network,
-//! processes and Engine, and shares the files of this machine. A test gives it the command lines
-//! that a user would type. Every call blocks; use `std::thread::scope` to do several things at once.
+//! processes, Engine and `/srv`, and runs the programs of this machine. A test gives it the command
+//! lines that a user would type. Every call blocks; use `std::thread::scope` to do several things at once.
 //!
 //! ```text
 //! let Some(hosts) = Hosts::boot([Engine::V28, Engine::V26]) else { return };

@@ -26,6 +26,18 @@ fn hosts_have_the_chosen_engines_and_are_removed_after_a_panic() {
 }
 
 #[test]
+fn each_host_has_files_of_its_own_that_outlast_a_power_cut() {
+    let Some(hosts) = Hosts::boot([Engine::Absent; 2]) else { return };
+    let [h1, h2] = hosts.all();
+    h1.run("echo mine >/srv/only-on-h1");
+    assert_eq!(h2.run("ls /srv").stdout, "");
+    assert!(!Path::new("/srv/only-on-h1").exists());
+    h1.power_off();
+    h1.power_on();
+    assert_eq!(h1.run("cat /srv/only-on-h1").stdout, "mine");
+}
+
+#[test]
 fn an_agent_keeps_its_data_over_a_kill_a_stop_and_a_power_cut() {
     let Some(hosts) = Hosts::boot([Engine::V28]) else { return };
     let [host] = hosts.all();

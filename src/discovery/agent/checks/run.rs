@@ -327,7 +327,7 @@ mod tests {
         let mut output = BufReader::new(container.stdout.take().unwrap());
         output.read_line(&mut line).await.unwrap();
         if line != "ready\n" {
-            println!("skipped: no network namespaces here");
+            println!("SKIPPED: no network namespaces here");
             return;
         }
         let path: PathBuf = format!("/proc/{}/ns/net", container.id().unwrap()).into();
