@@ -53,7 +53,7 @@ fn the_page_of_commands_is_current() {
 #[test]
 fn the_table_of_compose_keys_is_current() {
     let mut table = String::from("\n| key | on the fleet |\n|---|---|\n");
-    for (key, meaning) in scheduler::KEYS {
+    for (key, meaning) in deploy::KEYS {
         table.extend(["| `", key, "` | ", meaning, " |\n"]);
     }
     is_current("compose.md", &table);

@@ -1,7 +1,7 @@
 //! `alert`: the webhooks that get the cluster's alerts, and the alerts that are open.
 
 use anyhow::{Result, bail};
-use scheduler::alerts::{AlertChange, AlertsView, WebhookView};
+use controller::alerts::{AlertChange, AlertsView, WebhookView};
 
 use super::columns::{row, shown, table};
 use super::console::{Console, DONE, FAILED};

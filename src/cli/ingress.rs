@@ -1,7 +1,8 @@
 //! `ingress`: the host names that the cluster serves, and the settings for Caddy and for certificates.
 
 use anyhow::{Context as _, Result};
-use scheduler::ingress::{IngressChange, IngressView, Settings};
+use controller::ingress::IngressChange;
+use model::ingress::{IngressView, Settings};
 
 use super::columns::{pairs, printable, row, table};
 use super::console::{Console, DONE};

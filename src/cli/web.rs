@@ -15,6 +15,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method, Request, Response};
 use bollard::Docker;
+use engines::Engines as _;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -22,7 +23,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use scheduler::Engines as _;
 use tokio::net::{TcpListener, TcpStream};
 use ui::{Answer, ApiError, Question, Ui};
 

@@ -8,9 +8,9 @@ use base::model::{
     Answer, Index, KvEntry, KvOp, KvVerb, Query, RESERVED_PREFIX, ReadOptions, SessionId,
     Unavailable,
 };
+use record::{Record, UnknownRecord};
 
 use super::handle::Client;
-use super::record::{Record, UnknownRecord};
 use super::transaction::Operation;
 
 /// How often [`Collection::update`] begins anew if others change the record at the same moment.

@@ -8,10 +8,10 @@
 //! `lock_index` would not do: it starts again when the key is deleted.
 
 use base::model::{Index, KvVerb};
+use record::Record;
 
 use super::collection::{Collection, StoreError};
 use super::lease::{Lease, LeaseError};
-use super::record::Record;
 use super::transaction::{Operation, Outcome};
 
 /// The right to act, until the lease ends.

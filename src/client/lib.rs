@@ -25,6 +25,7 @@
 //! - [`Client::supports`] says whether all servers have the version that a feature needs.
 
 mod backend;
+mod batch;
 mod choice;
 mod collection;
 mod credential;
@@ -32,8 +33,8 @@ mod enrolment;
 mod handle;
 mod leadership;
 mod lease;
-mod record;
 mod remote;
+mod renewal;
 mod requests;
 mod restore;
 mod transaction;
@@ -41,6 +42,7 @@ mod transport;
 mod watcher;
 
 pub use backend::Backend;
+pub use batch::Batch;
 pub use collection::{Collection, StoreError, Stored};
 pub use credential::{Action, Credential};
 pub use enrolment::{Enrolled, Enrolment, GossipKey, Grant, Rejection, Role, Secret, Standing};

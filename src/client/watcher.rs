@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use base::model::{Answer, Feature, Index, KvEntry, Query, ReadOptions, Unavailable};
 use base::time;
+use record::Record;
 use tokio::time::{Instant, sleep_until};
 
 use super::collection::{Collection, Stored, unexpected};
-use super::record::Record;
 
 /// The shortest pause after an error. Up to as much again is added, so that not all hosts come at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -1,9 +1,9 @@
-//! The routes with which an administrator runs Compose projects. [`scheduler::api`] describes them.
+//! The routes with which an administrator runs Compose projects. [`model::api`] describes them.
 
 use axum::http::StatusCode;
-use scheduler::api::Manner;
-use scheduler::glance::Focus;
-use scheduler::{Admin, AdminError};
+use controller::{Admin, AdminError};
+use model::api::Manner;
+use model::overview::Focus;
 use serde::de::DeserializeOwned;
 
 use super::call::{Call, Outcome};
@@ -48,7 +48,7 @@ pub(super) async fn usage(call: Call) -> Outcome {
 }
 
 /// `GET /v1/internal/compose/glance/<what>`.
-pub(super) async fn glance(call: Call) -> Outcome {
+pub(super) async fn overview(call: Call) -> Outcome {
     admin(&call)?;
     let none = || Failure::new(StatusCode::NOT_FOUND, "There is no such glance");
     let mirror = call.common.guards.mirror.as_ref().ok_or_else(none)?;

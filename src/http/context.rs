@@ -107,11 +107,11 @@ pub struct Guards {
     /// Whether this is `agent -dev`, which runs Compose projects although it is not secure.
     pub is_dev: bool,
     /// Carries out the commands for Compose projects, on a server.
-    pub scheduler: Option<scheduler::Admin>,
+    pub scheduler: Option<controller::Admin>,
     /// Connects administrators to the Docker Engines of all hosts.
-    pub engines: Option<scheduler::tunnel::Relay>,
+    pub engines: Option<engines::tunnel::Relay>,
     /// Gives short answers about projects and hosts, on a server.
-    pub mirror: Option<scheduler::glance::Mirror>,
+    pub mirror: Option<controller::overview::Mirror>,
     /// The web interface, if this agent serves it.
     pub ui: Option<ui::Ui>,
 }

@@ -2,14 +2,14 @@
 
 use axum::http::StatusCode;
 use axum::http::header::UPGRADE;
+use engines::tunnel::{PROTOCOL, Pings};
 use futures::FutureExt as _;
-use scheduler::tunnel::{PROTOCOL, Pings};
 
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::server::Takeover;
 
-/// `POST /v1/internal/compose/engines`: changes the connection to the protocol of [`scheduler::tunnel`].
+/// `POST /v1/internal/compose/engines`: changes the connection to the protocol of [`engines::tunnel`].
 pub(super) fn connect(call: &Call) -> Outcome {
     if call.headers.get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Failure::bad(format!("This needs the header \"Upgrade: {PROTOCOL}\"")));

@@ -110,7 +110,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
     deploy(
         GET,
         "/v1/internal/compose/glance/",
-        Async(|call| Box::pin(compose::glance(call))),
+        Async(|call| Box::pin(compose::overview(call))),
         "short answers for the web interface",
     ),
     deploy(

@@ -81,7 +81,7 @@ impl ui::Api for Call {
             let relay = self.common.guards.engines.clone().filter(|_| answer.status == 400);
             let (relay, host) = (relay.ok_or_else(|| ApiError::of(&answer))?, host.to_owned());
             let open = move || relay.engine(&host);
-            let engine = scheduler::tunnel::engine_client(&self.backends.tasks, open).await;
+            let engine = engines::tunnel::engine_client(&self.backends.tasks, open).await;
             engine.map_err(ApiError::unreachable)
         })
     }

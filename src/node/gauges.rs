@@ -1,7 +1,7 @@
 //! Gauges of the cluster's status. They are read from Raft and gossip only when a client reads the
 //! metrics, which costs less than updating them on every change.
 
-use scheduler::{HostFigures, ServiceUse, Summary, Traffic};
+use model::{HostFigures, ServiceUse, Summary, Traffic};
 use tokio::sync::watch;
 
 use crate::gossip::Gossip;

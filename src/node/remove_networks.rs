@@ -37,7 +37,7 @@ pub async fn remove_networks(
     let (socket, path) = overlay::open_socket()?;
     // The second branch ends only if the first can't succeed.
     let removal = async {
-        let proxy = scheduler::ingress::remove_proxy().await;
+        let proxy = host::ingress::remove_proxy().await;
         docker::remove_networks(keep_used, &mut report).await?;
         if proxy? {
             report(Removal::Removed("portolan-ingress".to_owned()));

@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use access::{Identity, Problem};
-use scheduler::alerts::Alerter;
-use scheduler::ingress::EntryHost;
-use scheduler::{Admin, Docker, DockerOptions, HostAgent, Leader, Summary};
+use controller::alerts::Alerter;
+use controller::{Admin, Leader};
+use host::ingress::EntryHost;
+use host::{Docker, DockerOptions, HostAgent};
+use model::Summary;
 use tokio::sync::watch;
 
 use super::gauges;

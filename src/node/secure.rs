@@ -90,7 +90,7 @@ pub(super) fn delete_old_replica(data_dir: &Path) -> Result<(), NodeError> {
     if !stored_role(data_dir).is_some_and(|it| it.was_server && it.role == Role::Agent) {
         return Ok(());
     }
-    for name in ["raft", "state", identity::RAFT_ID_FILE, scheduler::alerts::ALERTS_FILE] {
+    for name in ["raft", "state", identity::RAFT_ID_FILE, controller::alerts::ALERTS_FILE] {
         let path = data_dir.join(name);
         let removed = if path.is_dir() {
             std::fs::remove_dir_all(&path)

@@ -2,7 +2,7 @@
 //!
 //! Hosts have no port for this. The server writes a call into the store, which only the called host can
 //! read. That host connects to the server's port with its certificate, and then connects each stream of
-//! [`scheduler::tunnel`] on this connection to its Engine. A call is held by a lease, so it also ends if
+//! [`engines::tunnel`] on this connection to its Engine. A call is held by a lease, so it also ends if
 //! the server crashes. New streams use the connection for a minute, and it is closed after its last one.
 
 use std::collections::BTreeMap;
@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Identity, Stage};
+use engines::Engines;
+use engines::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use host::volumes::Keeper;
 use parking_lot::Mutex;
-use scheduler::Engines;
-use scheduler::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
-use scheduler::volumes::Keeper;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;

@@ -134,8 +134,8 @@ impl Visit<'_> {
         serde_json::from_slice(&body).map_err(ApiError::unreachable)
     }
 
-    /// See [`scheduler::glance`].
-    pub(crate) async fn glance<T: DeserializeOwned>(
+    /// See [`controller::overview`].
+    pub(crate) async fn overview<T: DeserializeOwned>(
         &self,
         what: &str,
         query: &[(&str, &str)],

@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use model::Resources;
 use parking_lot::Mutex;
-use scheduler::Resources;
 
 use super::text::{bytes, processor};
 use super::view::{Body, Plot};

@@ -6,7 +6,7 @@ use super::api::Visit;
 use super::text::{Text, digest, url};
 
 /// The number of rows of a long list on one page.
-pub(crate) const ROWS_MAX: usize = scheduler::glance::PAGE_ROWS;
+pub(crate) const ROWS_MAX: usize = model::overview::PAGE_ROWS;
 /// The number of tags or labels in a cell.
 const TAGS_MAX: usize = 8;
 

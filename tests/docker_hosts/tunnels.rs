@@ -5,9 +5,9 @@ use std::path::Path;
 use bollard::Docker;
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
+use engines::tunnel::{Link, engine_client};
 use futures::TryStreamExt as _;
 use portolan::lifecycle::Tasks;
-use scheduler::tunnel::{Link, engine_client};
 use tokio::io::AsyncWriteExt as _;
 
 use super::harness::{Engine, Host, Hosts, seconds};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use engines::tunnel::{Link, PROTOCOL, Pings};
 use portolan::lifecycle::Tasks;
-use scheduler::tunnel::{Link, PROTOCOL, Pings};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use base::lifecycle::Tasks;
 use futures::{StreamExt as _, stream};
+use host::simulated::{Engine, Program};
+use model::api::{Change, Deployment, FleetView, ProjectView};
+use model::{Attribute, Autoscale, Constraint, ContainerUse, Phase, Restart};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use scheduler::api::{Change, Deployment, FleetView, ProjectView};
-use scheduler::simulated::{Engine, Program};
-use scheduler::{Attribute, Autoscale, Constraint, ContainerUse, Phase, Restart};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 

@@ -12,13 +12,13 @@ use bollard::query_parameters::{
     KillContainerOptions, ResizeContainerTTYOptions, ResizeExecOptions,
 };
 use bytes::Bytes;
+use engines::Engines as _;
+use engines::tunnel::Socket;
 use futures::StreamExt as _;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use scheduler::Engines as _;
-use scheduler::tunnel::Socket;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };

@@ -1,7 +1,7 @@
 //! `compose build`.
 
 use anyhow::Result;
-use scheduler::images::{BuildOptions, Context, build_all};
+use deploy::images::{BuildOptions, Context, build_all};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;

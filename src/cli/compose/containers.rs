@@ -1,7 +1,7 @@
 //! Finds the containers that a command names.
 
 use anyhow::{Result, anyhow, bail};
-use scheduler::api::{ContainerView, ProjectView};
+use model::api::{ContainerView, ProjectView};
 
 use crate::cli::columns::printable;
 

@@ -9,9 +9,9 @@ use bollard::Docker;
 use bollard::query_parameters::{
     ContainerArchiveInfoOptions, DownloadFromContainerOptions, UploadToContainerOptions,
 };
+use engines::Engines as _;
 use futures::StreamExt as _;
-use scheduler::Engines as _;
-use scheduler::api::ContainerView;
+use model::api::ContainerView;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 

@@ -5,8 +5,9 @@ use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
 use compose::Project;
-use scheduler::api::{Deployment, FleetView, ProjectView};
-use scheduler::{Context, Phase, translate};
+use deploy::{Context, translate};
+use model::Phase;
+use model::api::{Deployment, FleetView, ProjectView};
 
 use super::fleet::Fleet;
 use super::images::{Destination, ImageFlags, for_up};
@@ -15,7 +16,7 @@ use crate::cli::columns::shown;
 use crate::cli::console::Console;
 
 /// What the fleet has before a deployment.
-pub(super) struct Ground {
+pub(super) struct FleetSnapshot {
     pub(super) fleet: Fleet,
     pub(super) hosts: FleetView,
     pub(super) stored: Option<ProjectView>,
@@ -23,7 +24,7 @@ pub(super) struct Ground {
     pub(super) former_host: Option<String>,
 }
 
-impl Ground {
+impl FleetSnapshot {
     pub(super) async fn read(invocation: &Invocation, name: &str) -> Result<Self> {
         let fleet = invocation.fleet()?;
         let (stored, hosts) = (fleet.project(name).await?, fleet.hosts().await?);
@@ -115,7 +116,7 @@ impl Ground {
     ) -> Result<Deployment> {
         // The images that Docker Compose has run count, and not others with the same tags.
         let former = self.former_host.clone().map(|home| ProjectView {
-            project: scheduler::Project { home, ..scheduler::Project::default() },
+            project: model::Project { home, ..model::Project::default() },
             ..ProjectView::default()
         });
         let stored = self.stored.as_ref().or(former.as_ref());
@@ -176,7 +177,7 @@ pub(super) fn orphans(
             .iter()
             .any(|it| it.instance.service == *name && it.report.phase != Phase::Exited)
     };
-    let is_orphan = |(name, service): &(&String, &scheduler::Service)| {
+    let is_orphan = |(name, service): &(&String, &model::Service)| {
         let is_known =
             project.services.contains_key(*name) || project.disabled_services.contains_key(*name);
         !is_known && (service.one_off_of.is_none() || !runs(name))

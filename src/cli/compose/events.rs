@@ -7,10 +7,11 @@ use anyhow::Result;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use chrono::{DateTime, Local, SecondsFormat, TimeDelta, Utc};
+use engines::Engines as _;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use scheduler::api::ProjectView;
-use scheduler::{Engines as _, Entry};
+use model::Entry;
+use model::api::ProjectView;
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services, engine_error};

@@ -4,8 +4,9 @@ use anyhow::{Result, anyhow};
 use base::environment::all_variables;
 use bollard::exec::StartExecOptions;
 use bollard::models::ExecConfig;
-use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Engines as _, Phase};
+use engines::Engines as _;
+use model::Phase;
+use model::api::{ContainerView, ProjectView};
 
 use super::attach::Process;
 use super::containers::{Selection, engine_error, host_is_down};

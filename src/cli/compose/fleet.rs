@@ -8,14 +8,12 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
 use bollard::Docker;
+use deploy::images::EngineStreams;
+use engines::tunnel::{Link, Pings, Purpose, Socket, Stream};
+use engines::{Engines, tunnel};
 use futures::future::BoxFuture;
+use model::api::{Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView};
 use reqwest::Method;
-use scheduler::Engines;
-use scheduler::api::{
-    Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
-};
-use scheduler::images::EngineStreams;
-use scheduler::tunnel::{self, Link, Pings, Purpose, Socket, Stream};
 
 use crate::cli::api::Api;
 use crate::cli::network::plain_error;
@@ -126,8 +124,8 @@ impl Fleet {
     /// Returns the options of the fleet, after it has stored `new`.
     pub(in crate::cli) async fn options(
         &self,
-        new: Option<scheduler::Options>,
-    ) -> Result<scheduler::Options> {
+        new: Option<model::Options>,
+    ) -> Result<model::Options> {
         let path = "internal/compose/options";
         match new {
             Some(new) => self.api.put(path, &[], serde_json::to_vec(&new)?).await?.json(),
@@ -176,7 +174,7 @@ pub(in crate::cli) async fn problems(api: &Api) -> Option<Vec<String>> {
             403 => None,
             // This version or this cluster has no scheduler.
             404 | 409 => Some(Vec::new()),
-            _ => Some(answer.expect_ok()?.json::<scheduler::Summary>()?.problems),
+            _ => Some(answer.expect_ok()?.json::<model::Summary>()?.problems),
         })
     };
     read.await.unwrap_or_else(|error| Some(vec![format!("the projects can't be read: {error:#}")]))

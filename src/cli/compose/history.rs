@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
-use scheduler::Version;
-use scheduler::api::Change;
+use model::Version;
+use model::api::Change;
 use serde_json::json;
 
 use super::fleet::not_deployed;
 use super::invocation::{Invocation, ProgressStyle};
-use super::progress::{Ending, Errand};
+use super::progress::{Ending, PendingChange};
 use super::ps::Format;
 use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
@@ -88,9 +88,9 @@ impl Rollback {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
-        let mut errand = Errand::new(invocation, &fleet, &name);
-        errand.grace = self.timeout;
-        let ending = errand.run(&Change::Rollback(self.version), console).await?;
+        let mut pending = PendingChange::new(invocation, &fleet, &name);
+        pending.grace = self.timeout;
+        let ending = pending.run(&Change::Rollback(self.version), console).await?;
         let Ending { code, view } = ending.ok_or_else(|| not_deployed(&name))?;
         let last = view.as_ref().and_then(|view| view.project.history.last());
         if let Some(last) =

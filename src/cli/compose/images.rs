@@ -7,10 +7,8 @@ use anyhow::Result;
 use base::environment::{all_variables, environment};
 use bollard::Docker;
 use compose::Project;
-use scheduler::api::{FleetView, ProjectView};
-use scheduler::images::{
-    Context, Keychain, Notice, Options, PullPolicy, Rebuild, Resolved, resolve,
-};
+use deploy::images::{Context, Keychain, Notice, Options, PullPolicy, Rebuild, Resolved, resolve};
+use model::api::{FleetView, ProjectView};
 
 use super::fleet::Fleet;
 use super::invocation::{Invocation, ProgressStyle};

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use compose::Project;
-use scheduler::api::Change;
+use model::api::Change;
 
 use super::containers::check_services;
 use super::deployment::parse_count;
 use super::fleet::not_deployed;
 use super::invocation::Invocation;
-use super::progress::Errand;
+use super::progress::PendingChange;
 use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE};
 
@@ -99,17 +99,17 @@ impl Down {
         let own = |files: Project| {
             files.volumes.into_values().filter(|it| !it.external).map(|it| it.name).collect()
         };
-        let (only, mut errand): (Option<BTreeSet<_>>, _) =
-            (files.map(own), Errand::new(invocation, &fleet, &name));
-        errand.grace = self.grace.timeout;
+        let (only, mut pending): (Option<BTreeSet<_>>, _) =
+            (files.map(own), PendingChange::new(invocation, &fleet, &name));
+        pending.grace = self.grace.timeout;
         let change = if self.services.is_empty() {
             Change::Down { volumes, only: only.clone() }
         } else {
             check_services(&fleet.deployed(&name).await?, &self.services)?;
-            errand.expectation.services = self.services.iter().cloned().collect();
+            pending.expectation.services = self.services.iter().cloned().collect();
             Change::Remove { services: self.services.into_iter().collect(), volumes }
         };
-        let Some(ending) = errand.run(&change, console).await? else {
+        let Some(ending) = pending.run(&change, console).await? else {
             return console
                 .print_error(format_args!("Warning: the fleet has no project {name}"))
                 .map(|()| DONE);
@@ -135,9 +135,9 @@ impl Start {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let adjust = |errand: &mut Errand<'_>| {
-            errand.expectation.needs_health = self.wait;
-            errand.limit =
+        let adjust = |pending: &mut PendingChange<'_>| {
+            pending.expectation.needs_health = self.wait;
+            pending.limit =
                 self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
         };
         send(invocation, Change::Start(self.services.iter().cloned().collect()), adjust, console)
@@ -152,7 +152,7 @@ impl Stop {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let change = Change::Stop(self.services.into_iter().collect());
-        send(invocation, change, |errand| errand.grace = self.grace.timeout, console).await
+        send(invocation, change, |pending| pending.grace = self.grace.timeout, console).await
     }
 }
 
@@ -163,7 +163,7 @@ impl Restart {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let change = Change::Restart(self.services.into_iter().collect());
-        send(invocation, change, |errand| errand.grace = self.grace.timeout, console).await
+        send(invocation, change, |pending| pending.grace = self.grace.timeout, console).await
     }
 }
 
@@ -180,12 +180,12 @@ impl Scale {
 async fn send(
     invocation: &Invocation,
     mut change: Change,
-    adjust: impl FnOnce(&mut Errand<'_>),
+    adjust: impl FnOnce(&mut PendingChange<'_>),
     console: &mut Console<'_>,
 ) -> Result<u8> {
     let ((name, files), fleet) = (invocation.load_if_present()?, invocation.fleet()?);
-    let mut errand = Errand::new(invocation, &fleet, &name);
-    errand.expectation.services = match &mut change {
+    let mut pending = PendingChange::new(invocation, &fleet, &name);
+    pending.expectation.services = match &mut change {
         Change::Start(services) | Change::Stop(services) | Change::Restart(services) => {
             // The services of inactive profiles are not among "all".
             if let Some(files) = files.filter(|_| services.is_empty()) {
@@ -200,6 +200,6 @@ async fn send(
         Change::Scale(counts) => counts.keys().cloned().collect(),
         _ => BTreeSet::new(),
     };
-    adjust(&mut errand);
-    Ok(errand.run(&change, console).await?.ok_or_else(|| not_deployed(&name))?.code)
+    adjust(&mut pending);
+    Ok(pending.run(&change, console).await?.ok_or_else(|| not_deployed(&name))?.code)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use anyhow::Result;
-use scheduler::api::ContainerView;
+use model::api::ContainerView;
 
 use crate::cli::columns::printable;
 use crate::cli::console::Console;

@@ -7,9 +7,10 @@ use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use chrono::{DateTime, SecondsFormat, Utc};
+use engines::Engines as _;
 use futures::{StreamExt as _, TryStreamExt as _};
-use scheduler::api::ContainerView;
-use scheduler::{Engines as _, Phase};
+use model::Phase;
+use model::api::ContainerView;
 
 use super::containers::{engine_error, host_is_down, is_missing};
 use super::fleet::Fleet;

@@ -12,8 +12,8 @@ use anyhow::Result;
 use chrono::{DateTime, Utc};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use scheduler::Phase;
-use scheduler::api::{ContainerView, ProjectView};
+use model::Phase;
+use model::api::{ContainerView, ProjectView};
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Health, Instance, Phase, Service, Setback, Trouble, Verdict, Wanted};
+use model::api::{ContainerView, ProjectView};
+use model::{Health, Instance, Phase, RolloutStatus, Service, Setback, Trouble, Wanted};
 
 /// How long an error must last. It may be one from before the command, or a race that the host wins next.
 const ERROR_PATIENCE: Duration = Duration::from_millis(1500);
@@ -151,10 +151,14 @@ impl Expectation {
                 .then_some(Obstacle { text, patience: Duration::ZERO });
         };
         let is_new = is_idle || instance.revision >= self.revision;
-        let patience = match (&trouble, instance.verdict(report)) {
-            // The leader decides what follows from a trial.
-            (Trouble::Error(_), verdict) if verdict != Some(&Verdict::Failing) => ERROR_PATIENCE,
-            (_, Some(Verdict::Failed(_))) if self.needs_health => ERROR_PATIENCE,
+        let patience = match (&trouble, instance.rollout_status(report)) {
+            // The leader decides what follows from a rollout check.
+            (Trouble::Error(_), rollout_status)
+                if rollout_status != Some(&RolloutStatus::Failing) =>
+            {
+                ERROR_PATIENCE
+            }
+            (_, Some(RolloutStatus::Failed(_))) if self.needs_health => ERROR_PATIENCE,
             (Trouble::Restarting, None) if is_new => RESTART_PATIENCE,
             (_, None) if self.needs_health && is_new => Duration::ZERO,
             _ => return None,

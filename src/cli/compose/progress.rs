@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use scheduler::api::{Action, Change, ContainerView, Decision, Manner, ProjectView};
-use scheduler::{Health, Phase, Trouble, Verdict, Wanted};
+use model::api::{Action, Change, ContainerView, Decision, Manner, ProjectView};
+use model::{Health, Phase, RolloutStatus, Trouble, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -35,7 +35,7 @@ const LOG_WAIT_MAX: Duration = Duration::from_secs(5);
 type Logs = BTreeMap<String, Vec<String>>;
 
 /// A change with what its command waits for.
-pub(super) struct Errand<'a> {
+pub(super) struct PendingChange<'a> {
     pub(super) invocation: &'a Invocation,
     pub(super) fleet: &'a Fleet,
     pub(super) project: &'a str,
@@ -46,14 +46,14 @@ pub(super) struct Errand<'a> {
     pub(super) limit: Option<Duration>,
 }
 
-/// How an errand has ended.
+/// How an pending change has ended.
 pub(super) struct Ending {
     pub(super) code: u8,
     /// The last view; `None` after a dry run or Ctrl-C, and when the project is gone.
     pub(super) view: Option<ProjectView>,
 }
 
-impl<'a> Errand<'a> {
+impl<'a> PendingChange<'a> {
     pub(super) fn new(invocation: &'a Invocation, fleet: &'a Fleet, project: &'a str) -> Self {
         Self {
             invocation,
@@ -161,8 +161,9 @@ impl<'a> Errand<'a> {
 
     /// Reads the last lines of the containers that fail in an update, before a rollback removes them.
     async fn save_logs(&self, view: &ProjectView, logs: &mut Logs) {
-        let is_failing =
-            |it: &&ContainerView| it.instance.verdict(&it.report) == Some(&Verdict::Failing);
+        let is_failing = |it: &&ContainerView| {
+            it.instance.rollout_status(&it.report) == Some(&RolloutStatus::Failing)
+        };
         for container in self.expectation.containers(view).filter(is_failing) {
             if logs.len() < LOGS_MAX && !logs.contains_key(&container.name) {
                 logs.insert(container.name.clone(), self.log(container).await);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use scheduler::api::{ContainerView, ProjectView};
-use scheduler::{Phase, Trouble, Wanted};
+use model::api::{ContainerView, ProjectView};
+use model::{Phase, Trouble, Wanted};
 use serde_json::{Value, json};
 
 use super::containers::{Selection, check_services};

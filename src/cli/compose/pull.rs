@@ -1,7 +1,7 @@
 //! `compose pull`.
 
 use anyhow::Result;
-use scheduler::images::{Context, PullOptions, PullPolicy, pull_all};
+use deploy::images::{Context, PullOptions, PullPolicy, pull_all};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;

@@ -8,17 +8,18 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use compose::{Options, Project, Service};
-use scheduler::api::{Change, ContainerView, Manner};
-use scheduler::{Context, Engines as _};
+use deploy::Context;
+use engines::Engines as _;
+use model::api::{Change, ContainerView, Manner};
 use serde_json::json;
 
 use super::attach::Process;
 use super::containers::engine_error;
-use super::deployment::{Ground, orphans, select};
+use super::deployment::{FleetSnapshot, orphans, select};
 use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::Invocation;
-use super::progress::{Ending, Errand};
+use super::progress::{Ending, PendingChange};
 use super::terminal::{Streams, TerminalFlags};
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::time::random;
@@ -99,8 +100,8 @@ impl Run {
         let mut project = select(&invocation.load(&named, console)?, &named, self.no_deps)?;
         let key = format!("{}-run-{:012x}", self.service, random() >> 16);
         self.add_one_off(invocation, &mut project, &key, streams)?;
-        let ground = Ground::read(invocation, &project.name).await?;
-        if ground.former_host.is_some() {
+        let snapshot = FleetSnapshot::read(invocation, &project.name).await?;
+        if snapshot.former_host.is_some() {
             bail!(
                 "Docker Compose runs the project {}; \"portolan compose up\" takes it over",
                 project.name
@@ -113,14 +114,14 @@ impl Run {
             ..Context::default()
         };
         let mut deployment =
-            ground.prepare((invocation, &self.images), &project, context, console).await?;
+            snapshot.prepare((invocation, &self.images), &project, context, console).await?;
         deployment.orphans =
-            orphans(self.remove_orphans, &project, ground.stored.as_ref(), console)?;
+            orphans(self.remove_orphans, &project, snapshot.stored.as_ref(), console)?;
         deployment.create_only = BTreeSet::from([key.clone()]);
-        let (fleet, name) = (&ground.fleet, &project.name);
-        let mut errand = Errand::new(invocation, fleet, name);
-        errand.expectation.services = deployment.services.keys().cloned().collect();
-        let ending = errand.run(&Change::Up(Box::new(deployment)), console).await?;
+        let (fleet, name) = (&snapshot.fleet, &project.name);
+        let mut pending = PendingChange::new(invocation, fleet, name);
+        pending.expectation.services = deployment.services.keys().cloned().collect();
+        let ending = pending.run(&Change::Up(Box::new(deployment)), console).await?;
         let Ending { code, view } = ending.unwrap_or(Ending { code: FAILED, view: None });
         let containers = view.iter().flat_map(|view| &view.containers);
         let container =

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use base::time;
-use scheduler::api::{ContainerView, FleetView, UseView};
-use scheduler::{ContainerUse, Phase, Traffic};
+use model::api::{ContainerView, FleetView, UseView};
+use model::{ContainerUse, Phase, Traffic};
 use serde_json::Value;
 use tokio::time::sleep;
 

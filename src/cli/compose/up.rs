@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use compose::Project;
-use scheduler::api::{Change, Deployment, ProjectView};
-use scheduler::{Context, Phase, Wanted};
+use deploy::Context;
+use model::api::{Change, Deployment, ProjectView};
+use model::{Phase, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
-use super::deployment::{Ground, orphans, parse_count, select};
+use super::deployment::{FleetSnapshot, orphans, parse_count, select};
 use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
@@ -18,7 +19,7 @@ use super::log_printer::Style;
 use super::log_reader::Range;
 use super::logs::{LogOptions, follow};
 use super::moment;
-use super::progress::{Ending, Errand, GOES_ON, INTERRUPTED};
+use super::progress::{Ending, GOES_ON, INTERRUPTED, PendingChange};
 use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE, FAILED};
 
@@ -116,25 +117,25 @@ impl Up {
         let all = invocation.load(&self.services, console)?;
         let project = self.scaled(select(&all, &self.services, self.no_deps)?)?;
         let (name, began) = (&project.name, moment::now());
-        let ground = Ground::read(invocation, name).await?;
-        if ground.former_host.is_some() && !self.services.is_empty() {
+        let snapshot = FleetSnapshot::read(invocation, name).await?;
+        if snapshot.former_host.is_some() && !self.services.is_empty() {
             bail!(
                 "Docker Compose runs the project {name}. Name no service, to take all of it over"
             );
         }
-        ground.confirm_take_over(&project, self.yes || invocation.dry_run, console)?;
-        let mut deployment = ground
+        snapshot.confirm_take_over(&project, self.yes || invocation.dry_run, console)?;
+        let mut deployment = snapshot
             .prepare((invocation, &self.images), &project, Context::default(), console)
             .await?;
         self.apply_flags(&mut deployment);
-        deployment.orphans = orphans(self.remove_orphans, &all, ground.stored.as_ref(), console)?;
-        let mut errand = Errand::new(invocation, &ground.fleet, name);
+        deployment.orphans = orphans(self.remove_orphans, &all, snapshot.stored.as_ref(), console)?;
+        let mut pending = PendingChange::new(invocation, &snapshot.fleet, name);
         let concerned = deployment.services.keys().chain(&deployment.orphans);
-        errand.expectation.services = concerned.cloned().collect();
-        errand.expectation.needs_health = self.wait;
-        errand.grace = self.timeout;
-        errand.limit = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
-        let Some(ending) = errand.run(&Change::Up(Box::new(deployment)), console).await? else {
+        pending.expectation.services = concerned.cloned().collect();
+        pending.expectation.needs_health = self.wait;
+        pending.grace = self.timeout;
+        pending.limit = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        let Some(ending) = pending.run(&Change::Up(Box::new(deployment)), console).await? else {
             return Ok(FAILED);
         };
         let Ending { code: DONE, view: Some(view) } = ending else { return Ok(ending.code) };
@@ -149,14 +150,15 @@ impl Up {
                 services: self.attached_services(&project),
                 ..Selection::default()
             },
-            range: Range { since: ground.stored.is_some().then_some(began), ..Range::default() },
+            range: Range { since: snapshot.stored.is_some().then_some(began), ..Range::default() },
             style: Style {
                 has_colours: invocation.has_colours() && !self.attached.no_color,
                 has_prefix: !self.attached.no_log_prefix,
                 has_timestamps: self.attached.timestamps,
             },
         };
-        Box::pin(self.stay((invocation, &ground.fleet), view, (&project, &options), console)).await
+        Box::pin(self.stay((invocation, &snapshot.fleet), view, (&project, &options), console))
+            .await
     }
 
     fn scaled(&self, mut project: Project) -> Result<Project> {
@@ -278,11 +280,11 @@ impl Up {
                 ended.clone().find(|it| counts(&it.instance.service, it.report.exit_code))
             {
                 let mut silent = (std::io::sink(), std::io::sink());
-                let (errand, mut console) = (
-                    Errand::new(invocation, fleet, &first.name),
+                let (pending, mut console) = (
+                    PendingChange::new(invocation, fleet, &first.name),
                     Console::new(&mut silent.0, &mut silent.1),
                 );
-                let last = errand
+                let last = pending
                     .run(&Change::Stop(project.services.keys().cloned().collect()), &mut console)
                     .await?
                     .and_then(|it| it.view);

@@ -1,8 +1,8 @@
 //! The list of hosts, as a server's admin socket returns it.
 
 use anyhow::Result;
-use scheduler::api::{FleetView, UseView};
-use scheduler::{Disk, HostUse, Resources};
+use model::api::{FleetView, UseView};
+use model::{Disk, HostUse, Resources};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::amounts::{binary, decimal, percent};

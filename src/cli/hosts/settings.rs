@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use scheduler::api::{ContainerView, HostChange, HostView};
-use scheduler::{Health, Options, Trouble, Wanted};
+use model::api::{ContainerView, HostChange, HostView};
+use model::{Health, Options, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::columns::printable;

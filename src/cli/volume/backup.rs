@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
+use engines::volumes::Packed;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use model::volumes::{Intent, Kind, Step, VolumeChange};
 use parking_lot::Mutex;
-use scheduler::volumes::{Intent, Kind, Packed, Step, VolumeChange};
 
 use super::bar::{Bar, copy};
 use super::client::{Client, interruptible};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use scheduler::volumes::Counted;
+use engines::volumes::Counted;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::amounts::decimal;

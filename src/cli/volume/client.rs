@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use scheduler::api::{ContainerView, ProjectView};
-use scheduler::volumes::{
-    RENEWAL_INTERVAL, Remote, Role, Step, Transfer, Transfers, VolumeChange, VolumeView,
-};
-use scheduler::{Trouble, Wanted};
+use engines::volumes::Remote;
+use model::api::{ContainerView, ProjectView};
+use model::volumes::{RENEWAL_INTERVAL, Role, Step, Transfer, Transfers, VolumeChange, VolumeView};
+use model::{Trouble, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 

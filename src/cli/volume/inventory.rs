@@ -5,8 +5,8 @@ use std::io::IsTerminal as _;
 use anyhow::{Result, bail};
 use bollard::errors::Error::DockerResponseServerError;
 use bollard::query_parameters::RemoveVolumeOptions;
-use scheduler::Engines as _;
-use scheduler::volumes::{Kind, Role, Step, Transfer, VolumeChange, VolumeView};
+use engines::Engines as _;
+use model::volumes::{Kind, Role, Step, Transfer, VolumeChange, VolumeView};
 
 use super::client::Client;
 use crate::cli::columns::{row, shown, table};

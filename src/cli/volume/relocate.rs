@@ -1,7 +1,7 @@
 //! `volume move` and `volume cancel`.
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use scheduler::volumes::{Intent, Kind, Step, Transfer, VolumeChange};
+use model::volumes::{Intent, Kind, Step, Transfer, VolumeChange};
 use tokio::time::sleep;
 
 use super::bar::Bar;

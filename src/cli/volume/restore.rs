@@ -6,7 +6,7 @@ use std::os::fd::AsFd as _;
 
 use anyhow::{Context as _, Result, bail};
 use flate2::bufread::MultiGzDecoder;
-use scheduler::volumes::{Intent, Kind, Step, VolumeChange};
+use model::volumes::{Intent, Kind, Step, VolumeChange};
 
 use super::bar::{Bar, CHUNK_BYTES, copy};
 use super::client::Client;

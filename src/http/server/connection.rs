@@ -15,13 +15,13 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, Request, Response};
+use engines::tunnel::Socket;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use scheduler::tunnel::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::activity::Activity;

@@ -14,6 +14,7 @@ use base::telemetry::LastProblem;
 use base::time;
 use client::Watcher;
 use futures::future::OptionFuture;
+pub use netspec::PortProblems;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -33,9 +34,6 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of problems that are reported for a service.
 const PROBLEMS_MAX: usize = 3;
-
-/// Why ports are not open on this host, by [`service_id`](crate::service_id).
-pub type PortProblems = BTreeMap<String, BTreeSet<String>>;
 
 /// What others need to know of the published ports.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+pub use netspec::{service_id, split_service_id};
 use serde::{Deserialize, Serialize};
 
 use crate::kernel::HostPort;
@@ -22,16 +23,6 @@ pub(super) const COPIES: &str = "name/copy/";
 pub(super) const OFFERS: &str = "name/offer/";
 /// What the owner of a service's address begins with.
 pub(super) const OWNER: &str = "service/";
-
-/// The text that stands for a service in all records.
-pub fn service_id(project: &str, service: &str) -> String {
-    format!("{project}:{service}")
-}
-
-/// The project and the name of a service.
-pub fn split_service_id(id: &str) -> (&str, &str) {
-    id.split_once(':').unwrap_or(("", id))
-}
 
 /// The service, if the owner of an address is one and no host.
 pub(crate) fn service_of_owner(owner: &str) -> Option<&str> {

@@ -25,7 +25,7 @@ use base::nftables::{
     remove_table,
 };
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
-use serde::{Deserialize, Serialize};
+pub use netspec::{HostPort, Transport};
 
 const TABLE: &CStr = c"portolan-ports";
 const PORTS: &CStr = c"ports";
@@ -37,45 +37,10 @@ const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
 /// The first byte of the destination, which is 127 on loopback.
 const DESTINATION_NETWORK: Field = Field::new(PayloadBase::NetworkHeader, 16, 1);
 
-/// A protocol whose ports can be forwarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Transport {
-    /// TCP.
-    Tcp,
-    /// UDP.
-    Udp,
-}
-
-impl Transport {
-    fn number(self) -> &'static [u8] {
-        match self {
-            Self::Tcp => &[6],
-            Self::Udp => &[17],
-        }
-    }
-}
-
-/// A port on all IPv4 addresses of a host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct HostPort(pub Transport, pub u16);
-
-impl HostPort {
-    /// The port that a binding of Docker opens, if that is one port on all IPv4 addresses.
-    pub fn of_binding(address: &str, number: &str, protocol: &str) -> Option<Self> {
-        let transport = match protocol {
-            "tcp" => Transport::Tcp,
-            "udp" => Transport::Udp,
-            _ => return None,
-        };
-        let number = number.parse().ok().filter(|number| *number != 0)?;
-        matches!(address, "" | "0.0.0.0").then_some(Self(transport, number))
-    }
-}
-
-impl std::fmt::Display for HostPort {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", self.1, if self.0 == Transport::Tcp { "tcp" } else { "udp" })
+fn protocol_number(transport: Transport) -> &'static [u8] {
+    match transport {
+        Transport::Tcp => &[6],
+        Transport::Udp => &[17],
     }
 }
 
@@ -165,7 +130,8 @@ fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
             Some(hosts) => hosts.iter().any(|host| flow.receiver == *host),
             None => flow.mark & FORWARDED == 0,
         };
-        let is_to_port = [flow.protocol] == Transport::Udp.number() && changed.contains(&port);
+        let is_to_port =
+            [flow.protocol] == protocol_number(Transport::Udp) && changed.contains(&port);
         is_to_port && own.contains(&flow.destination) && !is_right
     };
     forget_flows(&mut Connection::open(Subsystem::Netfilter)?, is_stale)
@@ -185,7 +151,7 @@ fn table(forwards: &Forwards) -> Table {
         let ((HostPort(transport, first), hosts), last) = (range[0], range[range.len() - 1].0.1);
         let is_to_port = [
             Meta(MetaKeys::L4Proto),
-            Equals(transport.number()),
+            Equals(protocol_number(*transport)),
             Load(DESTINATION_PORT),
             IsBetween(*first, last),
         ];

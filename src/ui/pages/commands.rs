@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use axum::http::Method;
-use scheduler::api::{Change, HostChange};
-use scheduler::glance::HostGlance;
-use scheduler::{Goal, Project, Version};
+use model::api::{Change, HostChange};
+use model::overview::HostOverview;
+use model::{Goal, Project, Version};
 use serde::Serialize;
 
 use super::project;
@@ -23,8 +23,8 @@ fn back_to_project(visit: &Visit<'_>) -> String {
 
 pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
     let (name, service) = (visit.param("project"), visit.param("service"));
-    let glance = project::read(visit, name, "").await?;
-    let record = &glance.view.project;
+    let overview = project::read(visit, name, "").await?;
+    let record = &overview.view.project;
     let whose = if service.is_empty() { name.to_owned() } else { format!("{service} of {name}") };
     let no_service = || ApiError::missing(format!("{name} has no service {service}."));
     let mut form = Form { back: back_to_project(visit), destroys: true, ..Form::default() };
@@ -131,7 +131,7 @@ pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<D
 
 pub(super) async fn ask_for_host(visit: &Visit<'_>) -> Made {
     let (name, destroys) = (visit.param("name"), visit.page == "drain");
-    let host: HostGlance = visit.glance("host", &[("host", name)]).await?;
+    let host: HostOverview = visit.overview("host", &[("host", name)]).await?;
     let (title, text) = if destroys {
         let containers = count(host.view.containers, "container");
         let text = format!(

@@ -1,9 +1,9 @@
 //! One container of a project: its state, why it fails, and its log.
 
 use bollard::models::ContainerInspectResponse;
-use scheduler::api::ContainerView;
-use scheduler::glance::{ProjectGlance, Row};
-use scheduler::{Health, Phase, Resources, Trouble, Wanted};
+use model::api::ContainerView;
+use model::overview::{ProjectOverview, Row};
+use model::{Health, Phase, Resources, Trouble, Wanted};
 use tokio::time::timeout;
 
 use super::logs::{self, ENGINE_MAX};
@@ -59,11 +59,11 @@ pub(super) fn cells(Row { project, container, used, .. }: &Row) -> Vec<Cell> {
 
 pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (project, name) = (visit.param("project"), visit.param("name"));
-    let glance: ProjectGlance =
-        visit.glance("project", &[("project", project), ("container", name)]).await?;
+    let overview: ProjectOverview =
+        visit.overview("project", &[("project", project), ("container", name)]).await?;
     let missing = || ApiError::missing(format!("{project} has no container {name} on any host."));
     let Row { container: it, used, .. } =
-        glance.listing.rows.first().filter(|_| !name.is_empty()).ok_or_else(missing)?;
+        overview.listing.rows.first().filter(|_| !name.is_empty()).ok_or_else(missing)?;
     let mut page = Page::below("Projects", name);
     let of_service = url("project", &[("name", project), ("service", &it.instance.service)]);
     page.crumbs.extend([
@@ -89,12 +89,12 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         let output = if output.is_empty() { "It has printed nothing." } else { &output };
         page.add(title, Body::Pre(Text::lines(output, OUTPUT_BYTES_MAX)));
     }
-    page.add("", Body::Facts(facts(&glance, it, &details)));
+    page.add("", Body::Facts(facts(&overview, it, &details)));
     if let Some(used) = used {
         let used = Resources { millicpus: used.millicpus, memory: used.memory };
         page.add("", visit.plots.show(format!("container {name}"), used));
     }
-    logs::add(&mut page, visit, &glance.listing, "Log").await;
+    logs::add(&mut page, visit, &overview.listing, "Log").await;
     Ok(page)
 }
 
@@ -108,11 +108,11 @@ async fn inspect(visit: &Visit<'_>, it: &ContainerView) -> Option<ContainerInspe
 }
 
 fn facts(
-    glance: &ProjectGlance,
+    overview: &ProjectOverview,
     it: &ContainerView,
     details: &ContainerInspectResponse,
 ) -> Vec<(&'static str, Cell)> {
-    let (view, report) = (&glance.view, &it.report);
+    let (view, report) = (&overview.view, &it.report);
     let present = view.project.services.get(&it.instance.service);
     let mut versions = present.into_iter().chain(present.and_then(|it| it.previous.as_deref()));
     let own = versions.find(|service| service.template == it.instance.template);

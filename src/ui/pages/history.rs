@@ -1,8 +1,8 @@
 //! The versions of a project with their differences, and its events.
 
 use futures::future::try_join_all;
-use scheduler::api::ProjectView;
-use scheduler::glance::Difference;
+use model::api::ProjectView;
+use model::overview::Difference;
 
 use super::overview::event;
 use crate::api::{ApiError, Visit, optional};
@@ -56,7 +56,7 @@ pub(super) async fn add(
     let compared = versions().take(view.project.history.len().saturating_sub(1));
     let read = compared.map(|version| async move {
         let query = [("project", view.name.as_str()), ("version", &version.number.to_string())];
-        let all = optional(visit.glance::<Vec<Difference>>("differences", &query).await)?;
+        let all = optional(visit.overview::<Vec<Difference>>("differences", &query).await)?;
         Ok::<_, ApiError>((version.number, all.unwrap_or_default()))
     });
     for (number, mut all) in try_join_all(read.collect::<Vec<_>>()).await? {

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use scheduler::Resources;
-use scheduler::glance::{HostGlance, HostLine};
+use model::Resources;
+use model::overview::{HostLine, HostOverview};
 use serde::Deserialize;
 
 use super::container;
@@ -75,16 +75,16 @@ fn shares(used: Resources, capacity: Resources) -> [Cell; 2] {
     ]
 }
 
-/// Without a leader there is no glance, and the rest of the page is most needed then.
-fn if_readable<T>(glance: Result<T, ApiError>) -> (Option<T>, Option<Notice>) {
+/// Without a leader there is no overview, and the rest of the page is most needed then.
+fn if_readable<T>(overview: Result<T, ApiError>) -> (Option<T>, Option<Notice>) {
     let notice = |why| Notice::new(Tone::Warn, &format!("Containers and use can't be read: {why}"));
-    optional(glance).map_or_else(|why| (None, Some(notice(why))), |it| (it, None))
+    optional(overview).map_or_else(|why| (None, Some(notice(why))), |it| (it, None))
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
     let (members, lines) = futures::join!(
         visit.get::<Vec<Member>>("agent/members", "", &[]),
-        visit.glance::<BTreeMap<String, HostLine>>("hosts", &[]),
+        visit.overview::<BTreeMap<String, HostLine>>("hosts", &[]),
     );
     let (members, (lines, unread)) = (members?, if_readable(lines));
     let mut all = BTreeMap::<&str, Host<'_>>::new();
@@ -149,20 +149,20 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
 
 pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (name, number) = (visit.param("name"), visit.page_number().to_string());
-    let (members, glance, checks, services) = futures::try_join!(
+    let (members, overview, checks, services) = futures::try_join!(
         visit.get::<Vec<Member>>("agent/members", "", &[]),
         async {
-            Ok(visit.glance::<HostGlance>("host", &[("host", name), ("page", &number)]).await)
+            Ok(visit.overview::<HostOverview>("host", &[("host", name), ("page", &number)]).await)
         },
         visit.get::<Vec<Check>>("health/node/", name, STALE),
         visit.get::<Option<NodeServices>>("catalog/node/", name, STALE),
     )?;
     let member = members.iter().find(|it| it.name == name);
-    let (glance, unread) = if_readable(glance);
-    if member.is_none() && glance.is_none() && services.is_none() {
+    let (overview, unread) = if_readable(overview);
+    if member.is_none() && overview.is_none() && services.is_none() {
         return Err(ApiError::missing(format!("There is no host {name} that you may see.")));
     }
-    let line = glance.as_ref().map(|HostGlance { view, .. }| HostLine {
+    let line = overview.as_ref().map(|HostOverview { view, .. }| HostLine {
         is_up: view.is_up,
         is_drained: view.settings.is_drained,
         address: view.host.address.clone(),
@@ -190,16 +190,16 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         ("Version", Cell::new(host.tag("portolan"))),
         ("Labels", Cell::tags(host.labels())),
     ];
-    facts.extend(glance.iter().flat_map(hardware));
+    facts.extend(overview.iter().flat_map(hardware));
     page.add("", Body::Facts(facts));
-    if let Some(glance) = &glance {
-        add_containers(&mut page, visit, glance);
+    if let Some(overview) = &overview {
+        add_containers(&mut page, visit, overview);
     }
     add_services(&mut page, name, &checks, services);
     Ok(page)
 }
 
-fn hardware(HostGlance { view, used, .. }: &HostGlance) -> Vec<(&'static str, Cell)> {
+fn hardware(HostOverview { view, used, .. }: &HostOverview) -> Vec<(&'static str, Cell)> {
     let Resources { millicpus, memory } = view.host.capacity;
     let processors = count(usize::try_from(millicpus / 1000).unwrap_or_default(), "processor");
     let mut facts = vec![(
@@ -216,7 +216,7 @@ fn hardware(HostGlance { view, used, .. }: &HostGlance) -> Vec<(&'static str, Ce
 fn add_containers(
     page: &mut Page,
     visit: &Visit<'_>,
-    HostGlance { view, used, listing }: &HostGlance,
+    HostOverview { view, used, listing }: &HostOverview,
 ) {
     let name = visit.param("name");
     let stuck = listing.rows.iter().filter_map(|it| Some((&it.container.name, it.stuck.as_ref()?)));

@@ -1,7 +1,7 @@
 //! The networks, the volumes and the routes of the ingress.
 
-use scheduler::ingress::{IngressView, RouteView};
-use scheduler::volumes::{Role, VolumeView};
+use model::ingress::{IngressView, RouteView};
+use model::volumes::{Role, VolumeView};
 use serde::Deserialize;
 
 use super::table::Made;
@@ -100,7 +100,7 @@ pub(super) async fn network(visit: &Visit<'_>) -> Made {
 }
 
 pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
-    let all: Vec<VolumeView> = visit.glance("volumes", &[]).await?;
+    let all: Vec<VolumeView> = visit.overview("volumes", &[]).await?;
     let found = all.iter().filter(|it| visit.finds([it.name.as_str(), &it.host])).collect();
     let row = |it: &VolumeView| {
         let state = match it.role {
@@ -130,7 +130,7 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
 }
 
 pub(super) async fn ingress(visit: &Visit<'_>) -> Made {
-    let view: IngressView = visit.glance("ingress", &[]).await?;
+    let view: IngressView = visit.overview("ingress", &[]).await?;
     let found = view
         .routes
         .iter()

@@ -7,8 +7,8 @@ use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use futures::TryStreamExt as _;
 use futures::future::join_all;
-use scheduler::api::ContainerView;
-use scheduler::glance::Listing;
+use model::api::ContainerView;
+use model::overview::Listing;
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Visit};

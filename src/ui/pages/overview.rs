@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use scheduler::Entry;
-use scheduler::glance::{Finding, FleetGlance};
+use model::Entry;
+use model::overview::{Finding, FleetOverview};
 use serde::de::DeserializeOwned;
 use status::{Problem, Report, Source, Subject, Urgency};
 
@@ -31,7 +31,7 @@ impl Source for Visit<'_> {
         error.downcast_ref().is_some_and(|error: &ApiError| error.status == 404)
     }
 
-    /// The page has them from its glance, with their links.
+    /// The page has them from its overview, with their links.
     fn problems_of_projects(&self) -> impl Future<Output = Option<Vec<String>>> + Send {
         std::future::ready(None)
     }
@@ -39,7 +39,7 @@ impl Source for Visit<'_> {
 
 pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (report, fleet) =
-        futures::join!(Report::read(visit), visit.glance::<FleetGlance>("fleet", &[]));
+        futures::join!(Report::read(visit), visit.overview::<FleetOverview>("fleet", &[]));
     let report = match report {
         Ok(report) => Ok(report),
         Err(error) => match error.downcast_ref::<ApiError>() {
@@ -125,7 +125,7 @@ fn of_cluster(Problem { urgency, what, subject }: Problem) -> Notice {
     }
 }
 
-fn of_projects(fleet: &FleetGlance) -> impl Iterator<Item = Notice> {
+fn of_projects(fleet: &FleetOverview) -> impl Iterator<Item = Notice> {
     let is_named = |name: &String| fleet.problems.iter().any(|it| it.project == *name);
     let blocked = fleet.projects.iter().filter(move |(name, it)| it.has_setback && !is_named(name));
     let blocked = blocked.map(|(name, _)| Notice {
@@ -136,7 +136,7 @@ fn of_projects(fleet: &FleetGlance) -> impl Iterator<Item = Notice> {
 }
 
 /// The number of failing containers that the list of problems had no room for.
-fn unlisted(fleet: &FleetGlance) -> usize {
+fn unlisted(fleet: &FleetOverview) -> usize {
     let failing: usize = fleet.projects.values().map(|it| it.tally.failing).sum();
     failing.saturating_sub(fleet.problems.iter().filter(|it| !it.container.is_empty()).count())
 }
@@ -150,7 +150,7 @@ fn of_project(Finding { text, project, container }: &Finding) -> Notice {
     Notice { link, ..Notice::new(Tone::Bad, text) }
 }
 
-fn tiles(report: Option<&Report>, fleet: Option<&FleetGlance>) -> Vec<(&'static str, Cell)> {
+fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'static str, Cell)> {
     let tile = |figure: usize, page| Cell::link(figure.to_string(), url(page, &[]));
     let mut tiles = Vec::new();
     if let Some(report) = report {
@@ -176,7 +176,7 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetGlance>) -> Vec<(&'static 
             ),
         ]);
     }
-    if let Some(FleetGlance { projects, .. }) = fleet {
+    if let Some(FleetOverview { projects, .. }) = fleet {
         let running = projects.values().map(|line| line.tally.running).sum();
         let note = format!("running in {}", count(projects.len(), "project"));
         tiles.insert(0, ("Containers", tile(running, "projects").note(note)));
@@ -184,7 +184,7 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetGlance>) -> Vec<(&'static 
     tiles
 }
 
-fn events(fleet: &FleetGlance) -> Body {
+fn events(fleet: &FleetOverview) -> Body {
     let deployed = fleet.projects.iter().filter(|(_, line)| line.version > 0);
     let deployed = deployed.map(|(name, it)| {
         (it.changed_at, name, Cell::new(format!("deploy version {}", it.version)))

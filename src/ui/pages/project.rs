@@ -1,8 +1,8 @@
 //! The list of projects, and one project with its services and containers.
 
-use scheduler::api::ProjectView;
-use scheduler::glance::{FleetGlance, ProjectGlance, ProjectLine, Tally};
-use scheduler::{Goal, Resources, Service};
+use model::api::ProjectView;
+use model::overview::{FleetOverview, ProjectLine, ProjectOverview, Tally};
+use model::{Goal, Resources, Service};
 
 use super::table::Made;
 use super::{container, history, logs};
@@ -21,7 +21,7 @@ pub(super) fn none() -> Body {
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
-    let fleet: FleetGlance = visit.glance("fleet", &[]).await?;
+    let fleet: FleetOverview = visit.overview("fleet", &[]).await?;
     let found = fleet.projects.iter().filter(|(name, _)| visit.finds([name.as_str()])).collect();
     let mut page = Page::section("Projects");
     page.list(visit, "Name of a project", Table::paged(visit, COLUMNS, found, row), none());
@@ -63,10 +63,10 @@ pub(super) async fn read(
     visit: &Visit<'_>,
     name: &str,
     search: &str,
-) -> Result<ProjectGlance, ApiError> {
+) -> Result<ProjectOverview, ApiError> {
     let (page, service) = (visit.page_number().to_string(), visit.param("service"));
     visit
-        .glance(
+        .overview(
             "project",
             &[("project", name), ("service", service), ("search", search), ("page", &page)],
         )
@@ -75,7 +75,7 @@ pub(super) async fn read(
 
 pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (name, view, service) = (visit.param("name"), visit.param("view"), visit.param("service"));
-    let glance =
+    let overview =
         read(visit, name, if view.is_empty() { visit.param("q").trim() } else { "" }).await?;
     let mut page = Page::below("Projects", if service.is_empty() { name } else { service });
     page.crumbs.extend((!service.is_empty()).then(|| Link::new(name, named("project", name))));
@@ -87,27 +87,27 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         [("Containers", ""), ("Logs", "logs"), ("History", "history"), ("Events", "events")]
             .map(tab)
             .into();
-    let (tone, state) = condition(&line(&glance, service));
+    let (tone, state) = condition(&line(&overview, service));
     page.badge = Some(Cell::badge(tone, state));
     page.actions
         .push(Link::new("Restart", url("restart", &[("project", name), ("service", service)])));
-    let mut versions = glance.view.project.history.iter();
+    let mut versions = overview.view.project.history.iter();
     if let Some(earlier) =
-        versions.rfind(|it| glance.view.fate(it) == "replaced").filter(|_| service.is_empty())
+        versions.rfind(|it| overview.view.fate(it) == "replaced").filter(|_| service.is_empty())
     {
         page.actions.push(history::rollback(name, earlier.number));
     }
     match view {
-        "logs" => logs::add(&mut page, visit, &glance.listing, "").await,
-        "history" => history::add(&mut page, visit, &glance.view).await?,
-        "events" => history::add_events(&mut page, &glance.view, service),
-        _ => add_containers(&mut page, visit, &glance),
+        "logs" => logs::add(&mut page, visit, &overview.listing, "").await,
+        "history" => history::add(&mut page, visit, &overview.view).await?,
+        "events" => history::add_events(&mut page, &overview.view, service),
+        _ => add_containers(&mut page, visit, &overview),
     }
     Ok(page)
 }
 
 /// One service, or with an empty name all, as if that were a project.
-fn line(ProjectGlance { view, services, .. }: &ProjectGlance, service: &str) -> ProjectLine {
+fn line(ProjectOverview { view, services, .. }: &ProjectOverview, service: &str) -> ProjectLine {
     let (progress, is) = (&view.progress, |name: &String| service.is_empty() || name == service);
     let mut line = ProjectLine {
         unplaced: if progress.unplaced_services.iter().any(is) {
@@ -135,9 +135,9 @@ fn line(ProjectGlance { view, services, .. }: &ProjectGlance, service: &str) -> 
     line
 }
 
-fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
-    let (view, only) = (&glance.view, visit.param("service"));
-    page.add("", Body::Notices(notices(glance)));
+fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview) {
+    let (view, only) = (&overview.view, visit.param("service"));
+    page.add("", Body::Notices(notices(overview)));
     let setbacks =
         view.project.services.iter().filter_map(|(name, it)| Some((name, it.setback.as_ref()?)));
     for (name, setback) in setbacks.filter(|(_, it)| !it.last_lines.is_empty()).take(3) {
@@ -147,13 +147,13 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
             Body::Pre(Text::lines(&lines, 4000)),
         );
     }
-    let used = line(glance, only).tally.used;
+    let used = line(overview, only).tally.used;
     if used.memory > 0 {
         page.add("", visit.plots.show(format!("project {} {only}", view.name), used));
     }
     let services =
         view.project.services.iter().filter(|(name, _)| only.is_empty() || *name == only);
-    let rows = services.take(ROWS_MAX).map(|(name, service)| service_row(glance, name, service));
+    let rows = services.take(ROWS_MAX).map(|(name, service)| service_row(overview, name, service));
     let columns = &["Service", "State", "Running", "Image", "Processor", "Memory", "Actions"];
     let all = view.project.services.len();
     let title = if all > ROWS_MAX && only.is_empty() {
@@ -162,7 +162,7 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
         "Services".to_owned()
     };
     page.add(title, Body::Table(Table::new(columns, rows)));
-    let rows = glance.listing.rows.iter().map(|row| {
+    let rows = overview.listing.rows.iter().map(|row| {
         let it = &row.container;
         let mut cells = container::cells(row);
         cells.insert(2, Cell::link(&it.host, named("host", &it.host)));
@@ -170,25 +170,25 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, glance: &ProjectGlance) {
         cells
     });
     let columns = &["Container", "State", "Host", "Processor", "Memory", "Ports", "Why there"];
-    let table = Body::Table(Table::new(columns, rows).of(visit, glance.listing.count));
-    if glance.listing.count > ROWS_MAX || !visit.param("q").is_empty() {
+    let table = Body::Table(Table::new(columns, rows).of(visit, overview.listing.count));
+    if overview.listing.count > ROWS_MAX || !visit.param("q").is_empty() {
         page.search(visit, "Containers", "Name of a container or a host").add("", table);
     } else {
         page.add("Containers", table);
     }
 }
 
-fn service_row(glance: &ProjectGlance, name: &String, service: &Service) -> Vec<Cell> {
-    let (project, progress) = (glance.view.name.as_str(), &glance.view.progress);
-    let tally = glance.services.get(name).cloned().unwrap_or_default();
-    let state = match condition(&line(glance, name)) {
+fn service_row(overview: &ProjectOverview, name: &String, service: &Service) -> Vec<Cell> {
+    let (project, progress) = (overview.view.name.as_str(), &overview.view.progress);
+    let tally = overview.services.get(name).cloned().unwrap_or_default();
+    let state = match condition(&line(overview, name)) {
         _ if tally.failing == 0 && progress.unplaced_services.contains(name) => {
             Cell::badge(Tone::Bad, "lacks a place")
         }
         (Tone::Off, _) if service.goal == Goal::Stopped => Cell::badge(Tone::Off, "stopped"),
         (Tone::Off, _) if service.cron.is_some() => Cell::badge(Tone::Off, "scheduled")
             .note(progress.scheduled.get(name).map_or("", String::as_str)),
-        (Tone::Off, _) if glance.view.project.is_job(name) => Cell::badge(Tone::Off, "completed"),
+        (Tone::Off, _) if overview.view.project.is_job(name) => Cell::badge(Tone::Off, "completed"),
         (tone, state) => Cell::badge(tone, state),
     };
     let wanted = if service.is_global || service.cron.is_some() {
@@ -228,7 +228,7 @@ fn service_row(glance: &ProjectGlance, name: &String, service: &Service) -> Vec<
 }
 
 /// What is wrong or under way.
-fn notices(ProjectGlance { view, listing, .. }: &ProjectGlance) -> Vec<Notice> {
+fn notices(ProjectOverview { view, listing, .. }: &ProjectOverview) -> Vec<Notice> {
     let ProjectView { progress, project, .. } = view;
     let mut all = Vec::new();
     let mut add = |tone, text: String| all.push(Notice::new(tone, &text));

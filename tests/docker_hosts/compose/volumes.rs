@@ -208,7 +208,9 @@ fn cut_during_a_move(pg: &Project<'_>, servers: &[Host], round: usize) {
 fn lose_the_host(pg: &Project<'_>, servers: &[Host]) {
     pg.shell("portolan volume backup -stop pg_data pg.tar");
     let saved = rows(pg);
-    servers.iter().for_each(|host| pg.send("pg.tar", &pg.on(host)));
+    for host in servers {
+        pg.send("pg.tar", &pg.on(host));
+    }
     for restores in [true, false] {
         let victim = pg.host_of("db", servers);
         let (pg, gone) = (&pg.on(others(servers, victim)[0]), name(victim));

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use controller::{Admin, AdminError};
+use host::simulated::Program;
+use model::api::{Change, HostChange, Manner};
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
-use scheduler::api::{Change, HostChange, Manner};
-use scheduler::simulated::Program;
-use scheduler::{Admin, AdminError};
 use tokio::time::{Instant, sleep};
 
 use super::project::{MIGRATION, PROJECT, Release, SERVICES, WEB};

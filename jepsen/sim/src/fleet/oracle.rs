@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use scheduler::simulated::{Engine, Run};
-use scheduler::{Condition, Health, Phase};
+use host::simulated::{Engine, Run};
+use model::{Condition, Health, Phase};
 use tokio::time::Instant;
 
 use super::project::{DATABASE, DEPENDENCIES, MIGRATION, PROJECT, Release, SINGLETON, VOLUME};

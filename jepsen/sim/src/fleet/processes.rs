@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::task::ready;
 use std::time::Duration;
 
+use controller::{Admin, Leader};
+use host::HostAgent;
+use host::simulated::Engine;
 use portolan::lifecycle::Tasks;
 use portolan::time;
-use scheduler::simulated::Engine;
-use scheduler::{Admin, HostAgent, Leader};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 

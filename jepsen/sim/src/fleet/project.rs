@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use host::simulated::Program;
+use model::api::Deployment;
+use model::{Condition, Dependency, Restart, Volume};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
-use scheduler::api::Deployment;
-use scheduler::simulated::Program;
-use scheduler::{Condition, Dependency, Restart, Volume};
 
 pub(super) const PROJECT: &str = "shop";
 pub(super) const VOLUME: &str = "shop_data";

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::{Assignment, Phase, Status, Wanted};
 use parking_lot::Mutex;
 use portolan::client::{Client, Collection, Raw, Record as _};
 use portolan::model::Index;
-use scheduler::{Assignment, Phase, Status, Wanted};
 use tokio::time::Instant;
 
 use super::project::{MIGRATION, Release};

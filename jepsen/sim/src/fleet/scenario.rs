@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::simulated::Engine;
+use model::api::Change;
 use portolan::lifecycle::Tasks;
 use portolan::time;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use scheduler::api::Change;
-use scheduler::simulated::Engine;
 use tokio::time::{sleep, timeout};
 
 use super::faults::Faults;

@@ -1,0 +1,41 @@
+//! Why a server has not carried out a command.
+
+use base::model::Unavailable;
+use overlay::DirectoryError;
+use planner::commands::Refusal;
+
+/// Why a command was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum AdminError {
+    /// There is no such project or host.
+    #[error("{0}")]
+    NotFound(String),
+    /// The caller has to change something. The text says what.
+    #[error("{0}")]
+    Refused(String),
+    /// The store did not answer.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+}
+
+impl From<DirectoryError> for AdminError {
+    fn from(error: DirectoryError) -> Self {
+        match error {
+            DirectoryError::Refused(why) => Self::Refused(why),
+            DirectoryError::Unavailable(error) => error.into(),
+        }
+    }
+}
+
+impl From<Refusal> for AdminError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NotFound(what) => Self::NotFound(what),
+            Refusal::Invalid(why) => Self::Refused(why),
+        }
+    }
+}
+
+pub(super) fn refuse<T>(why: String) -> Result<T, AdminError> {
+    Err(AdminError::Refused(why))
+}

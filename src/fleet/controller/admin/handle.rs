@@ -1,0 +1,353 @@
+//! Reads and changes projects and hosts in the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::model::{Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
+use base::time;
+use client::{Batch, Client, Raw, Record as _, Stored};
+use model::api::{
+    Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
+};
+use model::ingress::CLAIMS;
+use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
+use model::{Options, Project, State, Summary, keys};
+use overlay::Directory;
+use planner::commands::{Changed, Given, apply, is_name, kept_images};
+use planner::dry_run;
+
+use super::error::{AdminError, refuse};
+use super::views;
+use crate::{networks, store};
+
+/// How often a command begins anew if others change the same record at the same moment.
+const ATTEMPTS_MAX: usize = 20;
+/// How long the read of a project waits for a change.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+type Result<T> = std::result::Result<T, AdminError>;
+
+/// Carries out the commands of administrators on a server. Cheap to clone.
+#[derive(Clone)]
+pub struct Admin {
+    /// The store.
+    pub client: Client,
+    /// This server's name.
+    pub name: String,
+    /// Returns the names of all servers.
+    pub servers: Arc<dyn Fn() -> BTreeSet<String> + Send + Sync>,
+    /// The cluster's networks. A simulation has none.
+    pub networks: Option<Directory>,
+}
+
+impl std::fmt::Debug for Admin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}
+
+/// All records at one moment.
+struct Snapshot {
+    records: BTreeMap<String, Stored<Raw>>,
+    state: State,
+}
+
+impl Admin {
+    /// Reads all records, and decodes those that are `needed`.
+    async fn read(
+        &self,
+        needed: impl Fn(&str) -> bool,
+    ) -> std::result::Result<Snapshot, Unavailable> {
+        let records = store::records::<Raw>(&self.client, "").list().await?;
+        let mut state =
+            State { servers: (self.servers)(), now: time::wall_seconds(), ..State::default() };
+        for (key, stored) in records.iter().filter(|(key, _)| needed(key)) {
+            state.apply(key, Some((&stored.value, stored.version().0)));
+        }
+        Ok(Snapshot { records, state })
+    }
+
+    /// All records, decoded.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached. So do the other methods.
+    pub async fn state(&self) -> Result<State> {
+        Ok(self.read(|_| true).await?.state)
+    }
+
+    /// What is wrong in the fleet.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn summary(&self) -> Result<Summary> {
+        let Snapshot { records, state } = self.read(|_| true).await?;
+        Ok(views::summary(&state, &records))
+    }
+
+    /// All projects.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn projects(&self) -> Result<Vec<ProjectView>> {
+        let state = self.state().await?;
+        Ok(state.projects.keys().filter_map(|name| views::project(&state, name, 0)).collect())
+    }
+
+    /// One project. With `after`, this waits a while for a change.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such project.
+    pub async fn project(&self, name: &str, after: Option<u64>) -> Result<ProjectView> {
+        let since = Index(after.unwrap_or(u64::MAX));
+        let options =
+            ReadOptions { after: after.map(Index), wait: Some(WAIT_MAX), ..ReadOptions::default() };
+        let query = Query::KvChanges { prefix: SCHEDULER_PREFIX.to_owned(), since };
+        let index = self.client.read(query, options).await?.index;
+        let snapshot = self.read(|key| is_for(name, key)).await?;
+        views::project(&snapshot.state, name, index.0)
+            .ok_or_else(|| AdminError::NotFound(format!("there is no project {name}")))
+    }
+
+    /// All hosts.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn fleet(&self) -> Result<FleetView> {
+        let snapshot = self.read(|key| !key.starts_with(keys::STATUS)).await?;
+        Ok(views::fleet(&snapshot.state, &self.name))
+    }
+
+    /// Changes a project, or in a dry run only says what would happen.
+    ///
+    /// # Errors
+    ///
+    /// If the command is invalid.
+    pub async fn change(&self, name: &str, change: &Change, manner: Manner) -> Result<Accepted> {
+        let Manner { is_dry_run, timeout } = manner;
+        for _ in 0..ATTEMPTS_MAX {
+            let Snapshot { records, mut state } =
+                self.read(|key| is_dry_run || is_for(name, key)).await?;
+            if let Some(key) = state.unreadable.first() {
+                return refuse(format!("a newer version wrote {key}; upgrade this server"));
+            }
+            let mut changed = {
+                let blob = |id: &str| {
+                    Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone())
+                };
+                let (first, now) = (self.first_record(change), time::wall_seconds());
+                apply(&state, name, change, &Given { first, now, blob: &blob })?
+            };
+            changed.project.timeout = timeout;
+            let mut accepted =
+                Accepted { revision: changed.project.revision, ..Accepted::default() };
+            if let Change::Up(deployment) = change {
+                let sent = changed
+                    .project
+                    .services
+                    .iter()
+                    .filter(|(it, _)| deployment.services.contains_key(*it));
+                accepted.templates =
+                    sent.map(|(it, service)| (it.clone(), service.template.clone())).collect();
+                accepted.decisions =
+                    self.review_networks(&state, name, &mut changed.project).await?;
+                // The networks of Docker Compose have the same names, so the leader creates ours later.
+                let is_due = !is_dry_run && deployment.take_over.is_none();
+                if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
+                    networks::create(directory, &self.name, &deployment.networks).await?;
+                }
+            }
+            if matches!(change, Change::Rollback(_)) {
+                let restored = changed
+                    .project
+                    .services
+                    .iter()
+                    .filter(|(_, it)| it.started == accepted.revision);
+                accepted.templates =
+                    restored.map(|(it, service)| (it.clone(), service.template.clone())).collect();
+            }
+            if is_dry_run {
+                state.projects.insert(name.to_owned(), changed.project);
+                accepted.decisions.extend(dry_run(&mut state, name, accepted.revision));
+                return Ok(accepted);
+            }
+            if self.write(name, &changed, &records).await? {
+                return Ok(accepted);
+            }
+        }
+        refuse(format!("others change project {name} at the same time; try again"))
+    }
+
+    fn first_record(&self, change: &Change) -> Project {
+        let taken_over =
+            if let Change::Up(deployment) = change { deployment.take_over.clone() } else { None };
+        Project {
+            home: taken_over.unwrap_or_else(|| self.name.clone()),
+            salt: format!("{:016x}{:016x}", time::random(), time::random()),
+            ..Project::default()
+        }
+    }
+
+    /// Finds out which external networks are Portolan's, and returns the networks that are new.
+    async fn review_networks(
+        &self,
+        state: &State,
+        name: &str,
+        project: &mut Project,
+    ) -> Result<Vec<Decision>> {
+        let Some(directory) = &self.networks else { return Ok(Vec::new()) };
+        let (existing, mut new) = (directory.networks().await?, Vec::new());
+        project.local_networks.clear();
+        for (network, wanted) in &project.networks {
+            let found = existing.iter().find(|it| it.name == *network);
+            let is_used = project
+                .services
+                .values()
+                .any(|it| it.placement.external_networks.contains(network));
+            match found {
+                Some(_) if wanted.is_external => {}
+                Some(found) => networks::difference(name, wanted, found).map_or(Ok(()), refuse)?,
+                None if !wanted.is_external => {
+                    let (name, reason) = (network.clone(), "the project needs it".to_owned());
+                    new.push(Decision {
+                        action: Action::CreateNetwork,
+                        name,
+                        host: String::new(),
+                        reason,
+                    });
+                }
+                None if is_used
+                    && !state.hosts.values().any(|it| it.local_networks.contains(network)) =>
+                {
+                    return refuse(format!(
+                        "no host has the external network {network}; create it with \"portolan network create {network}\""
+                    ));
+                }
+                None => drop(project.local_networks.insert(network.clone())),
+            }
+        }
+        Ok(new)
+    }
+
+    /// Returns whether the store was still as it was read.
+    async fn write(
+        &self,
+        name: &str,
+        changed: &Changed,
+        read: &BTreeMap<String, Stored<Raw>>,
+    ) -> Result<bool> {
+        let (all, key) =
+            (store::records::<Raw>(&self.client, ""), format!("{}{name}", keys::PROJECT));
+        let record = Raw(changed.project.encode(read.get(&key).map(|stored| &stored.value.0)));
+        if record.0.len() > PROJECT_BYTES_MAX {
+            return refuse(format!(
+                "the project has too many services: its record may have {PROJECT_BYTES_MAX} bytes"
+            ));
+        }
+        let (mut batch, mut conditions) = (Batch::default(), Vec::new());
+        for (id, blob) in &changed.blobs {
+            let key = format!("{}{name}/{id}", keys::BLOB);
+            match read.get(&key) {
+                // The leader deletes old blobs that no service refers to.
+                Some(stored) => conditions.push(all.expect(&key, Some(stored))),
+                None => batch.add(all.set(&key, blob), blob.0.len()),
+            }
+        }
+        if changed.project.routes().next().is_some() {
+            // Of two commands that claim a route at the same moment, one begins anew and sees the other.
+            let claims = all.save(CLAIMS, read.get(CLAIMS), &Raw::default());
+            conditions.push(claims.with_new_version());
+        }
+        // Hosts remove images by this record, so it must never be older than the project.
+        let stored = |id: &str| Some(&read.get(&format!("{}{name}/{id}", keys::BLOB))?.value);
+        let kept = kept_images(&changed.project, |id| changed.blobs.get(id).or(stored(id)));
+        let kept = Raw::of(&kept);
+        conditions.push(all.set(&format!("{}{name}", keys::IMAGES), &kept));
+        conditions.push(all.save(&key, read.get(&key), &record));
+        batch.add_together(conditions, record.0.len() + kept.0.len());
+        for part in batch.parts {
+            if !self.client.transact(part).await?.is_applied() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the options of the fleet, after it has stored `new`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn options(&self, new: Option<Options>) -> Result<Options> {
+        let Snapshot { records, state } = self.read(|key| key == keys::OPTIONS).await?;
+        let Some(new) = new else { return Ok(state.options) };
+        let stored = records.get(keys::OPTIONS);
+        let record = Raw(new.encode(stored.map(|stored| &stored.value.0)));
+        let save = store::records::<Raw>(&self.client, "").save(keys::OPTIONS, stored, &record);
+        if !self.client.transact([save]).await?.is_applied() {
+            return refuse("others change the options at the same time; try again".to_owned());
+        }
+        Ok(new)
+    }
+
+    /// Changes the settings of a host.
+    ///
+    /// # Errors
+    ///
+    /// If the host can't run containers, or if a label is invalid.
+    pub async fn change_host(&self, name: &str, change: &HostChange) -> Result<HostView> {
+        for _ in 0..ATTEMPTS_MAX {
+            let Snapshot { records, mut state } =
+                self.read(|key| !key.starts_with(keys::STATUS)).await?;
+            let missing =
+                || AdminError::NotFound(format!("there is no host {name} with a Docker Engine"));
+            let name = state
+                .hosts
+                .keys()
+                .find(|it| it.eq_ignore_ascii_case(name))
+                .ok_or_else(missing)?
+                .clone();
+            let settings = state.settings.entry(name.clone()).or_default();
+            for (label, value) in &change.labels {
+                let is_plain = |text: &String| {
+                    text.len() <= NAME_BYTES_MAX && !text.contains(char::is_control)
+                };
+                if !is_name(&label.replace('/', ".")) || !value.as_ref().is_none_or(is_plain) {
+                    return refuse(format!(
+                        "{label:?} is no valid label; its name has letters, digits and _.-/"
+                    ));
+                }
+                match value {
+                    Some(value) => settings.labels.insert(label.clone(), value.clone()),
+                    None => settings.labels.remove(label),
+                };
+            }
+            if settings.labels.len() > LABELS_MAX {
+                return refuse(format!("a host may have {LABELS_MAX} labels"));
+            }
+            settings.is_drained = change.is_drained.unwrap_or(settings.is_drained);
+            settings.capacity.millicpus = change.millicpus.unwrap_or(settings.capacity.millicpus);
+            settings.capacity.memory = change.memory.unwrap_or(settings.capacity.memory);
+            let key = format!("{}{name}", keys::SETTINGS);
+            let record = Raw(settings.encode(records.get(&key).map(|stored| &stored.value.0)));
+            let save =
+                store::records::<Raw>(&self.client, "").save(&key, records.get(&key), &record);
+            if self.client.transact([save]).await?.is_applied() {
+                return views::fleet(&state, &self.name).hosts.remove(&name).ok_or_else(missing);
+            }
+        }
+        refuse(format!("others change host {name} at the same time; try again"))
+    }
+}
+
+/// Whether a command for this project needs a record. The containers of other projects don't matter.
+fn is_for(project: &str, key: &str) -> bool {
+    let is_of_containers =
+        [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|it| key.starts_with(it));
+    !is_of_containers || key.rsplit_once('/').is_some_and(|(_, name)| name == project)
+}

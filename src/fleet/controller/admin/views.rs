@@ -1,0 +1,96 @@
+//! What an administrator sees of projects and hosts (pure).
+
+use std::collections::BTreeMap;
+
+use client::{Raw, Stored};
+use model::api::{ContainerView, FleetView, HostView, ProjectView};
+use model::{PROBLEMS_MAX, Standing, State, Summary, keys};
+
+use crate::{alerts, ingress};
+
+/// A project without its containers.
+pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectView> {
+    let mut view = ProjectView {
+        index,
+        name: name.to_owned(),
+        project: state.projects.get(name)?.clone(),
+        progress: state.progress.get(name).cloned().unwrap_or_default(),
+        journal: state.journals.get(name).map(|it| it.entries.clone()).unwrap_or_default(),
+        ..ProjectView::default()
+    };
+    view.project.salt.clear();
+    add_ports(state, &mut view);
+    view.project.kept_blobs.clear();
+    Some(view)
+}
+
+pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
+    let mut view = outline(state, name, index)?;
+    for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
+        let status = state.statuses.get(name).and_then(|all| all.get(host));
+        let address =
+            state.hosts.get(host).map(|record| record.address.as_str()).unwrap_or_default();
+        let is_host_up = state.standing(host) == Standing::Up;
+        view.errors
+            .extend(status.and_then(|it| it.error.clone()).map(|error| (host.clone(), error)));
+        view.containers.extend(assignment.instances.iter().map(|(name, instance)| ContainerView {
+            name: name.clone(),
+            host: host.clone(),
+            address: address.to_owned(),
+            is_host_up,
+            instance: instance.clone(),
+            report: status.and_then(|it| it.reports.get(name)).cloned().unwrap_or_default(),
+        }));
+    }
+    view.containers.sort_by(|one, other| {
+        let (one, other) = (&one.instance, &other.instance);
+        (&one.service, one.number).cmp(&(&other.service, other.number))
+    });
+    Some(view)
+}
+
+/// What is wrong in the fleet.
+pub(crate) fn summary(state: &State, records: &BTreeMap<String, Stored<Raw>>) -> Summary {
+    let mut summary = Summary::of(state);
+    summary.problems.extend(ingress::problems(state, state.now).into_iter().take(PROBLEMS_MAX));
+    summary.problems.extend(alerts::problems(records));
+    if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
+        let why = "no server leads the scheduler; the servers' logs say why";
+        summary.problems.insert(0, why.to_owned());
+    }
+    summary
+}
+
+fn add_ports(state: &State, view: &mut ProjectView) {
+    for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up) {
+        let problems = host.port_problems(name).filter(|(project, _)| *project == view.name);
+        view.closed_ports.extend(problems.map(|(_, problem)| problem));
+        if *name == view.project.home {
+            let is_closed =
+                |it| host.closed_ports.contains_key(&overlay::service_id(&view.name, it));
+            let services = view.project.services.iter();
+            let open = services.filter(|(name, it)| !it.reach.ports.is_empty() && !is_closed(name));
+            view.entrances = open.map(|(name, _)| (name.clone(), host.address.clone())).collect();
+        }
+    }
+}
+
+pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for (host, assignment) in state.assignments.values().flatten() {
+        let active = assignment.instances.values().filter(|instance| instance.wanted.is_active());
+        *counts.entry(host).or_default() += active.count();
+    }
+    let hosts = state.hosts.iter().map(|(name, host)| {
+        let view = HostView {
+            is_up: state.standing(name) == Standing::Up,
+            is_server: state.servers.contains(name),
+            host: host.clone(),
+            settings: state.settings.get(name).cloned().unwrap_or_default(),
+            containers: counts.get(name).copied().unwrap_or_default(),
+        };
+        (name.clone(), view)
+    });
+    let volumes = state.volumes.iter().map(|(name, record)| (name.clone(), record.host.clone()));
+    FleetView { server: server.to_owned(), hosts: hosts.collect(), volumes: volumes.collect() }
+}

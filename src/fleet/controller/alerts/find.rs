@@ -1,0 +1,199 @@
+//! Finds what is wrong in the fleet at one moment (pure).
+//!
+//! A problem whose alert is open has to get clearly better before it counts as gone, and what can't be
+//! seen at the moment doesn't count as gone either.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use base::model::{MemberStatus, ServerHealth};
+use model::limits::ABSENCE_DELAY;
+use model::{Standing, State};
+
+use super::records::{Alert, Kind, Subject};
+use super::services;
+use crate::ingress;
+
+/// How long a problem that is certain waits for others, with which it shares a message.
+pub(super) const BRIEFLY: Duration = Duration::from_secs(2);
+/// How long a host or a server is missing before its alert. A crashed agent is back sooner.
+const HOST_HOLD: Duration = Duration::from_secs(6);
+/// A server that has not answered the leader for this time is missing.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// A disk's alert begins at this percentage.
+const DISK_FULL: u64 = 90;
+/// It lasts down to this one.
+const DISK_STILL_FULL: u64 = 85;
+/// Maximum number of open alerts of one kind. One more stands for all others.
+pub(super) const OF_A_KIND_MAX: usize = 50;
+/// Maximum length of a text, in bytes.
+const TEXT_BYTES_MAX: usize = 400;
+/// Maximum length of a folder's name, in bytes.
+const PATH_BYTES_MAX: usize = 200;
+
+/// What the leader knows.
+#[derive(Clone, Copy)]
+pub(super) struct Facts<'a> {
+    pub state: &'a State,
+    /// The hosts that have an identity, each with what gossip knows of it.
+    pub members: &'a BTreeMap<String, Option<MemberStatus>>,
+    pub servers: &'a [ServerHealth],
+    /// Seconds since 1970.
+    pub now: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub text: String,
+    /// How long it must last until it is an alert.
+    pub hold: Duration,
+}
+
+pub(super) type Findings = BTreeMap<Subject, Finding>;
+
+/// Collects the findings.
+pub(super) struct Search<'a> {
+    open: BTreeMap<&'a Subject, &'a Alert>,
+    found: Findings,
+}
+
+impl Search<'_> {
+    pub(super) fn is_open(&self, subject: &Subject) -> bool {
+        self.open.contains_key(subject)
+    }
+
+    /// Of two findings for a subject, the first one counts.
+    pub(super) fn add(&mut self, subject: Subject, hold: Duration, text: &str) {
+        self.found
+            .entry(subject)
+            .or_insert_with(|| Finding { text: one_line(text, TEXT_BYTES_MAX), hold });
+    }
+
+    /// Keeps the open alerts of a kind about which nothing is known.
+    pub(super) fn keep(&mut self, kind: Kind, is_unknown: impl Fn(&Subject) -> bool) {
+        let open = self.open.values().filter(|it| it.subject.kind == kind);
+        for alert in open.filter(|it| is_unknown(&it.subject)).copied().collect::<Vec<_>>() {
+            self.add(alert.subject.clone(), BRIEFLY, &alert.text);
+        }
+    }
+
+    /// Replaces what is too many of a kind by one finding. Open alerts keep their places.
+    fn bounded(self) -> Findings {
+        let (mut all, new): (Findings, Findings) =
+            self.found.into_iter().partition(|(subject, _)| self.open.contains_key(subject));
+        let mut counts = BTreeMap::<_, usize>::new();
+        for subject in all.keys() {
+            *counts.entry(subject.kind).or_default() += 1;
+        }
+        for (subject, finding) in new {
+            let (kind, count) = (subject.kind, counts.entry(subject.kind).or_default());
+            *count += 1;
+            if *count <= OF_A_KIND_MAX {
+                all.insert(subject, finding);
+            } else {
+                let text = format!("{} more of the kind {kind}", *count - OF_A_KIND_MAX);
+                let others = Subject { name: "others".to_owned(), ..Subject::of(kind) };
+                all.insert(others, Finding { text, ..finding });
+            }
+        }
+        all
+    }
+}
+
+pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
+    let open = open.iter().map(|alert| (&alert.subject, alert)).collect();
+    let mut search = Search { open, found: Findings::new() };
+    quorum(facts, &mut search);
+    hosts(facts, &mut search);
+    disks(facts.state, &mut search);
+    services::search(facts.state, &mut search);
+    for (name, text) in ingress::endings(facts.state, facts.now) {
+        search.add(Subject { name, ..Subject::of(Kind::CertificateEnding) }, BRIEFLY, &text);
+    }
+    search.bounded()
+}
+
+/// Whether the agent was stopped on purpose, as for an upgrade.
+fn is_away(facts: Facts<'_>, host: &str) -> bool {
+    let status = facts.members.get(host).copied().flatten();
+    matches!(status, Some(MemberStatus::Leaving | MemberStatus::Left))
+        || facts.state.hosts.get(host).is_some_and(|record| record.is_away)
+}
+
+fn is_silent(server: &ServerHealth) -> bool {
+    !server.leader && server.last_contact.is_none_or(|age| age > SILENCE_MAX)
+}
+
+fn quorum(facts: Facts<'_>, search: &mut Search<'_>) {
+    let voters = facts.servers.iter().filter(|server| server.voter);
+    let missing: Vec<_> =
+        voters.clone().filter(|it| is_silent(it)).map(|it| it.name.as_str()).collect();
+    let (count, there) = (voters.clone().count(), voters.count() - missing.len());
+    if !missing.is_empty() && there <= count / 2 + 1 {
+        let are_away = missing.iter().all(|host| is_away(facts, host));
+        let text = format!(
+            "only {there} of {count} servers answer, so one more failure stops all writes; missing: {}",
+            missing.join(", ")
+        );
+        let hold = if are_away { ABSENCE_DELAY } else { HOST_HOLD };
+        search.add(Subject::of(Kind::QuorumAtRisk), hold, &text);
+    }
+}
+
+fn hosts(facts: Facts<'_>, search: &mut Search<'_>) {
+    let Facts { state, members, .. } = facts;
+    for host in members.keys().chain(state.hosts.keys()).collect::<BTreeSet<_>>() {
+        let is_alive = members.get(host).is_none_or(|it| *it == Some(MemberStatus::Alive))
+            && !facts.servers.iter().any(|it| it.name == *host && it.voter && is_silent(it));
+        let has_containers = matches!(state.standing(host), Standing::Up | Standing::Removed);
+        if is_alive && has_containers {
+            continue;
+        }
+        let subject = Subject { host: host.clone(), ..Subject::of(Kind::HostDown) };
+        // A host is drained for its maintenance.
+        if state.is_drained(host) && !search.is_open(&subject) {
+            continue;
+        }
+        let problem = state.hosts.get(host).and_then(|record| record.problem.as_ref());
+        let (hold, text) = match problem.filter(|_| is_alive && state.live.contains(host)) {
+            Some(why) => (HOST_HOLD * 2, format!("host {host} can't run containers: {why}")),
+            None if is_away(facts, host) => {
+                (ABSENCE_DELAY, format!("the agent of host {host} was stopped, and is not back"))
+            }
+            None => (HOST_HOLD, format!("host {host} does not answer")),
+        };
+        search.add(subject, hold, &text);
+    }
+}
+
+fn disks(state: &State, search: &mut Search<'_>) {
+    for (host, sample) in &state.samples {
+        for disk in &sample.host.disks {
+            let (name, percent) = (one_line(&disk.path, PATH_BYTES_MAX), disk.percent());
+            let subject = Subject { host: host.clone(), name, ..Subject::of(Kind::DiskFull) };
+            if percent >= if search.is_open(&subject) { DISK_STILL_FULL } else { DISK_FULL } {
+                let (path, left) = (&disk.path, disk.free >> 20);
+                let text = format!("{path} on {host} is {percent} % full, and has {left} MiB left");
+                search.add(subject, BRIEFLY, &text);
+            }
+        }
+    }
+    search.keep(Kind::DiskFull, |Subject { host, .. }| {
+        let is_measured = state.samples.get(host).is_some_and(|it| !it.host.disks.is_empty());
+        !is_measured && state.hosts.contains_key(host)
+    });
+}
+
+/// Shortens untrusted text, and takes out what could begin a line or change the direction of one.
+pub(super) fn one_line(text: &str, bytes_max: usize) -> String {
+    let is_layout = |it: char| matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let mut line = String::new();
+    for sign in text.chars() {
+        if line.len() + sign.len_utf8() + '…'.len_utf8() > bytes_max {
+            line.push('…');
+            break;
+        }
+        line.push(if sign.is_control() || is_layout(sign) { ' ' } else { sign });
+    }
+    line
+}

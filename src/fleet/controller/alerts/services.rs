@@ -1,0 +1,230 @@
+//! Finds what is wrong with the services of projects (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::{
+    Goal, Health, Instance, Phase, Project, Report, Service, Standing, State, Trouble, Wanted,
+};
+
+use super::find::{BRIEFLY, Search};
+use super::records::{Kind, Subject};
+
+/// How long a service lacks a copy before its alert. The copies of a lost host are replaced sooner.
+const COPIES_HOLD: Duration = Duration::from_secs(5);
+/// So many restarts in a row are a crash loop.
+const RESTARTS_MAX: u32 = 3;
+
+/// A container with its host.
+#[derive(Clone, Copy)]
+struct Placed<'a> {
+    name: &'a str,
+    host: &'a str,
+    /// Whether its host is up, or only its agent has just been stopped.
+    is_reachable: bool,
+    instance: &'a Instance,
+    report: &'a Report,
+}
+
+impl Placed<'_> {
+    fn trouble(&self) -> Option<Trouble> {
+        Trouble::of(self.instance, self.report)
+    }
+
+    fn says(&self, what: impl std::fmt::Display) -> String {
+        format!("{} on {} {what}", self.name, self.host)
+    }
+
+    /// Whether it does its work, has done it, or has a predecessor that does.
+    fn counts(&self) -> bool {
+        let Self { instance, report, .. } = *self;
+        let is_healthy = report.health.is_none_or(|it| it == Health::Healthy);
+        let runs = report.phase == Phase::Running && is_healthy;
+        instance.wanted == Wanted::Keep
+            || self.is_reachable && (runs || instance.relieves.is_some())
+    }
+
+    /// Why it will not work by itself. A crash loop has its own alert.
+    fn obstacle(&self) -> Option<String> {
+        if !self.is_reachable {
+            return Some(format!("{} waits for its host {}", self.name, self.host));
+        }
+        self.trouble().filter(|it| *it != Trouble::Restarting).map(|it| self.says(it))
+    }
+}
+
+/// One service with its containers.
+struct Review<'a> {
+    state: &'a State,
+    project: &'a str,
+    name: &'a str,
+    service: &'a Service,
+    copies: &'a [Placed<'a>],
+}
+
+pub(super) fn search(state: &State, search: &mut Search<'_>) {
+    let absent = Report::default();
+    for (project, record) in state.projects.iter().filter(|(_, it)| !it.is_ending) {
+        failed_update(project, record, search);
+        let (all, jobs) = (containers(state, project, &absent), jobs(record));
+        let runs = |it: &Service| it.goal == Goal::Running && it.one_off_of.is_none();
+        for (name, service) in record.services.iter().filter(|(_, it)| runs(it)) {
+            let copies = all.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+            let (review, is_job) =
+                (Review { state, project, name, service, copies }, jobs.contains(name.as_str()));
+            review.crashes(search);
+            review.failed_runs(is_job, search);
+            if !is_job {
+                review.missing_copies(search);
+            }
+        }
+    }
+}
+
+/// The services that are meant to end.
+fn jobs(project: &Project) -> BTreeSet<&str> {
+    let all = project.services.iter().flat_map(|(name, service)| {
+        let awaited = service.depends_on.keys().filter(|it| service.awaits_end_of(it));
+        awaited.chain(service.cron.as_ref().map(|_| name))
+    });
+    all.map(String::as_str).collect()
+}
+
+/// The containers that are not being removed, by service.
+fn containers<'a>(
+    state: &'a State,
+    project: &str,
+    absent: &'a Report,
+) -> BTreeMap<&'a str, Vec<Placed<'a>>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
+        let status = state.statuses.get(project).and_then(|statuses| statuses.get(host));
+        let is_reachable = match state.standing(host) {
+            Standing::Up => true,
+            Standing::Down => state.hosts.get(host).is_some_and(|record| record.is_away),
+            Standing::Lost | Standing::Removed => false,
+        };
+        for (name, instance) in &assignment.instances {
+            if !matches!(instance.wanted, Wanted::Remove | Wanted::Purge) {
+                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(absent);
+                let placed = Placed { name, host, is_reachable, instance, report };
+                all.entry(instance.service.as_str()).or_default().push(placed);
+            }
+        }
+    }
+    all
+}
+
+fn failed_update(project: &str, record: &Project, search: &mut Search<'_>) {
+    let Some(version) = record.history.last() else { return };
+    if let Some(why) = &version.failure {
+        let (project, name) = (project.to_owned(), version.number.to_string());
+        let text = format!("the update of {project} to version {name} has failed: {why}");
+        search.add(Subject { project, name, ..Subject::of(Kind::UpdateFailed) }, BRIEFLY, &text);
+    }
+}
+
+impl Review<'_> {
+    fn subject(&self, kind: Kind) -> Subject {
+        let (project, service) = (self.project.to_owned(), self.name.to_owned());
+        Subject { project, service, ..Subject::of(kind) }
+    }
+
+    fn crashes(&self, search: &mut Search<'_>) {
+        for placed in self.copies {
+            let Placed { instance, report, .. } = *placed;
+            // An earlier run of a job doesn't count.
+            let is_current = instance.wanted == Wanted::Run || placed.trouble().is_some();
+            if report.is_out_of_memory && is_current {
+                let text =
+                    placed.says("has run out of memory, and the kernel has killed a process");
+                search.add(self.subject(Kind::OutOfMemory), BRIEFLY, &text);
+            }
+            if report.restarts >= RESTARTS_MAX && instance.wanted == Wanted::Run {
+                let subject = self.subject(Kind::CrashLoop);
+                let is_new = report.is_crashing && !report.is_out_of_memory;
+                if is_new || search.is_open(&subject) && report.phase.is_alive() {
+                    search.add(subject, BRIEFLY, &placed.says(Trouble::Restarting));
+                }
+            }
+        }
+    }
+
+    fn failed_runs(&self, is_job: bool, search: &mut Search<'_>) {
+        for placed in self.copies.iter().filter(|it| is_job || it.instance.wanted == Wanted::Keep) {
+            match placed.trouble() {
+                Some(trouble @ Trouble::Exited(_)) => {
+                    search.add(self.subject(Kind::JobFailed), BRIEFLY, &placed.says(trouble));
+                }
+                // The host keeps trying, and an image may be on its way.
+                Some(trouble @ Trouble::Error(_)) => {
+                    search.add(self.subject(Kind::JobFailed), COPIES_HOLD, &placed.says(trouble));
+                }
+                _ => {}
+            }
+        }
+        let subject = self.subject(Kind::JobFailed);
+        let mark = self.state.journals.get(self.project).and_then(|it| it.schedules.get(self.name));
+        if let Some(why) = mark.and_then(|it| it.stall.as_ref()) {
+            search.add(
+                subject,
+                BRIEFLY,
+                &format!("{} of {} has had {why}", self.name, self.project),
+            );
+        } else if let Some(why) = self.unplaced().filter(|_| is_job) {
+            search.add(subject, COPIES_HOLD, &why);
+        } else if is_job && self.copies.iter().any(|it| it.instance.wanted.is_active()) {
+            search.keep(Kind::JobFailed, |it| *it == subject);
+        }
+    }
+
+    /// Copies that are merely on their way raise nothing, however long they take.
+    fn missing_copies(&self, search: &mut Search<'_>) {
+        let Self { project, name, service, .. } = *self;
+        // A global service has no copy to spare for a host that is down, and that has its own alert.
+        let copies = self.copies.iter().filter(|it| it.is_reachable || !service.is_global);
+        let numbers = |all: &mut dyn Iterator<Item = &Placed<'_>>| {
+            all.map(|it| it.instance.number).collect::<BTreeSet<_>>().len()
+        };
+        let (unplaced, working) =
+            (self.unplaced(), numbers(&mut copies.clone().filter(|it| it.counts())));
+        let wanted = if service.is_global {
+            numbers(&mut copies.clone()) + usize::from(unplaced.is_some())
+        } else {
+            service.replicas as usize
+        };
+        if working >= wanted {
+            return;
+        }
+        let progress = self.state.progress.get(project);
+        // The leader's errors say why an image doesn't arrive.
+        let lacks_image = copies.clone().any(|it| it.report.lacks_image);
+        let blocked = progress
+            .and_then(|it| it.blocked.get(name).or(it.errors.first().filter(|_| lacks_image)));
+        let obstacle = copies.filter(|it| !it.counts()).find_map(Placed::obstacle);
+        let subject = self.subject(Kind::TooFewCopies);
+        match obstacle.or(unplaced).or_else(|| blocked.cloned()) {
+            Some(why) => {
+                let text = format!("{name} of {project} has {working} of {wanted} copies: {why}");
+                search.add(subject, COPIES_HOLD, &text);
+            }
+            None => search.keep(Kind::TooFewCopies, |it| *it == subject),
+        }
+    }
+
+    /// Why a copy has no host.
+    fn unplaced(&self) -> Option<String> {
+        let progress = self.state.progress.get(self.project)?;
+        progress.unplaced_services.get(self.name)?;
+        let prefix = format!("{}-{}-", self.project, self.name);
+        let is_own = |name: &String| {
+            name.strip_prefix(&prefix).is_some_and(|number| number.parse::<u32>().is_ok())
+                || self.service.container_name.as_ref() == Some(name)
+        };
+        let found = progress.unplaced.iter().find(|(name, _)| is_own(name));
+        Some(found.map_or_else(
+            || format!("{} has no place", self.name),
+            |(name, why)| format!("{name} has no place: {why}"),
+        ))
+    }
+}

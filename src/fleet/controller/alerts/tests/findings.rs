@@ -1,0 +1,202 @@
+//! What counts as a problem.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base::model::{MemberStatus, ServerHealth};
+use model::{Disk, Health, Phase, Sample, State, Version};
+use planner::testing::{Fleet, shop};
+use serde_json::json;
+
+use crate::alerts::find::{Facts, OF_A_KIND_MAX, find};
+use crate::alerts::records::{Alert, Kind};
+
+/// Makes each finding an alert at once.
+#[derive(Default)]
+struct Watch {
+    members: BTreeMap<String, Option<MemberStatus>>,
+    servers: Vec<ServerHealth>,
+    open: Vec<Alert>,
+}
+
+impl Watch {
+    /// `KIND SUBJECT HOLD` for each finding.
+    fn look(&mut self, state: &State) -> String {
+        let facts = Facts { state, members: &self.members, servers: &self.servers, now: 0 };
+        let found = find(facts, &self.open);
+        self.open =
+            found.iter().map(|(it, found)| Alert::new(it.clone(), found.text.clone(), 0)).collect();
+        let lines = found.iter().map(|(it, found)| {
+            format!("{} {}{}{} {:?}", it.kind, it.service, it.host, it.name, found.hold)
+        });
+        lines.collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn server(number: usize, is_silent: bool) -> ServerHealth {
+    ServerHealth {
+        id: String::new(),
+        name: format!("h{number}"),
+        address: String::new(),
+        leader: number == 1,
+        voter: true,
+        status: None,
+        version: String::new(),
+        last_contact: Some(Duration::from_secs(if is_silent { 4 } else { 0 })),
+        term: 1,
+        last_log: 1,
+        healthy: !is_silent,
+        stable_since: 0,
+    }
+}
+
+#[test]
+fn no_step_of_a_deployment_update_scale_or_drain_is_a_problem() {
+    let (mut fleet, mut watch, mut services) = (Fleet::new(3), Watch::default(), shop());
+    for stage in 0..5 {
+        match stage {
+            1 => services["web"]["version"] = json!(2),
+            2 => services["web"]["replicas"] = json!(7),
+            3 => fleet.state.settings.entry("h3".to_owned()).or_default().is_drained = true,
+            4 => services["web"]["replicas"] = json!(1),
+            _ => {}
+        }
+        fleet.submit(&Fleet::deployment(&services));
+        while fleet.step() {
+            assert_eq!(watch.look(&fleet.state), "", "stage {stage}: {:?}", fleet.steps);
+            // The hosts have not carried out their orders yet.
+            let slow = State { statuses: BTreeMap::new(), ..fleet.state.clone() };
+            assert_eq!(watch.look(&slow), "", "stage {stage}");
+        }
+    }
+}
+
+#[test]
+fn a_job_that_hangs_is_a_problem_after_an_hour() {
+    let (mut fleet, mut watch) = (Fleet::new(1), Watch::default());
+    fleet.up(&json!({"job": {"cron": {"schedule": "*/30 * * * *", "zone": "UTC"}}}));
+    let looks = [(); 3].map(|()| {
+        fleet.wait(1800);
+        watch.look(&fleet.state)
+    });
+    assert_eq!(looks, ["", "", "job_failed job 2s"]);
+}
+
+#[test]
+fn a_host_is_down_unless_it_is_upgraded_or_drained() {
+    let (mut fleet, mut watch) = (Fleet::new(3), Watch::default());
+    fleet.up(&json!({ "db": { "placement": { "volumes": ["data"] } }, "web": { "replicas": 3 } }));
+    let host = fleet.hosts("db");
+    fleet.state.hosts.get_mut(&host).unwrap().is_away = true;
+    fleet.cut(&[&host], 30);
+    assert_eq!(watch.look(&fleet.state), format!("host_down {host} 60s"));
+    fleet.state.hosts.get_mut(&host).unwrap().is_away = false;
+    fleet.cut(&[&host], 30);
+    let both = format!("host_down {host} 6s, too_few_copies db 5s");
+    assert_eq!(watch.look(&fleet.state), both);
+    assert_eq!(
+        watch.open[1].text,
+        format!("db of p has 0 of 1 copies: p-db-1 waits for its host {host}")
+    );
+    fleet.drain(&host);
+    assert_eq!(watch.look(&fleet.state), both, "a drain doesn't bring it back");
+    assert_eq!(Watch::default().look(&fleet.state), "too_few_copies db 5s");
+}
+
+#[test]
+fn servers_and_hosts_without_docker_are_watched_without_a_project() {
+    for (count, silent, expected) in
+        [(3, 0, false), (3, 1, true), (5, 1, false), (5, 2, true), (1, 0, false)]
+    {
+        let servers = (1..=count).map(|number| server(number, number > count - silent)).collect();
+        let found = Watch { servers, ..Watch::default() }.look(&State::default());
+        assert_eq!(found == "quorum_at_risk  6s", expected, "{silent} of {count}: {found}");
+    }
+    let statuses =
+        [Some(MemberStatus::Alive), Some(MemberStatus::Failed), Some(MemberStatus::Left), None];
+    let members = ["a", "b", "c", "d"].map(str::to_owned).into_iter().zip(statuses).collect();
+    let found = Watch { members, ..Watch::default() }.look(&State::default());
+    assert_eq!(found, "host_down b 6s, host_down c 60s, host_down d 6s");
+}
+
+#[test]
+fn a_copy_that_starts_again_ends_no_alert_until_it_works() {
+    let (mut fleet, mut watch) = (Fleet::new(1), Watch::default());
+    fleet.up(&json!({ "web": { "restart": "always" } }));
+    for (health, restarts, is_crashing, expected) in [
+        (Some(Health::Starting), 0, false, ""),
+        (Some(Health::Unhealthy), 0, false, "too_few_copies web 5s"),
+        (Some(Health::Starting), 0, false, "too_few_copies web 2s"),
+        (Some(Health::Healthy), 0, false, ""),
+        (None, 2, true, ""),
+        (None, 3, false, ""),
+        (None, 3, true, "crash_loop web 2s"),
+        (None, 3, false, "crash_loop web 2s"),
+        (None, 0, false, ""),
+    ] {
+        let report = fleet.report("p-web-1");
+        (report.health, report.restarts, report.is_crashing) = (health, restarts, is_crashing);
+        assert_eq!(watch.look(&fleet.state), expected, "{health:?} {restarts} {is_crashing}");
+    }
+    let report = fleet.report("p-web-1");
+    (report.restarts, report.is_crashing, report.is_out_of_memory) = (9, true, true);
+    assert_eq!(watch.look(&fleet.state), "out_of_memory web 2s");
+}
+
+#[test]
+fn a_failed_job_and_a_failed_update_last_until_the_next_success() {
+    let (mut fleet, mut watch) = (Fleet::new(1), Watch::default());
+    fleet.up(&json!({ "job": { "cron": { "schedule": "* * * * *", "zone": "UTC" } } }));
+    for (run, code, while_running, after) in
+        [("p-job-1", 3, "", "job_failed job 2s"), ("p-job-2", 0, "job_failed job 2s", "")]
+    {
+        fleet.wait(60);
+        assert_eq!(watch.look(&fleet.state), while_running);
+        let report = fleet.report(run);
+        (report.phase, report.exit_code) = (Phase::Exited, code);
+        fleet.settle();
+        assert_eq!(watch.look(&fleet.state), after);
+    }
+    for (number, failure, expected) in [(7, Some("x"), "update_failed 7 2s"), (8, None, "")] {
+        let version = Version { number, failure: failure.map(str::to_owned), ..Version::default() };
+        fleet.state.projects.get_mut("p").unwrap().history.push(version);
+        assert_eq!(watch.look(&fleet.state), expected);
+    }
+}
+
+#[test]
+fn a_disk_neither_flaps_nor_recovers_by_falling_silent() {
+    let (mut state, mut watch) = (Fleet::new(1).state, Watch::default());
+    let percents = [Some(89), Some(90), Some(89), None, Some(85), Some(84), Some(89), None];
+    let found = percents.map(|percent| {
+        state.samples.clear();
+        if let Some(used) = percent {
+            let sample: &mut Sample = state.samples.entry("h1".to_owned()).or_default();
+            sample.host.disks.push(Disk { path: "/".to_owned(), used, free: 100 - used });
+        }
+        u8::from(watch.look(&state) == "disk_full h1/ 2s")
+    });
+    assert_eq!(found, [0, 1, 1, 1, 1, 0, 0, 0]);
+}
+
+#[test]
+fn one_alert_stands_for_what_is_too_many_and_text_is_one_short_line() {
+    let (mut state, mut watch) = (Fleet::new(200).state, Watch::default());
+    state.live.remove("h99");
+    watch.look(&state);
+    state.live.retain(|host| host == "h1");
+    state.hosts.get_mut("h1").unwrap().problem = Some("a\r\n\u{1b}\u{202e}é".repeat(999));
+    for _ in 0..2 {
+        assert!(watch.look(&state).contains("host_down h99 "));
+        assert_eq!(watch.open.len(), OF_A_KIND_MAX + 1);
+        assert_eq!(
+            (watch.open[0].subject.kind, &*watch.open[0].text),
+            (Kind::HostDown, "150 more of the kind host_down")
+        );
+    }
+    let text = &watch.open[1].text;
+    assert!(
+        text.len() <= 400 && text.starts_with("host h1 can't run containers: a    éa"),
+        "{text}"
+    );
+}

@@ -1,0 +1,228 @@
+//! The leader's work for one host name: orders its certificate, and asks when to renew it.
+//!
+//! Each step is in the name's record before it is taken, under the condition that the leadership lasts.
+//! So the next leader continues the same order with the same key.
+
+use std::time::Duration;
+
+use base::time::wall_seconds;
+use client::{Client, Operation, StoreError};
+use instant_acme::{
+    CertificateIdentifier, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order,
+    OrderStatus, RetryPolicy,
+};
+use model::ingress::{Bundle, Issued, NAME, Name, Pending, Settings, inspect};
+use model::limits::ERROR_CHARS_MAX;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{Der, PrivatePkcs8KeyDer};
+use tokio::time::timeout;
+
+use super::authority::{Authority, other};
+use super::keys::signing_request;
+use crate::store;
+
+/// How long an attempt may take.
+const ATTEMPT_MAX: Duration = Duration::from_mins(4);
+/// How the authority is asked whether it has finished a step.
+const POLLS: RetryPolicy = RetryPolicy::new()
+    .initial_delay(Duration::from_millis(200))
+    .backoff(1.5)
+    .timeout(Duration::from_secs(90));
+const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
+
+/// What the work for a name needs.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub client: Client,
+    /// The condition that the leadership lasts.
+    pub guard: Operation,
+    pub host: String,
+    pub settings: Settings,
+    /// The account's key, in PEM.
+    pub account: String,
+}
+
+impl Job {
+    /// Changes the name's record.
+    pub(super) async fn update<R>(&self, change: impl Fn(&mut Name) -> R) -> Result<R, StoreError> {
+        let names = store::records::<Name>(&self.client, NAME);
+        names.update(&self.host, std::slice::from_ref(&self.guard), |name| Ok(change(name))).await
+    }
+
+    /// Makes one attempt, if the store says that one is due.
+    pub(super) async fn obtain(&self) -> Result<(), StoreError> {
+        let (host, directory, now) = (&self.host, &self.settings.directory, wall_seconds());
+        let begin = |name: &mut Name| {
+            (name.due_at(directory) <= now).then(|| {
+                name.begin(directory, now);
+                name.clone()
+            })
+        };
+        let Some(name) = self.update(begin).await? else { return Ok(()) };
+        tracing::info!(host, directory, "ordering a certificate");
+        let result = timeout(ATTEMPT_MAX, Box::pin(self.attempt(name))).await;
+        match result.unwrap_or(Err(Error::Timeout(None))) {
+            Ok(issued) => {
+                self.update(|name| name.succeed(issued.clone())).await?;
+                tracing::info!(host, "a certificate has arrived");
+                Ok(())
+            }
+            Err(error) => {
+                let (text, kind) = match &error {
+                    Error::Api(problem) => (problem.detail.clone(), problem.r#type.as_deref()),
+                    _ => (None, None),
+                };
+                let text = text.unwrap_or_else(|| error.to_string());
+                let text: String = text.chars().take(ERROR_CHARS_MAX).collect();
+                tracing::warn!(host, error = text, "the order of a certificate has failed");
+                self.update(|name| {
+                    (name.error, name.is_running) = (Some(text.clone()), false);
+                    name.is_limited = kind == Some(RATE_LIMITED);
+                })
+                .await
+            }
+        }
+    }
+
+    async fn attempt(&self, name: Name) -> Result<Issued, Error> {
+        let account = self.sign_in().await?;
+        let (mut order, key) = match resume(&account, name.order).await? {
+            Some(resumed) => resumed,
+            None => self.open(&account, name.certificate).await?,
+        };
+        if order.state().status == OrderStatus::Pending {
+            validate(&mut order).await?;
+        }
+        if order.state().status == OrderStatus::Ready {
+            order.finalize_csr(&signing_request(&key, &self.host).map_err(other)?).await?;
+        }
+        let bundle = Bundle { chain: order.poll_certificate(&POLLS).await?, key };
+        let facts = match inspect(&bundle, &self.host) {
+            Ok(facts) => facts,
+            Err(error) => {
+                // To continue this order would bring the same certificate again.
+                self.update(|name| name.order = None).await.map_err(other)?;
+                return Err(other(error));
+            }
+        };
+        Ok(Issued {
+            bundle,
+            directory: self.settings.directory.clone(),
+            obtained_at: wall_seconds(),
+            not_before: facts.not_before,
+            not_after: facts.not_after,
+            renew_at: 0,
+        })
+    }
+
+    /// The authority creates the account at the first time, and else finds it by its key.
+    async fn sign_in(&self) -> Result<instant_acme::Account, Error> {
+        let Settings { directory, email, .. } = &self.settings;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(self.account.as_bytes());
+        let der = der.or(Err(Error::KeyRejected))?;
+        let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
+        let http = Box::new(Authority::new(&self.settings).await?);
+        let builder = instant_acme::Account::builder_with_http(http);
+        let (account, _credentials) = builder.create_from_key(key, directory.clone()).await?;
+        if email.is_empty() {
+            // This removes an earlier address. Not each authority accepts an empty list.
+            drop(account.update_contacts(&[]).await);
+        } else {
+            account.update_contacts(&[&format!("mailto:{email}")]).await?;
+        }
+        Ok(account)
+    }
+
+    /// Makes a new order, and stores it with a new key.
+    async fn open(
+        &self,
+        account: &instant_acme::Account,
+        old: Option<Issued>,
+    ) -> Result<(Order, String), Error> {
+        let names = [Identifier::Dns(self.host.clone())];
+        let old = old.filter(|old| old.directory == self.settings.directory);
+        let replaced = old.and_then(|old| inspect(&old.bundle, &self.host).ok()).and_then(|it| {
+            Some(CertificateIdentifier::new(Der::from(it.authority?), Der::from(it.serial)))
+        });
+        let renewal = match replaced {
+            Some(replaced) => account.new_order(&NewOrder::new(&names).replaces(replaced)).await,
+            None => Err(Error::Unsupported("a first certificate")),
+        };
+        let order = match renewal {
+            Err(Error::Api(problem)) if problem.r#type.as_deref() == Some(RATE_LIMITED) => {
+                return Err(problem.into());
+            }
+            // The authority may not know the old certificate, or count it as replaced already.
+            Err(_) => account.new_order(&NewOrder::new(&names)).await?,
+            Ok(order) => order,
+        };
+        let key = rcgen::KeyPair::generate().map_err(other)?.serialize_pem();
+        let pending = Pending { url: order.url().to_owned(), key: key.clone() };
+        self.update(|name| name.order = Some(pending.clone())).await.map_err(other)?;
+        Ok((order, key))
+    }
+
+    /// Moves the renewal to the time that the authority suggests, as before it revokes certificates.
+    pub(super) async fn ask_for_advice(&self, mut issued: Issued) -> Result<(), StoreError> {
+        let (Ok(authority), Ok(facts)) =
+            (Authority::new(&self.settings).await, inspect(&issued.bundle, &self.host))
+        else {
+            return Ok(());
+        };
+        let Some(suggested) = authority.suggestion(&issued.directory, &facts).await else {
+            return Ok(());
+        };
+        let before = issued.clone();
+        issued.plan_renewal(Some(suggested));
+        if issued == before {
+            return Ok(());
+        }
+        self.update(|name| {
+            if name.certificate.as_ref() == Some(&before) {
+                name.certificate = Some(issued.clone());
+            }
+        })
+        .await
+    }
+}
+
+/// Finds the order of an earlier attempt, unless it has failed or the authority has forgotten it.
+async fn resume(
+    account: &instant_acme::Account,
+    pending: Option<Pending>,
+) -> Result<Option<(Order, String)>, Error> {
+    let Some(Pending { url, key }) = pending else { return Ok(None) };
+    match account.order(url).await {
+        Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then_some((order, key))),
+        Err(Error::Api(problem)) if matches!(problem.status, Some(400..=404)) => Ok(None),
+        // Some authorities answer without a body for an order that they don't have.
+        Err(Error::Json(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Tells the authority that the entry hosts answer, and waits for its result.
+async fn validate(order: &mut Order) -> Result<(), Error> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        if authorization.status != instant_acme::AuthorizationStatus::Pending {
+            continue;
+        }
+        let challenge = authorization.challenge(ChallengeType::Http01);
+        let mut challenge = challenge.ok_or(Error::Unsupported("the challenge HTTP-01"))?;
+        if challenge.status == ChallengeStatus::Pending {
+            challenge.set_ready().await?;
+        }
+    }
+    if order.poll_ready(&POLLS).await? == OrderStatus::Ready {
+        return Ok(());
+    }
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        if let Some(problem) = authorization?.challenges.iter().find_map(|it| it.error.clone()) {
+            return Err(problem.into());
+        }
+    }
+    Err(Error::Other("the authority has refused the order without a reason".into()))
+}

@@ -1,0 +1,129 @@
+//! The commands of an administrator for the ingress.
+
+use base::time::wall_seconds;
+use client::StoreError;
+use model::ingress::{IngressView, NAME, Name, SETTINGS, Settings};
+use model::limits::NAME_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+
+use super::entries::{Site, sites};
+use super::view::{date, view};
+use crate::admin::{Admin, AdminError};
+use crate::store;
+
+/// Maximum length of the trusted certificates, in bytes.
+const ROOT_BYTES_MAX: usize = 64 * 1024;
+
+/// A command for the ingress. What is `None` stays as it is, and an empty text means the default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IngressChange {
+    /// See [`Settings::image`].
+    pub image: Option<String>,
+    /// See [`Settings::directory`].
+    pub directory: Option<String>,
+    /// See [`Settings::root`].
+    pub root: Option<String>,
+    /// See [`Settings::email`].
+    pub email: Option<String>,
+    /// See [`Settings::probes`].
+    pub probes: Option<bool>,
+    /// A host name that gets a new certificate now.
+    pub renew: Option<String>,
+}
+
+impl From<StoreError> for AdminError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Unavailable(error) => error.into(),
+            other => Self::Refused(other.to_string()),
+        }
+    }
+}
+
+impl Admin {
+    /// The settings and the routes of the ingress.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn ingress(&self) -> Result<IngressView, AdminError> {
+        Ok(view(&self.state().await?, wall_seconds()))
+    }
+
+    /// Changes the settings of the ingress, or renews a certificate.
+    ///
+    /// # Errors
+    ///
+    /// If a setting is invalid, or if the renewal would come near the authority's limits.
+    pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
+        let settings = store::records::<Settings>(&self.client, SETTINGS);
+        let directory = settings.update("", &[], |it| change.apply(it)).await?;
+        if let Some(host) = &change.renew {
+            if !sites(&self.state().await?).get(host).is_some_and(Site::needs_acme) {
+                return Err(AdminError::NotFound(format!(
+                    "no route has an ordered certificate for {host:?}; \"portolan ingress ls\" lists \
+                     the routes"
+                )));
+            }
+            let names = store::records::<Name>(&self.client, NAME);
+            names.update(host, &[], |name| hurry(name, &directory, wall_seconds())).await?;
+        }
+        self.ingress().await
+    }
+}
+
+pub(super) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), AdminError> {
+    name.is_hurried = true;
+    if let Some(certificate) = &mut name.certificate {
+        certificate.renew_at = 0;
+    }
+    match name.due_at(directory) {
+        due_at if due_at > now => Err(AdminError::Refused(format!(
+            "another order would come near the authority's limits; try again at {}",
+            date(due_at + 60)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+impl IngressChange {
+    /// Returns the directory.
+    pub(super) fn apply(&self, settings: &mut Settings) -> Result<String, AdminError> {
+        let default = Settings::default();
+        for (new, field, default) in [
+            (&self.image, &mut settings.image, default.image),
+            (&self.directory, &mut settings.directory, default.directory),
+            (&self.root, &mut settings.root, default.root),
+            (&self.email, &mut settings.email, default.email),
+        ] {
+            if let Some(new) = new {
+                *field = if new.is_empty() { default } else { new.clone() };
+            }
+        }
+        settings.probes = self.probes.unwrap_or(settings.probes);
+        let Settings { image, directory, root, email, probes: _ } = settings;
+        let is_plain = |text: &str| {
+            text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        let is_url = reqwest::Url::parse(directory).is_ok_and(|url| url.scheme() == "https");
+        let is_email = is_plain(email) && email.split('@').filter(|it| !it.is_empty()).count() == 2;
+        let roots = reqwest::Certificate::from_pem_bundle(root.as_bytes()).unwrap_or_default();
+        let is_root =
+            !roots.is_empty() && root.len() <= ROOT_BYTES_MAX && !root.contains("PRIVATE KEY");
+        let why = if !is_plain(image) || !model::images::is_name(image) {
+            format!("{image:?} is no name of an image")
+        } else if !is_plain(directory) || !is_url {
+            format!("the directory must be a URL with https://, not {directory:?}")
+        } else if !email.is_empty() && !is_email {
+            format!("{email:?} is no e-mail address")
+        } else if !root.is_empty() && !is_root {
+            format!(
+                "the root must be at most {ROOT_BYTES_MAX} bytes of certificates in PEM, and no key"
+            )
+        } else {
+            return Ok(directory.clone());
+        };
+        Err(AdminError::Refused(why))
+    }
+}

@@ -1,0 +1,131 @@
+//! Derives from the projects what each entry host serves (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::Raw;
+use model::ingress::{Entry, KEY, ROUTES, Route, Settings, Tls};
+use model::{State, keys};
+
+/// The label of entry hosts.
+const LABEL: &str = "ingress";
+
+/// A route with its owner.
+#[derive(Clone, Debug)]
+pub(super) struct Claim {
+    pub project: String,
+    pub service: String,
+    pub route: Route,
+    /// The entry hosts that serve it.
+    pub hosts: BTreeSet<String>,
+}
+
+/// All routes of one host name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Site {
+    pub claims: Vec<Claim>,
+    /// The routes whose path another service has. A rollback can bring one back.
+    pub duplicates: Vec<Claim>,
+}
+
+/// The sites by host name.
+pub(super) type Sites = BTreeMap<String, Site>;
+
+impl Site {
+    /// The entry hosts that serve one of the routes.
+    pub(super) fn hosts(&self) -> BTreeSet<&String> {
+        self.claims.iter().flat_map(|claim| &claim.hosts).collect()
+    }
+
+    /// The end and the key in the store of the own certificate that lasts longest.
+    pub(super) fn own(&self) -> Option<(u64, String)> {
+        let own = self.claims.iter().filter_map(|Claim { project, route, .. }| match &route.tls {
+            Tls::Own { id, not_after } => {
+                Some((*not_after, format!("{}{project}/{id}", keys::BLOB)))
+            }
+            Tls::Acme | Tls::Off => None,
+        });
+        own.max()
+    }
+
+    /// Whether the leader orders its certificate.
+    pub(super) fn needs_acme(&self) -> bool {
+        self.own().is_none() && self.claims.iter().any(|claim| claim.route.tls == Tls::Acme)
+    }
+}
+
+pub(super) fn sites(state: &State) -> Sites {
+    let is_entry = |host: &&String| {
+        let label = state.settings.get(*host).and_then(|settings| settings.labels.get(LABEL));
+        label.is_some_and(|value| !matches!(value.as_str(), "false" | "no"))
+    };
+    let labelled: BTreeSet<_> = state.hosts.keys().filter(is_entry).cloned().collect();
+    let mut sites = Sites::new();
+    for (name, project) in &state.projects {
+        for (service, route) in project.routes().filter(|(_, route)| route.is_valid()) {
+            let mut hosts = labelled.clone();
+            if hosts.is_empty() && state.hosts.contains_key(&project.home) {
+                hosts.insert(project.home.clone());
+            }
+            let site = sites.entry(route.host.clone()).or_default();
+            let is_taken = site.claims.iter().any(|other| other.route.path == route.path);
+            let route = project.services[service].served(route);
+            let (project, service) = (name.clone(), service.to_owned());
+            let list = if is_taken { &mut site.duplicates } else { &mut site.claims };
+            list.push(Claim { project, service, route, hosts });
+        }
+    }
+    // DNS leads all paths of a name to the same hosts, also if their projects have different homes.
+    for site in sites.values_mut() {
+        let hosts: BTreeSet<_> = site.hosts().into_iter().cloned().collect();
+        site.claims.iter_mut().for_each(|claim| claim.hosts.clone_from(&hosts));
+    }
+    sites
+}
+
+/// The thumbprint with which entry hosts answer the challenges of a site; empty if it has none.
+pub(super) fn thumbprint<'a>(state: &'a State, site: &Site) -> &'a str {
+    let account = state.ingress.account.as_ref().filter(|_| site.needs_acme());
+    account.map_or("", |account| &account.thumbprint)
+}
+
+/// The entry hosts of a site that have reported that they serve it.
+pub(super) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&'a String> {
+    let is_ready = |host: &&String| {
+        let answer = state.ingress.served.get(*host).and_then(|served| served.names.get(name));
+        state.live.contains(*host) && answer.is_some_and(|it| it == thumbprint(state, site))
+    };
+    site.hosts().into_iter().filter(is_ready).collect()
+}
+
+/// All records below `entry/`, by the rest of their keys. `stored` finds a blob.
+pub(super) fn entries(
+    state: &State,
+    sites: &Sites,
+    settings: &Settings,
+    stored: impl Fn(&str) -> Option<Raw>,
+) -> BTreeMap<String, Raw> {
+    let (mut records, mut entries) = (BTreeMap::new(), BTreeMap::<_, Entry>::new());
+    for (name, site) in sites {
+        for Claim { route, hosts, .. } in &site.claims {
+            let tls = if route.tls == Tls::Off { Tls::Off } else { Tls::Acme };
+            for host in hosts {
+                let entry = entries.entry(host).or_default();
+                entry.routes.push(Route { tls: tls.clone(), ..route.clone() });
+                entry.names.insert(name.clone(), thumbprint(state, site).to_owned());
+            }
+        }
+        let issued = state.ingress.names.get(name).and_then(|it| it.certificate.as_ref());
+        let bundle = match site.own() {
+            Some((_, blob)) => stored(&blob),
+            None => issued.filter(|_| site.needs_acme()).map(|it| Raw::of(&it.bundle)),
+        };
+        for host in site.hosts() {
+            records.extend(bundle.clone().map(|bundle| (format!("{host}/{KEY}{name}"), bundle)));
+        }
+    }
+    for (host, entry) in entries {
+        let entry = Entry { image: settings.image.clone(), ..entry };
+        records.insert(format!("{host}/{ROUTES}"), Raw::of(&entry));
+    }
+    records
+}

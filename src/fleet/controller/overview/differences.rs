@@ -1,0 +1,102 @@
+//! What a version has changed (pure).
+//!
+//! Any text of a template may have a secret in it, also a command. So only the names of its parts are shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::{Raw, Record as _};
+use model::overview::Difference;
+use model::template::Template;
+use model::{Service, Version};
+use planner::commands::edition;
+use serde_json::Value;
+
+/// Maximum number of differences of a version.
+const DIFFERENCES_MAX: usize = 100;
+/// The number of digits of an image's id that people compare.
+const ID_DIGITS: usize = 12;
+
+/// The settings of a service by name. The flag says whether a value may be shown.
+type Settings = BTreeMap<String, (String, bool)>;
+
+pub(super) fn of<'a>(
+    history: &[Version],
+    number: u64,
+    blob: &dyn Fn(&str) -> Option<&'a Raw>,
+) -> Option<Vec<Difference>> {
+    let at = history.iter().position(|it| it.number == number)?;
+    let services = |version: &Version| Some(edition(blob(&version.blob)?)?.services);
+    let (new, old) = (services(&history[at])?, history[..at].last().and_then(services));
+    let old = old.unwrap_or_default();
+    let mut all = Vec::new();
+    for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+        let [before, after] = [&old, &new].map(|it| it.get(name).map(|it| settings(it, blob)));
+        let is_whole = before.is_none() || after.is_none();
+        let [before, after] = [before, after].map(Option::unwrap_or_default);
+        for what in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let both = [before.get(what), after.get(what)];
+            if both[0] == both[1] || (is_whole && what != "image") {
+                continue;
+            }
+            let shown = |(text, is_open): &(String, bool)| {
+                if *is_open { text.clone() } else { "(hidden)".to_owned() }
+            };
+            let [before, after] = both.map(|it| it.map(shown).unwrap_or_default());
+            all.push(Difference { service: name.clone(), what: what.clone(), before, after });
+        }
+    }
+    all.truncate(DIFFERENCES_MAX);
+    Some(all)
+}
+
+fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Settings {
+    let list = |all: Vec<String>| all.join(", ");
+    let id: String =
+        service.image.id.trim_start_matches("sha256:").chars().take(ID_DIGITS).collect();
+    let Service { placement, reach, routes, .. } = service;
+    let open = [
+        ("image", service.image.name.clone()),
+        ("image id", id),
+        (
+            "copies",
+            if service.is_global { "global".to_owned() } else { service.replicas.to_string() },
+        ),
+        ("constraints", list(placement.constraints.iter().map(ToString::to_string).collect())),
+        ("volumes", list(placement.volumes.iter().cloned().collect())),
+        ("networks", list(reach.networks.keys().cloned().collect())),
+        ("depends on", list(service.depends_on.keys().cloned().collect())),
+        ("ingress", list(routes.iter().map(|it| format!("{}{}", it.host, it.path)).collect())),
+        ("schedule", service.cron.iter().map(|it| it.schedule.as_str()).collect()),
+    ];
+    let mut all: Settings =
+        open.into_iter().map(|(what, it)| (what.to_owned(), (it, true))).collect();
+    let mut hide = |what: String, value: String| drop(all.insert(what, (value, false)));
+    hide("rules for updates".to_owned(), format!("{:?}", (&service.update, &service.rollback)));
+    hide("autoscaling and healing".to_owned(), format!("{:?}", service.upkeep));
+    hide("reservations".to_owned(), format!("{:?}", placement.reserved));
+    hide("published ports".to_owned(), format!("{:?}", reach.ports));
+    let template = blob(&service.template).and_then(|it| Template::decode(&it.0).ok());
+    let Template { request, deliveries, .. } = template.unwrap_or_default();
+    for delivery in deliveries {
+        hide(
+            format!("file {}", delivery.target),
+            serde_json::to_string(&delivery).unwrap_or_default(),
+        );
+    }
+    for (name, value) in request {
+        match (name.as_str(), value) {
+            ("Env", Value::Array(variables)) => {
+                for variable in variables.iter().filter_map(Value::as_str) {
+                    let name = variable.split('=').next().unwrap_or_default();
+                    hide(format!("variable {name}"), variable.to_owned());
+                }
+            }
+            ("HostConfig", Value::Object(fields)) => {
+                fields.into_iter().for_each(|(name, value)| hide(name, value.to_string()));
+            }
+            ("Cmd", value) => hide("command".to_owned(), value.to_string()),
+            (_, value) => hide(name.to_lowercase(), value.to_string()),
+        }
+    }
+    all
+}

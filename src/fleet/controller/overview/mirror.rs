@@ -1,0 +1,175 @@
+//! A decoded copy of the scheduler's records and of the hosts' samples, which is kept current while somebody asks.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::lifecycle::Tasks;
+use base::model::Unavailable;
+use base::time;
+use client::{Raw, Stored};
+use model::ingress::IngressView;
+use model::overview::{Difference, FleetOverview, Focus, HostLine, HostOverview, ProjectOverview};
+use model::volumes::{VolumeView, volumes};
+use model::{SAMPLE_INTERVAL, State, keys};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::{differences, views};
+use crate::admin::{Admin, AdminError};
+use crate::sample_feed::SampleFeed;
+use crate::{admin, ingress, store};
+
+/// The copy is dropped when nobody has asked for so long.
+const IDLE_MAX: Duration = Duration::from_mins(5);
+/// How long a request waits for the first read.
+const FIRST_READ_MAX: Duration = Duration::from_secs(10);
+
+type Result<T> = std::result::Result<T, AdminError>;
+/// The copy, and when it was last used.
+type Used = (Arc<Kept>, Instant);
+
+/// Answers the questions of this module. Cheap to clone.
+///
+/// Each method fails if the store can't be reached, or lacks what the question names.
+#[derive(Clone)]
+pub struct Mirror {
+    admin: Admin,
+    tasks: Tasks,
+    kept: Arc<Mutex<Option<Used>>>,
+}
+
+impl std::fmt::Debug for Mirror {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Mirror").finish_non_exhaustive()
+    }
+}
+
+#[derive(Default)]
+struct Kept {
+    /// The second part has the records that a [`State`] doesn't decode.
+    /// A view of a large fleet holds the lock for many milliseconds.
+    records: tokio::sync::Mutex<(State, BTreeMap<String, Stored<Raw>>)>,
+    /// Whether the records have been read, and whether the samples have been waited for.
+    is_ready: watch::Sender<(bool, bool)>,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
+impl Mirror {
+    /// Reads nothing yet.
+    pub fn new(admin: Admin, tasks: Tasks) -> Self {
+        Self { admin, tasks, kept: Arc::default() }
+    }
+
+    /// All projects.
+    pub async fn fleet(&self) -> Result<FleetOverview> {
+        self.look(|state, rest| views::fleet(state, admin::summary(state, rest).problems)).await
+    }
+
+    /// One project.
+    pub async fn project(&self, focus: &Focus) -> Result<ProjectOverview> {
+        let found = self.look(|state, _| views::project(state, focus)).await?;
+        found.ok_or_else(|| AdminError::NotFound(format!("there is no project {}", focus.project)))
+    }
+
+    /// What a version has changed.
+    pub async fn differences(&self, project: &str, version: u64) -> Result<Vec<Difference>> {
+        let found = self.look(|state, rest| {
+            let blob = |id: &str| Some(&rest.get(&format!("{}{project}/{id}", keys::BLOB))?.value);
+            differences::of(&state.projects.get(project)?.history, version, &blob)
+        });
+        let why = || AdminError::NotFound(format!("{project} has no version {version}"));
+        found.await?.ok_or_else(why)
+    }
+
+    /// All hosts that can run containers.
+    pub async fn hosts(&self) -> Result<BTreeMap<String, HostLine>> {
+        self.look(|state, _| views::hosts(state)).await
+    }
+
+    /// One of them.
+    pub async fn host(&self, focus: &Focus) -> Result<HostOverview> {
+        let found = self.look(|state, _| views::host(state, focus)).await?;
+        let why = || format!("there is no host {} with a Docker Engine", focus.host);
+        found.ok_or_else(|| AdminError::NotFound(why()))
+    }
+
+    /// The named volumes.
+    pub async fn volumes(&self) -> Result<Vec<VolumeView>> {
+        self.look(|state, _| volumes(state)).await
+    }
+
+    /// The routes of the ingress.
+    pub async fn ingress(&self) -> Result<IngressView> {
+        self.look(|state, _| ingress::view(state, state.now)).await
+    }
+
+    async fn look<T>(
+        &self,
+        view: impl FnOnce(&State, &BTreeMap<String, Stored<Raw>>) -> T,
+    ) -> Result<T> {
+        // A copy that can't follow the store must not look like the present state.
+        store::records::<Raw>(&self.admin.client, keys::LEADER).list().await?;
+        let copy = self.copy();
+        let mut is_ready = copy.is_ready.subscribe();
+        if timeout(FIRST_READ_MAX, is_ready.wait_for(|it| it.0 && it.1)).await.is_err() {
+            return Err(
+                Unavailable::NotApplied("the projects are still being read".to_owned()).into()
+            );
+        }
+        let (state, rest) = &mut *copy.records.lock().await;
+        (state.servers, state.now) = ((self.admin.servers)(), time::wall_seconds());
+        Ok(view(state, rest))
+    }
+
+    fn copy(&self) -> Arc<Kept> {
+        let mut kept = self.kept.lock();
+        let (copy, used) = kept.get_or_insert_with(|| {
+            let copy = Arc::<Kept>::default();
+            self.tasks.spawn_until_shutdown(self.clone().follow(Arc::clone(&copy)));
+            (copy, time::now())
+        });
+        *used = time::now();
+        Arc::clone(copy)
+    }
+
+    async fn follow(self, copy: Arc<Kept>) {
+        let feed = SampleFeed::default();
+        tokio::select! {
+            never = feed.fetch(self.admin.client.clone()) => match never {},
+            never = copy.follow_samples(feed) => match never {},
+            () = self.follow_records(&copy) => {}
+        }
+    }
+
+    async fn follow_records(&self, copy: &Kept) {
+        let mut watcher = store::records::<Raw>(&self.admin.client, "").watch();
+        while self.kept.lock().take_if(|(_, used)| used.elapsed() > IDLE_MAX).is_none() {
+            let Ok(changes) = timeout(IDLE_MAX, watcher.next()).await else { continue };
+            let (state, rest) = &mut *copy.records.lock().await;
+            for name in changes.into_iter().map(|change| change.name) {
+                let stored = watcher.records().get(&name);
+                state.apply(&name, stored.map(|it| (&it.value, it.version().0)));
+                let is_decoded = [keys::ASSIGN, keys::STATUS].iter().any(|it| name.starts_with(it));
+                match stored.filter(|_| !is_decoded) {
+                    Some(stored) => rest.insert(name, stored.clone()),
+                    None => rest.remove(&name),
+                };
+            }
+            copy.is_ready.send_modify(|it| it.0 = true);
+        }
+    }
+}
+
+impl Kept {
+    async fn follow_samples(&self, mut feed: SampleFeed) -> Infallible {
+        loop {
+            // Samples also become outdated while none arrive.
+            let _ = timeout(SAMPLE_INTERVAL, feed.arrived()).await;
+            feed.take(&mut self.records.lock().await.0.samples);
+            self.is_ready.send_modify(|it| it.1 = true);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Reads and changes the records of volumes for an administrator.
+
+use base::model::Unavailable;
+use base::time;
+use client::Raw;
+use model::volumes::{Transfer, Transfers, VolumeChange, VolumeView, view};
+use model::{State, keys};
+use planner::transfers::apply;
+
+use super::write::operations;
+use crate::admin::{Admin, AdminError};
+use crate::store;
+
+/// How often a command begins anew if others change the record at the same moment.
+const ATTEMPTS_MAX: usize = 20;
+
+impl Admin {
+    /// The named volumes of all hosts.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn volumes(&self) -> Result<Vec<VolumeView>, AdminError> {
+        Ok(view::volumes(&self.state().await?))
+    }
+
+    /// The transfers. This reads no other record.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn transfers(&self) -> Result<Transfers, Unavailable> {
+        let all = store::records::<Transfers>(&self.client, keys::TRANSFER).list().await?;
+        Ok(all.into_values().next().map(|stored| stored.value).unwrap_or_default())
+    }
+
+    /// Carries out a command, and returns the transfer that it is about.
+    ///
+    /// # Errors
+    ///
+    /// If the command is refused, or the store can't be reached.
+    pub async fn change_volumes(
+        &self,
+        change: &VolumeChange,
+    ) -> Result<Option<Transfer>, AdminError> {
+        let all = store::records::<Raw>(&self.client, "");
+        for _ in 0..ATTEMPTS_MAX {
+            let records = all.list().await?;
+            let mut state = State { servers: (self.servers)(), ..State::default() };
+            for (key, stored) in &records {
+                state.apply(key, Some((&stored.value, stored.version().0)));
+            }
+            if let Some(key) = state.unreadable.first() {
+                let why = format!("a newer version wrote {key}; upgrade this server");
+                return Err(AdminError::Refused(why));
+            }
+            // Other programs read JSON's numbers with 53 bits.
+            let new = (time::random() >> 11, time::wall_seconds());
+            let (update, transfer) = apply(&state, change, new)?;
+            let operations = operations(&update, &all, |key| records.get(key));
+            if matches!(change, VolumeChange::Try(_))
+                || self.client.transact(operations).await?.is_applied()
+            {
+                return Ok(transfer);
+            }
+        }
+        Err(AdminError::Refused("others change volumes at the same time; try again".to_owned()))
+    }
+}

@@ -1,0 +1,245 @@
+//! The leader's work for transfers: it copies and replaces data, and tidies up after that.
+//!
+//! Nothing here has to be remembered. A new leader copies again, and each request to a host can be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use engines::Engines;
+use engines::volumes::{Installation, Remote, Request, VolumeError};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use model::volumes::{Kind, Step, Transfer, Update, incoming_for, old_name};
+use model::{Standing, State};
+use planner::transfers::{Facts, advance, has_arrived};
+use planner::{Plan, tell, users};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until};
+
+/// How long a command may be silent. This covers several renewals, and an election.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long the users may take to stop, besides their grace period for requests and that for their end.
+const STOPPING_MAX: Duration = Duration::from_mins(2);
+/// How long a host may take to list a volume that it has got.
+const LISTING_MAX: Duration = Duration::from_mins(1);
+/// How often the data of a transfer is tried, and the pause after a failure.
+const ATTEMPTS_MAX: u32 = 3;
+const PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause between two attempts to tidy up.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Maximum number of requests that tidy up at the same time.
+const TIDYING_MAX: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Chore {
+    /// Copies or replaces the data of a transfer.
+    Work(u64),
+    /// Deletes an unfinished copy on a host.
+    Discard(String, String),
+    /// Renames a leftover on a host.
+    SetAside(String, String),
+}
+
+#[derive(Default)]
+struct Attempts {
+    running: Option<AbortHandle>,
+    failures: u32,
+    /// When the last one has ended, and how.
+    last: Option<(Instant, Result<(), String>)>,
+}
+
+pub(crate) struct Lead {
+    engines: Option<Arc<dyn Engines>>,
+    chores: BTreeMap<Chore, Attempts>,
+    tasks: JoinSet<Result<(), VolumeError>>,
+    /// For each transfer: its last count of renewals, and when this leader first saw it.
+    heard: BTreeMap<u64, (u64, Instant)>,
+    /// Since when the users of transfers are stopping.
+    stopping: BTreeMap<u64, Instant>,
+    reviewed: Instant,
+}
+
+impl Lead {
+    pub(crate) fn new(engines: Option<Arc<dyn Engines>>) -> Self {
+        let (chores, heard, stopping) = Default::default();
+        Self { engines, chores, tasks: JoinSet::new(), heard, stopping, reviewed: time::now() }
+    }
+
+    /// Starts the work that is due, and returns the records that change.
+    pub(crate) fn review(&mut self, state: &State) -> Option<Update> {
+        self.reviewed = time::now();
+        if !state.unreadable.is_empty() {
+            return None;
+        }
+        let needed = needed(state);
+        self.chores.retain(|chore, attempts| {
+            let is_needed = needed.contains(chore);
+            attempts.running.iter().filter(|_| !is_needed).for_each(AbortHandle::abort);
+            is_needed
+        });
+        for chore in &needed {
+            self.start(state, chore);
+        }
+        advance(state, &self.facts(state))
+    }
+
+    fn facts(&mut self, state: &State) -> Facts {
+        self.heard.retain(|id, _| state.transfers.open().any(|it| it.id == *id));
+        self.stopping.retain(|id, _| self.heard.contains_key(id));
+        let mut facts = Facts::default();
+        for transfer @ Transfer { id, renewals, step, .. } in state.transfers.open() {
+            if *step == Step::Stopping {
+                let waited = self.stopping.entry(*id).or_insert_with(time::now).elapsed();
+                let grace = users(state, transfer).iter().map(|it| it.stop_seconds).max();
+                let grace = Duration::from_secs(grace.unwrap_or(0).into());
+                facts.late.extend((waited > 2 * grace + STOPPING_MAX).then_some(id));
+            }
+            let heard = self.heard.entry(*id).or_insert((*renewals, time::now()));
+            if heard.0 != *renewals {
+                *heard = (*renewals, time::now());
+            }
+            facts.silent.extend((heard.1.elapsed() > SILENCE_MAX).then_some(id));
+        }
+        for (chore, Attempts { failures, last, .. }) in &self.chores {
+            match (chore, last) {
+                (Chore::SetAside(host, name), Some((_, Ok(())))) => {
+                    facts.renamed.insert((host.clone(), name.clone()));
+                }
+                (Chore::Work(id), Some((at, result)))
+                    if result.is_ok() || *failures >= ATTEMPTS_MAX =>
+                {
+                    let mut open = state.transfers.open();
+                    let is_lost = result.is_ok()
+                        && at.elapsed() > LISTING_MAX
+                        && open.any(|it| it.id == *id && it.relocates() && !has_arrived(state, it));
+                    let lost = || Err("the new host doesn't list the volume".to_owned());
+                    facts.results.insert(*id, if is_lost { lost() } else { result.clone() });
+                }
+                _ => {}
+            }
+        }
+        facts
+    }
+
+    fn start(&mut self, state: &State, chore: &Chore) {
+        let Some(engines) = self.engines.clone() else { return };
+        let (attempts, is_work) =
+            (self.chores.entry(chore.clone()).or_default(), matches!(chore, Chore::Work(_)));
+        let pause = (PAUSE * attempts.failures.max(1)).min(PAUSE_MAX);
+        let is_due = match &attempts.last {
+            Some((_, result))
+                if is_work && (result.is_ok() || attempts.failures >= ATTEMPTS_MAX) =>
+            {
+                false
+            }
+            Some((at, _)) => at.elapsed() >= pause,
+            None => true,
+        };
+        if !is_due || attempts.running.is_some() || !is_work && self.tasks.len() >= TIDYING_MAX {
+            return;
+        }
+        let ask = |host: &String, request: Request| {
+            let remote = Remote::new(Arc::clone(&engines), host);
+            async move { remote.ask(&request).await }.boxed()
+        };
+        let work: BoxFuture<'static, _> = match chore {
+            Chore::Discard(host, name) => ask(host, Request::Discard(name.clone())),
+            Chore::SetAside(host, name) => ask(host, Request::SetAside(name.clone())),
+            Chore::Work(id) => {
+                let is_up = |host: &String| state.standing(host) == Standing::Up;
+                let is_ready = |it: &&Transfer| {
+                    is_up(&it.to) && (it.kind != Kind::Move || it.from.iter().all(is_up))
+                };
+                let transfer = state.transfers.open().find(|it| it.id == *id).filter(is_ready);
+                let Some(transfer) = transfer else { return };
+                carry_out(engines, transfer.clone()).boxed()
+            }
+        };
+        attempts.running = Some(self.tasks.spawn(work));
+    }
+
+    /// Returns when a review may have another result although no record has changed. Cancel safe.
+    pub(crate) async fn changed(&mut self) {
+        let is_waiting = !self.chores.is_empty() || !self.heard.is_empty();
+        let joined = tokio::select! {
+            Some(joined) = self.tasks.join_next_with_id() => joined,
+            () = sleep_until(self.reviewed + PAUSE / 2), if is_waiting => return,
+            else => std::future::pending().await,
+        };
+        let (task, result) = match joined {
+            Ok((task, result)) => (task, result.map_err(|error| error.to_string())),
+            Err(error) => (error.id(), Err(error.to_string())),
+        };
+        let is_its = |it: &Attempts| it.running.as_ref().is_some_and(|it| it.id() == task);
+        if let Some((chore, attempts)) = self.chores.iter_mut().find(|(_, it)| is_its(it)) {
+            let last = attempts.last.as_ref().map(|(_, result)| result);
+            if let Some(error) = result.as_ref().err().filter(|_| last != Some(&result)) {
+                tracing::warn!(?chore, error, "the work on a volume has failed");
+            }
+            attempts.failures = attempts.failures.saturating_add(result.is_err().into());
+            (attempts.running, attempts.last) = (None, Some((time::now(), result)));
+        }
+    }
+}
+
+/// Adds the steps to the plans of their projects.
+pub(crate) fn explain(update: &Update, state: &State, plans: &mut [Plan]) {
+    for plan in plans {
+        for (project, decision) in &update.decisions {
+            if *project == plan.project {
+                tell(state, plan, decision);
+            }
+        }
+    }
+}
+
+fn needed(state: &State) -> BTreeSet<Chore> {
+    let (transfers, mut needed) = (&state.transfers, BTreeSet::new());
+    // A fleet that has never had a transfer has nothing to tidy up.
+    if transfers.list.is_empty() && transfers.leftovers.is_empty() {
+        return needed;
+    }
+    let working = transfers.open().filter(|it| it.step == Step::Working && it.kind != Kind::Backup);
+    needed.extend(working.map(|it| Chore::Work(it.id)));
+    for (host, record) in &state.hosts {
+        let mut leftovers = transfers.leftovers.get(host).cloned().unwrap_or_default();
+        let is_up = || state.standing(host) == Standing::Up;
+        for name in record.volumes.keys() {
+            let Some((volume, id)) = incoming_for(name) else { continue };
+            if transfers.open().all(|it| it.id != id) && is_up() {
+                needed.insert(Chore::Discard(host.clone(), name.clone()));
+                // A late request could still give this copy the volume's name.
+                leftovers.remove(volume);
+            }
+        }
+        let leftovers = leftovers.into_iter().filter(|_| is_up());
+        needed.extend(leftovers.map(|name| Chore::SetAside(host.clone(), name)));
+    }
+    needed
+}
+
+/// Gives the new host the data of a transfer under the volumes' names.
+async fn carry_out(engines: Arc<dyn Engines>, transfer: Transfer) -> Result<(), VolumeError> {
+    let target = Remote::new(Arc::clone(&engines), &transfer.to);
+    let source = transfer.from.as_ref().filter(|_| transfer.kind == Kind::Move);
+    let source = source.map(|host| Remote::new(engines, host));
+    let mut installations = Vec::new();
+    for volume in &transfer.volumes {
+        let incoming = transfer.incoming(volume);
+        let (inode, labels, time) = match &source {
+            Some(source) => {
+                let labels = source.inspect(volume, false).await?.labels;
+                (source.copy(volume, &target, &incoming).await?, labels, time::wall_seconds())
+            }
+            None => (transfer.inode, BTreeMap::new(), transfer.began),
+        };
+        let (volume, old) = (volume.clone(), old_name(volume, time));
+        installations.push(Installation { volume, incoming, inode, labels, old });
+    }
+    for installation in installations {
+        target.ask::<()>(&Request::Install(installation)).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! Carries out the transfers of volumes. [`model::volumes`] explains them, and [`planner::transfers`] decides.
+//!
+//! `admin` takes the commands, `lead` has the hosts copy the data, and `write` stores each step.
+
+mod admin;
+mod lead;
+mod write;
+
+pub(crate) use lead::{Lead, explain};
+pub(crate) use write::operations;

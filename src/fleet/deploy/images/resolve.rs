@@ -1,0 +1,329 @@
+//! Turns the name of each service's image into fixed bytes, before `up` and `run`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use base::time::wall_seconds;
+use bollard::models::ImageInspect;
+use compose::Project;
+use engines::images::{
+    ImageError, ServiceError, add_name, copy, deliver, hold, inspect, is_same, locate, platform_of,
+    pull_pinned, registry_platforms, tag, tagged_at,
+};
+use futures::{StreamExt, TryStreamExt, stream};
+use model::Image;
+use model::template::Credentials;
+use parking_lot::Mutex;
+
+use super::build::build;
+use super::commands::pull_name;
+use super::context::{Context, Worker};
+use super::job::{JOBS_AT_ONCE, Job, image_name, rounds};
+use super::options::{BuildOptions, Options, PullPolicy, Rebuild};
+use super::policy::{Rules, Step};
+use super::search::{Current, Location, Search, Sighting};
+
+/// How many further hosts get an image that no registry has, so that it outlives a host.
+const SPARE_COPIES: usize = 2;
+/// How often the images that are done are held again while others take longer.
+const HOLD_INTERVAL: Duration = Duration::from_mins(5);
+
+/// The image of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resolved {
+    /// The bytes. If a dry run would pull or build them, it has only the name, the source and the
+    /// platform that the file demands.
+    pub image: Image,
+    /// What the hosts need to pull it.
+    pub credentials: Option<Credentials>,
+    /// Where it came from, or would come from in a dry run.
+    pub origin: Origin,
+}
+
+/// Where an image came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The stored project has it.
+    Stored,
+    /// A host had it.
+    Found,
+    /// The Engine of this machine had it.
+    Copied,
+    /// It was pulled.
+    Pulled,
+    /// It was built.
+    Built,
+}
+
+/// Returns the image of each service, and pulls, builds and copies what is needed for that.
+///
+/// # Errors
+///
+/// The first image that can't be had. The work on the others ends then.
+pub async fn resolve(
+    project: &Project,
+    context: &Context<'_>,
+    options: &Options,
+) -> Result<BTreeMap<String, Resolved>, ServiceError> {
+    let (mut images, done) = (BTreeMap::new(), &Mutex::new(Vec::new()));
+    let mut holding = Box::pin(keep_holding(context, done));
+    for round in rounds(project)? {
+        let tasks = stream::iter(round).map(|job| async move {
+            match Box::pin(resolve_one(&job, context, options)).await {
+                Ok(resolved) => {
+                    done.lock().extend((!options.is_dry_run).then(|| resolved.image.clone()));
+                    Ok((job, resolved))
+                }
+                Err(error) => Err(job.error(error)),
+            }
+        });
+        let results: Vec<_> = tokio::select! {
+            results = tasks.buffer_unordered(JOBS_AT_ONCE).try_collect() => results?,
+            never = &mut holding => match never {},
+        };
+        for (job, resolved) in results {
+            for service in job.services.iter().filter(|s| project.services.contains_key(&s.name)) {
+                let mut resolved = resolved.clone();
+                resolved.image.name = image_name(project, service);
+                images.insert(service.name.clone(), resolved);
+            }
+        }
+    }
+    Ok(images)
+}
+
+/// No project has the new images yet, so their hosts would remove them during a long build of another one.
+async fn keep_holding(context: &Context<'_>, done: &Mutex<Vec<Image>>) -> Infallible {
+    loop {
+        tokio::time::sleep(HOLD_INTERVAL).await;
+        let images = done.lock().clone();
+        for image in images {
+            let held = async { hold(&context.engines.connect(&image.source).await?, &image).await };
+            if let Err(error) = held.await {
+                tracing::debug!(image.name, %error, "cannot hold an image");
+            }
+        }
+    }
+}
+
+async fn resolve_one(
+    job: &Job<'_>,
+    context: &Context<'_>,
+    options: &Options,
+) -> Result<Resolved, ImageError> {
+    let can_build = job.builder().is_some() && options.build != Rebuild::Never;
+    let policy = match options.build {
+        Rebuild::Always if can_build => PullPolicy::Build,
+        _ => options.pull.unwrap_or(job.policy),
+    };
+    let rules = Rules { policy, can_pull: job.can_pull(), can_build };
+    let worker = context.worker(job).await?;
+    let search = Search::take(job, context, &worker).await?;
+    let resolver =
+        Resolver { job, context, worker: &worker, rules, is_dry_run: options.is_dry_run };
+    let (mut image, origin) = resolver.obtain(&search).await?;
+    if !options.is_dry_run {
+        let is_new = search.stored.as_ref().is_none_or(|stored| stored.id != image.id);
+        if is_new && image.digest.is_none() {
+            resolver.spread(&image).await;
+        }
+        image.tags_seen = search.tags_seen(is_new);
+        if !matches!(origin, Origin::Stored | Origin::Found) {
+            let tagged = inspect(&worker.docker, &job.name).await?.and_then(|found| found.id);
+            image.tags_seen.extend(tagged.map(|id| (worker.host.to_owned(), id)));
+        }
+    }
+    let credentials = if image.digest.is_some() { context.credentials(job).await } else { None };
+    Ok(Resolved { image, credentials, origin })
+}
+
+/// The work on one image.
+struct Resolver<'a> {
+    job: &'a Job<'a>,
+    context: &'a Context<'a>,
+    worker: &'a Worker<'a>,
+    rules: Rules,
+    is_dry_run: bool,
+}
+
+impl Resolver<'_> {
+    /// Takes the steps of the policy until one of them gives an image.
+    async fn obtain(&self, search: &Search<'_>) -> Result<(Image, Origin), ImageError> {
+        let current = search.current().await;
+        let pulled_at = current.as_ref().map(|current| match current {
+            Current::Stored(image) => image.pulled_at,
+            Current::Tagged(sighting) => tagged_at(&sighting.image),
+        });
+        let steps = self.rules.steps(pulled_at.map(|time| wall_seconds().saturating_sub(time)));
+        let (job, context, worker) = (self.job, self.context, self.worker);
+        for (index, step) in steps.iter().enumerate() {
+            match (step, &current) {
+                (Step::Use, Some(Current::Stored(image))) => {
+                    return Ok((image.clone(), Origin::Stored));
+                }
+                (Step::Use, Some(Current::Tagged(sighting))) => return self.adopt(sighting).await,
+                (Step::Use, None) => {}
+                (Step::Pull, _) if self.is_dry_run => return Ok(self.foresee(Origin::Pulled)),
+                (Step::Build, _) if self.is_dry_run => return Ok(self.foresee(Origin::Built)),
+                (Step::Pull, _) => match pull_name(job, context, worker).await {
+                    Ok(digest) => {
+                        let image = self.fresh(search.stored.as_ref(), digest).await?;
+                        return Ok((Image { pulled_at: wall_seconds(), ..image }, Origin::Pulled));
+                    }
+                    Err(error) if index + 1 == steps.len() => return Err(error),
+                    Err(error) => context.say(job, &format!("going on without a pull: {error}")),
+                },
+                (Step::Build, _) => {
+                    build(job, context, worker, &BuildOptions::default()).await?;
+                    return Ok((self.fresh(search.stored.as_ref(), None).await?, Origin::Built));
+                }
+            }
+        }
+        let cure = if job.builder().is_some() {
+            "run `portolan compose build`, or leave out `--no-build`"
+        } else if self.rules.can_pull {
+            "the pull policy forbids a pull, so pass `--pull missing` or load it on a host"
+        } else {
+            "build or load it on a host"
+        };
+        Err(ImageError::Missing { name: job.name.clone(), cure })
+    }
+
+    /// Returns what a dry run knows of an image that would be pulled or built.
+    fn foresee(&self, origin: Origin) -> (Image, Origin) {
+        let verb = if origin == Origin::Built { "built" } else { "pulled" };
+        self.context.say(self.job, &format!("would be {verb} on {}", self.worker.host));
+        let image = Image {
+            name: self.job.name.clone(),
+            platforms: self.job.demanded().into_iter().collect(),
+            source: self.worker.host.to_owned(),
+            ..Image::default()
+        };
+        (image, origin)
+    }
+
+    /// Describes what the worker has just pulled or built. If these are the stored bytes, the stored
+    /// description stays, so that no container is replaced.
+    async fn fresh(
+        &self,
+        stored: Option<&Image>,
+        digest: Option<String>,
+    ) -> Result<Image, ImageError> {
+        let found = inspect(&self.worker.docker, &self.job.name).await?;
+        let found = found.ok_or_else(|| ImageError::Absent.on(self.worker.host))?;
+        if let Some(stored) = stored.filter(|stored| is_same(&found, stored)) {
+            return Ok(Image { source: self.worker.host.to_owned(), ..stored.clone() });
+        }
+        let mut image = self.describe(&found);
+        if let Some(digest) = digest {
+            let digest = format!("{}@{digest}", self.job.reference.repository());
+            self.confirm(&mut image, &digest).await;
+            // The pull has proved it, even if only a mirror answers.
+            image.digest = Some(digest);
+        }
+        Ok(image)
+    }
+
+    /// Takes the image at which the name points on some Engine.
+    async fn adopt(&self, sighting: &Sighting<'_>) -> Result<(Image, Origin), ImageError> {
+        let mut image = self.describe(&sighting.image);
+        image.pulled_at = tagged_at(&sighting.image);
+        if let Some(digest) = self.job.claimed_digest(&sighting.image) {
+            self.confirm(&mut image, &digest).await;
+        }
+        match sighting.location {
+            Location::Host(host) => {
+                if !self.is_dry_run {
+                    let held =
+                        async { hold(&self.context.engines.connect(host).await?, &image).await };
+                    held.await.map_err(|error| error.on(host))?;
+                }
+                Ok((Image { source: host.to_owned(), ..image }, Origin::Found))
+            }
+            Location::Local(docker) => Ok((self.upload(docker, image).await?, Origin::Copied)),
+        }
+    }
+
+    /// Brings an image of this machine to a host, and moves the tag there as a pull would.
+    async fn upload(&self, local: &bollard::Docker, image: Image) -> Result<Image, ImageError> {
+        let (job, context) = (self.job, self.context);
+        let Some(&host) = context.hosts(&image.platforms).first() else {
+            return Err(ImageError::NoHost { name: image.name, platforms: image.platforms });
+        };
+        let image = Image { source: host.to_owned(), ..image };
+        if self.is_dry_run {
+            context.say(job, &format!("would be copied from this machine to {host}"));
+            return Ok(image);
+        }
+        let transfer = async {
+            let docker = context.engines.connect(host).await?;
+            context.say(job, &format!("copying from this machine to {host}"));
+            let may_pull = image.digest.is_some() && self.rules.policy != PullPolicy::Never;
+            let credentials = if may_pull { context.credentials(job).await } else { None };
+            if !may_pull || pull_pinned(&docker, &image, credentials.as_ref()).await.is_err() {
+                let bytes = copy(local, &docker, &image).await?;
+                context.say(job, &format!("copied to {host} ({})", size(bytes)));
+            }
+            let found = locate(&docker, &image).await?.ok_or(ImageError::Altered)?;
+            tag(&docker, found.id.as_deref().unwrap_or_default(), &job.reference).await?;
+            add_name(&docker, &found, &job.name).await?;
+            hold(&docker, &image).await
+        };
+        match transfer.await {
+            Ok(()) => Ok(image),
+            Err(error) => Err(error.on(host)),
+        }
+    }
+
+    /// Describes an image as if only the worker had it.
+    fn describe(&self, found: &ImageInspect) -> Image {
+        let volumes = found.config.iter().flat_map(|config| config.volumes.iter().flatten());
+        let ports = found.config.iter().flat_map(|config| config.exposed_ports.iter().flatten());
+        let own = Some(platform_of(found)).filter(|platform| !platform.os.is_empty());
+        Image {
+            name: self.job.name.clone(),
+            id: found.id.clone().unwrap_or_default(),
+            platforms: own.into_iter().collect(),
+            volumes: volumes.cloned().collect(),
+            ports: ports.filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect(),
+            source: self.worker.host.to_owned(),
+            resolved_at: wall_seconds(),
+            ..Image::default()
+        }
+    }
+
+    /// Adds the digest and its platforms to the image, if the registry has this digest.
+    async fn confirm(&self, image: &mut Image, digest: &str) {
+        let credentials = self.context.credentials(self.job).await;
+        let listed = registry_platforms(&self.worker.docker, digest, credentials.as_ref()).await;
+        if let Some(listed) = listed {
+            image.digest = Some(digest.to_owned());
+            if self.job.demanded().is_none() {
+                image.platforms.extend(listed);
+            }
+        }
+    }
+
+    /// Copies an image to further hosts. A failure only costs that reserve.
+    async fn spread(&self, image: &Image) {
+        let mut hosts = self.context.hosts(&image.platforms);
+        hosts.retain(|host| *host != image.source);
+        let hosts: BTreeSet<&str> = hosts.into_iter().take(SPARE_COPIES).collect();
+        let copies = hosts.into_iter().map(|host| async move {
+            match deliver(self.context.engines, image, host, &[]).await {
+                Ok(0) => {}
+                Ok(n) => self.context.say(self.job, &format!("copied to {host} ({})", size(n))),
+                Err(error) => self.context.warn(&format!("{host} got no spare copy: {error}")),
+            }
+        });
+        futures::future::join_all(copies).await;
+    }
+}
+
+fn size(bytes: u64) -> String {
+    match bytes {
+        ..10_000_000 => format!("{} kB", bytes.div_ceil(1000)),
+        _ => format!("{} MB", bytes / 1_000_000),
+    }
+}

@@ -1,0 +1,143 @@
+//! Tests which image a dry run of `up` chooses, against Engines that only answer questions.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+
+use base::lifecycle::Tasks;
+use bollard::Docker;
+use bytes::Bytes;
+use engines::Engines;
+use engines::tunnel::{Socket, engine_client};
+use futures::future::BoxFuture;
+use http_body_util::Full;
+use hyper::{Method, Request, Response};
+use model::api::{FleetView, HostView};
+use model::{Image, Platform};
+use serde_json::json;
+
+use super::context::{Context, EngineStreams};
+use super::credentials::Keychain;
+use super::options::Options;
+use super::resolve::resolve;
+
+/// Each word of the text, such as `h1:2`, says that the name `shop-web` on an Engine points at an
+/// image. An image is one digit, which is also the second in which it was built. `h1:(2)` has no name.
+struct Fakes(&'static str, Tasks);
+
+fn id(image: &str) -> String {
+    format!("sha256:{}", image.repeat(64))
+}
+
+fn answer(images: &str, host: &str, path: &str) -> Option<serde_json::Value> {
+    if path.ends_with("/info") || path.ends_with("/version") {
+        return Some(json!({"ID": host, "ApiVersion": "1.45"}));
+    }
+    let mut own = images.split(' ').filter_map(|word| word.strip_prefix(host)?.strip_prefix(':'));
+    own.find_map(|word| {
+        let image = word.trim_matches(['(', ')']);
+        let is_asked = path.contains(&id(image)) || (word == image && path.contains("/shop-web/"));
+        let created = format!("1970-01-01T00:00:0{image}Z");
+        let found =
+            json!({"Id": id(image), "Created": created, "Os": "linux", "Architecture": "amd64"});
+        is_asked.then_some(found)
+    })
+}
+
+impl Engines for Fakes {
+    fn connect<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
+        let (images, tasks, host) = (self.0, self.1.clone(), host.to_owned());
+        let service = hyper::service::service_fn(move |request: Request<_>| {
+            assert_eq!(request.method(), Method::GET, "a dry run changes nothing");
+            let body = answer(images, &host, request.uri().path());
+            let response = Response::builder().status(if body.is_some() { 200 } else { 404 });
+            let body = Full::new(Bytes::from(body.unwrap_or_default().to_string()));
+            std::future::ready(Ok::<_, Infallible>(response.body(body).unwrap()))
+        });
+        Box::pin(engine_client(&self.1, move || {
+            let (client, server) = tokio::io::duplex(4096);
+            let server = hyper_util::rt::TokioIo::new(server);
+            let http = hyper::server::conn::http1::Builder::new();
+            let connection = http.serve_connection(server, service.clone());
+            tasks.spawn(async { drop(connection.await) });
+            std::future::ready(Ok(client))
+        }))
+    }
+}
+
+impl EngineStreams for Fakes {
+    fn open_stream<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        panic!("a dry run builds nothing")
+    }
+}
+
+/// Returns the origin, the image and its source. The stored image is 5, and `h1` is the home host.
+async fn chosen(images: &'static str, seen: Option<&str>, down: &str) -> String {
+    let platform = Platform { os: "linux".to_owned(), architecture: "amd64".to_owned() };
+    let hosts = ["h1", "h2", "h3"].map(|name| {
+        let mut view = HostView { is_up: name != down, ..HostView::default() };
+        view.host.platform = platform.clone();
+        (name.to_owned(), view)
+    });
+    let stored = seen.map(|seen| Image {
+        name: "shop-web".to_owned(),
+        id: id("5"),
+        source: "h1".to_owned(),
+        resolved_at: 6,
+        tags_seen: seen.split_once('=').map(|(e, i)| (e.to_owned(), id(i))).into_iter().collect(),
+        ..Image::default()
+    });
+    let build = Some(compose::Build::default());
+    let web = compose::Service { name: "web".to_owned(), build, ..compose::Service::default() };
+    let services = [("web".to_owned(), web)].into();
+    let project = compose::Project { name: "shop".to_owned(), services, ..Default::default() };
+    let engines = Fakes(images, Tasks::new());
+    let context = Context {
+        engines: &engines,
+        fleet: &FleetView { server: "h1".to_owned(), hosts: hosts.into(), ..FleetView::default() },
+        home: "h1",
+        stored: &stored.map(|image| ("web".to_owned(), image)).into_iter().collect(),
+        local: Some(&engines.connect("laptop").await.unwrap()),
+        keychain: &Keychain::new(BTreeMap::new()),
+        progress: &|_| (),
+    };
+    let options = Options { is_dry_run: true, ..Options::default() };
+    let web = resolve(&project, &context, &options).await.unwrap().remove("web").unwrap();
+    let image = web.image.id.chars().last().unwrap_or('-');
+    format!("{:?} {image} {}", web.origin, web.image.source)
+}
+
+#[tokio::test]
+async fn a_new_project_takes_the_image_of_its_home_host_first() {
+    for (images, expected) in [
+        ("", "Built - h1"),
+        ("h1:1 h2:2", "Found 1 h1"),
+        ("h2:1 h3:2", "Found 2 h3"),
+        ("laptop:1", "Copied 1 h1"),
+        ("h1:2 laptop:1", "Found 2 h1"),
+        ("h1:1 laptop:2", "Copied 2 h1"),
+    ] {
+        assert_eq!(chosen(images, None, "").await, expected, "{images}");
+    }
+}
+
+#[tokio::test]
+async fn the_stored_image_stays_until_a_user_moves_the_tag() {
+    for (images, seen, down, expected) in [
+        ("h1:5 h2:7", "h1=5", "", "Stored 5 h1"),
+        ("h1:7", "h1=5", "", "Found 7 h1"),
+        ("h1:3 h1:(5)", "h1=5", "", "Found 3 h1"),
+        ("h1:3 h1:(5)", "h1=3", "", "Stored 5 h1"),
+        ("h1:5 laptop:3", "h1=5", "", "Stored 5 h1"),
+        ("h1:5 laptop:7", "h1=5", "", "Copied 7 h1"),
+        ("h1:5 laptop:7", "engine:laptop=7", "", "Stored 5 h1"),
+        ("h2:3 h3:(5)", "h1=5", "h1", "Stored 5 h3"),
+        ("h2:3", "h1=5", "h1", "Stored 5 h1"),
+        ("h2:3", "h1=5", "", "Built - h1"),
+    ] {
+        assert_eq!(chosen(images, Some(seen), down).await, expected, "{images} after {seen}");
+    }
+}

@@ -1,0 +1,209 @@
+//! `x-ingress`: the host names under which the entry hosts serve a service.
+//!
+//! Routes are in the service's record and not in its template, so a changed route replaces no container.
+
+use std::collections::BTreeSet;
+use std::io::Read as _;
+
+use model::ingress::{Bundle, Route, Tls, inspect, is_host, is_path};
+use serde::Deserialize;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::draft::{Draft, Result};
+
+const KEY: &str = "x-ingress";
+/// How much of a certificate's file is read, in bytes. A longer one is refused later.
+const FILE_BYTES_MAX: u64 = 128 * 1024;
+const TLS_FORMS: &str = "tls must be auto, off, or { cert_file, key_file }, where cert_secret and \
+                         key_secret may name secrets in place of the files";
+
+/// An item of the list in its long form.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Item {
+    host: String,
+    #[serde(default)]
+    path: String,
+    /// A variable makes a text of a number.
+    port: Option<Value>,
+    tls: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Own {
+    cert_file: Option<String>,
+    cert_secret: Option<String>,
+    key_file: Option<String>,
+    key_secret: Option<String>,
+}
+
+impl Draft<'_> {
+    pub(super) fn add_ingress(&mut self) -> Result {
+        let service = self.service;
+        if service.deploy.as_ref().is_some_and(|deploy| deploy.extensions.contains_key(KEY)) {
+            return Err(
+                self.refuse("deploy.x-ingress", "x-ingress belongs beside deploy, not below it")
+            );
+        }
+        let items: Vec<_> = match service.extensions.get(KEY).filter(|_| !self.is_one_off()) {
+            None | Some(Value::Null) => return Ok(()),
+            Some(Value::Array(list)) => {
+                list.iter().enumerate().map(|(at, item)| (format!("{KEY}.{at}"), item)).collect()
+            }
+            Some(one) => vec![(KEY.to_owned(), one)],
+        };
+        for (key, item) in items {
+            let route = self.route(&key, item)?;
+            let place = |route: &Route| format!("{}{}", route.host, route.path);
+            let others = self.whole.deployment.services.values().map(|it| &it.service);
+            let all = others.chain([&self.record]).flat_map(|it| &it.routes);
+            if all.map(place).any(|other| other == place(&route)) {
+                return Err(self.refuse(&key, &format!("the project has {} twice", place(&route))));
+            }
+            self.record.routes.push(route);
+        }
+        Ok(())
+    }
+
+    fn route(&mut self, key: &str, item: &Value) -> Result<Route> {
+        let forms = "x-ingress takes host names, or { host, path, port, tls }";
+        let Item { host, path, port, tls } = match item {
+            Value::String(host) => Item { host: host.clone(), ..Item::default() },
+            Value::Object(_) => Item::deserialize(item)
+                .map_err(|error| self.refuse(key, &format!("{forms}: {error}")))?,
+            _ => return Err(self.refuse(key, forms)),
+        };
+        let host = ascii_name(&host).ok_or_else(|| {
+            let why = "write one such as shop.example.com, without a scheme, a port or a wildcard";
+            self.refuse(&format!("{key}.host"), &format!("{host:?} is no host name; {why}"))
+        })?;
+        let path = path.strip_suffix('/').unwrap_or(&path).to_owned();
+        if !is_path(&path) {
+            let why = "write up to 4 segments of letters, digits and ._~-, such as /api/v1. It \
+                       covers all paths below it";
+            return Err(self.refuse(&format!("{key}.path"), &format!("{path:?} is no path; {why}")));
+        }
+        let port = self.route_port(&format!("{key}.port"), port)?;
+        let tls = self.tls(&format!("{key}.tls"), &host, tls)?;
+        let (network, target) = self.target(key)?;
+        let route = Route { host, path, network, target, port, tls };
+        if !route.is_valid() {
+            let why = format!("{} is no name for DNS; shorten it", route.target);
+            return Err(self.refuse(key, &why));
+        }
+        Ok(route)
+    }
+
+    fn route_port(&self, key: &str, given: Option<Value>) -> Result<u16> {
+        if let Some(given) = given {
+            let text = given.as_str().map_or_else(|| given.to_string(), str::to_owned);
+            let port = text.parse().ok().filter(|port| *port != 0);
+            return port.ok_or_else(|| self.refuse(key, &format!("{text:?} is no port")));
+        }
+        let published = self.service.ports.iter().filter(|it| matches!(&*it.protocol, "" | "tcp"));
+        let exposed = self.service.expose.iter().map(|it| it.trim_end_matches("/tcp").parse());
+        let mut ports: BTreeSet<u16> =
+            published.map(|it| it.target).chain(exposed.flatten()).collect();
+        if ports.is_empty() {
+            ports.clone_from(&self.record.image.ports);
+        }
+        match Vec::from_iter(ports)[..] {
+            [only] => Ok(only),
+            ref several if several.contains(&80) => Ok(80),
+            // The files are checked once before the images are known, and a dry run may lack one.
+            [] if self.record.image.id.is_empty() => Ok(80),
+            ref others => {
+                let has =
+                    if others.is_empty() { "no port".to_owned() } else { format!("{others:?}") };
+                let why = format!(
+                    "x-ingress needs a port, because the service exposes {has}; write \
+                     {{ host: NAME, port: NUMBER }}"
+                );
+                Err(self.refuse(key, &why))
+            }
+        }
+    }
+
+    /// The network in which the proxy reaches the service, and the service's name there.
+    fn target(&mut self, key: &str) -> Result<(String, String)> {
+        let prefix = format!("{}_", self.project.name);
+        let endpoints = &mut self.template.endpoints;
+        if let Some(own) =
+            endpoints.iter().find(|it| !it.is_external && it.network.starts_with(&prefix))
+        {
+            return Ok((own.network.clone(), format!("{}.{}", self.name, own.network)));
+        }
+        let Some(shared) = endpoints.first_mut().filter(|_| self.service.network_mode.is_empty())
+        else {
+            let why = "x-ingress needs a network; with network_mode: service:NAME, give it to that service";
+            return Err(self.refuse(key, why));
+        };
+        // Another project in this network may have a service with the same name.
+        let alias = format!("{}-{}", self.project.name, self.name);
+        if let Some(Value::Array(aliases)) = shared.settings.get_mut("Aliases")
+            && !aliases.iter().any(|it| *it == alias)
+        {
+            aliases.push(alias.clone().into());
+        }
+        if let Some(presence) = self.record.reach.networks.get_mut(&shared.network) {
+            presence.names.insert(alias.clone());
+        }
+        Ok((shared.network.clone(), format!("{alias}.{}", shared.network)))
+    }
+
+    fn tls(&mut self, key: &str, host: &str, given: Option<Value>) -> Result<Tls> {
+        let given = given.unwrap_or(Value::Bool(true));
+        match given.as_str().map_or_else(|| given.to_string(), str::to_owned).as_str() {
+            "auto" | "true" => return Ok(Tls::Acme),
+            "off" | "false" => return Ok(Tls::Off),
+            _ => {}
+        }
+        let own = Own::deserialize(&given).ok().filter(|_| given.is_object());
+        let Own { cert_file, cert_secret, key_file, key_secret } =
+            own.ok_or_else(|| self.refuse(key, TLS_FORMS))?;
+        let chain = self.pem(key, cert_file, cert_secret)?;
+        let bundle = Bundle { chain, key: self.pem(key, key_file, key_secret)? };
+        let facts = inspect(&bundle, host).map_err(|error| self.refuse(key, &error.to_string()))?;
+        if facts.not_after < base::time::wall_seconds() {
+            self.warn(key, &format!("the certificate of {host} has ended"));
+        }
+        let id = format!("{:x}", Sha256::digest(&bundle.chain));
+        self.whole.deployment.certificates.insert(id.clone(), bundle);
+        Ok(Tls::Own { id, not_after: facts.not_after })
+    }
+
+    /// Reads a file or a secret.
+    fn pem(&self, key: &str, file: Option<String>, secret: Option<String>) -> Result<String> {
+        let file = match (file, secret) {
+            (Some(file), None) => file,
+            (None, Some(name)) => {
+                let missing = |what: &str| self.refuse(key, &format!("the secret {name} {what}"));
+                let secret =
+                    self.project.secrets.get(&name).ok_or_else(|| missing("doesn't exist"))?;
+                if secret.file.is_empty() {
+                    let value = self.project.environment.get(&secret.environment).cloned();
+                    return value.ok_or_else(|| missing("needs a file, or a variable that is set"));
+                }
+                secret.file.clone()
+            }
+            _ => return Err(self.refuse(key, TLS_FORMS)),
+        };
+        let (path, mut text) = (self.project.working_dir.join(&file), String::new());
+        let read = std::fs::File::open(path)
+            .and_then(|it| it.take(FILE_BYTES_MAX).read_to_string(&mut text));
+        read.map_err(|error| self.refuse(key, &format!("{file} can't be read as PEM: {error}")))?;
+        Ok(text)
+    }
+}
+
+/// A host name as DNS has it: in lower case, and an international one in Punycode.
+fn ascii_name(text: &str) -> Option<String> {
+    let is_plain =
+        |it: char| !it.is_ascii() || it.is_ascii_alphanumeric() || matches!(it, '.' | '-');
+    let text =
+        Some(text.strip_suffix('.').unwrap_or(text)).filter(|it| it.chars().all(is_plain))?;
+    let url = reqwest::Url::parse(&format!("http://{text}/")).ok()?;
+    url.domain().filter(|name| is_host(name)).map(str::to_owned)
+}

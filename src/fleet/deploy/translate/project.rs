@@ -1,0 +1,131 @@
+//! Translates a project, service by service.
+
+use std::collections::BTreeMap;
+
+use compose::Place;
+use model::api::{Definition, Deployment};
+use model::limits::TEMPLATE_BYTES_MAX;
+use model::template::Credentials;
+use model::{Condition, Dependency, Image, Platform};
+
+use super::deploy::architecture_in_go;
+use super::draft::Draft;
+
+/// What the translation needs besides the project.
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    /// Whether the project's folder is on the home host, because the command runs there.
+    pub is_folder_on_home: bool,
+    /// The name of the home host.
+    pub home: String,
+    /// The image of each service. A dry run may lack some.
+    pub images: BTreeMap<String, Image>,
+    /// The credentials for the registry of each service's image.
+    pub credentials: BTreeMap<String, Credentials>,
+    /// The service of the project that is the container of `run`. It has a `container_name`.
+    pub one_off: Option<String>,
+    /// The service that `one_off` was made from. Its image and its credentials count if `one_off` has
+    /// none.
+    pub one_off_of: Option<String>,
+    /// Whether `one_off` answers to the names of that service (`run --use-aliases`).
+    pub one_off_has_aliases: bool,
+}
+
+/// The result of [`translate`].
+#[derive(Clone, Debug, Default)]
+pub struct Translated {
+    /// The services, networks and volumes. The caller sets the fields that come from flags.
+    pub deployment: Deployment,
+    /// What the user should read, each with its file and line.
+    pub warnings: Vec<String>,
+}
+
+/// Something in the files that the fleet can't carry out. The user must act.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{place}: {message}")]
+pub struct TranslateError {
+    /// The file and the line.
+    pub place: Place,
+    /// What is wrong, and how to correct it.
+    pub message: String,
+}
+
+/// Translates the active services of a project, and reads the files that travel with them.
+///
+/// # Errors
+///
+/// The first key that the fleet can't carry out, or a file that is needed and can't be read.
+pub fn translate(
+    project: &compose::Project,
+    context: &Context,
+) -> Result<Translated, TranslateError> {
+    let mut translated = Translated::default();
+    let files = project.config_files.iter().map(|file| file.display().to_string());
+    translated.deployment.config_files = files.collect();
+    for (name, service) in &project.services {
+        let definition = Draft::new(project, context, name, service, &mut translated).finish()?;
+        translated.deployment.services.insert(name.clone(), definition);
+    }
+    Ok(translated)
+}
+
+impl Draft<'_> {
+    fn finish(mut self) -> Result<Definition, TranslateError> {
+        self.check_support()?;
+        self.add_image();
+        self.add_dependencies();
+        self.add_deploy()?;
+        self.add_request()?;
+        self.add_namespaces()?;
+        self.add_networks()?;
+        self.add_ingress()?;
+        self.add_secrets_and_configs()?;
+        self.add_mounts()?;
+        self.add_placement();
+        self.add_policies()?;
+        self.add_upkeep()?;
+        self.template.request.insert("HostConfig".to_owned(), self.host.clone().into());
+        self.find_placeholders();
+        let size = serde_json::to_vec(&self.template).map_or(usize::MAX, |json| json.len());
+        if size >= TEMPLATE_BYTES_MAX {
+            let why =
+                "its settings, secrets and files exceed 3 MiB; put large files into the image";
+            return Err(self.refuse("", why));
+        }
+        let all = &self.context.credentials;
+        let credentials = all.get(self.key).or_else(|| all.get(self.name)).cloned();
+        Ok(Definition { service: self.record, template: self.template, credentials })
+    }
+
+    fn add_image(&mut self) {
+        let all = &self.context.images;
+        let mut image =
+            all.get(self.key).or_else(|| all.get(self.name)).cloned().unwrap_or_default();
+        if image.name.is_empty() {
+            image.name = self.service.image_name(&self.project.name);
+        }
+        let mut platform = self.service.platform.split('/');
+        if let (Some(os), Some(architecture), true) =
+            (platform.next(), platform.next(), image.platforms.is_empty())
+        {
+            let architecture = architecture_in_go(architecture);
+            image.platforms.insert(Platform { os: os.to_owned(), architecture });
+        }
+        self.template.image = image.pinned();
+        self.record.image = image;
+    }
+
+    fn add_dependencies(&mut self) {
+        for (name, compose::Dependency { condition, restart, required }) in &self.service.depends_on
+        {
+            let condition = match condition {
+                compose::Condition::ServiceStarted => Condition::Started,
+                compose::Condition::ServiceHealthy => Condition::Healthy,
+                compose::Condition::ServiceCompletedSuccessfully => Condition::Completed,
+            };
+            let (is_optional, restarts) = (!required, *restart);
+            let dependency = Dependency { condition, is_optional, restarts, is_attached: false };
+            self.record.depends_on.insert(name.clone(), dependency);
+        }
+    }
+}

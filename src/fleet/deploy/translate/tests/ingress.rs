@@ -1,0 +1,94 @@
+//! `x-ingress`.
+
+use model::Image;
+use model::ingress::{Bundle, Tls};
+
+use super::folder::{Folder, at_home};
+use crate::translate::project::Context;
+
+/// A certificate that has signed itself, from 2020 to 2060.
+fn certificate(name: &str) -> Bundle {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
+    parameters.not_before = rcgen::date_time_ymd(2020, 1, 1);
+    parameters.not_after = rcgen::date_time_ymd(2060, 1, 1);
+    Bundle { chain: parameters.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
+}
+
+#[test]
+#[rustfmt::skip]
+fn each_form_gives_routes_and_leaves_the_template_alone() {
+    let folder = Folder::new();
+    let image = Image { id: "sha256:1".to_owned(), ports: [3000].into(), ..Image::default() };
+    let context = Context { images: [("a".to_owned(), image)].into(), ..at_home() };
+    for (keys, rest, expected) in [
+        ("x-ingress: Shop.Example.com.", "", "https://shop.example.com a.p_default:3000"),
+        ("x-ingress: [bücher.example], expose: [81]", "", "https://xn--bcher-kva.example a.p_default:81"),
+        ("x-ingress: a.b, ports: ['1:80', '2:443']", "", "https://a.b a.p_default:80"),
+        ("x-ingress: {host: a.b, path: /x/y/, port: '82', tls: off}", "", "http://a.b/x/y a.p_default:82"),
+        ("x-ingress: [{host: a.b, path: /, tls: false}, c.d]", "", "http://a.b a.p_default:3000 https://c.d a.p_default:3000"),
+        ("x-ingress: a.b, networks: [all]", "networks: {all: {external: true}}", "https://a.b p-a.all:3000"),
+    ] {
+        let translated = folder.translate(keys, rest, &context).unwrap();
+        let routes = translated.deployment.services["a"].service.routes.iter();
+        let routes: Vec<_> = routes.map(|it| format!("{} {}:{}", it.url(), it.target, it.port)).collect();
+        assert_eq!(routes.join(" "), expected);
+    }
+    assert_eq!(folder.template("x-ingress: a.b", ""), folder.template("", ""));
+}
+
+#[test]
+#[rustfmt::skip]
+fn what_is_no_plain_name_or_path_is_refused_with_its_line() {
+    let folder = Folder::new();
+    let (own, other) = (certificate("a.b"), certificate("a.b"));
+    folder.write("cert", &own.chain);
+    folder.write("key", &own.key);
+    folder.write("other", &other.key);
+    for (value, text) in [
+        ("'*.a.b'", "no host name"),
+        ("'{env.HOME}'", "no host name"),
+        ("'https://a.b'", "no host name"),
+        ("'a.b:443'", "no host name"),
+        ("a.b/c", "no host name"),
+        ("a..b", "no host name"),
+        ("10.0.0.1", "no host name"),
+        ("'a.b／c'", "no host name"),
+        ("7", "takes host names"),
+        ("{host: a.b, prot: 1}", "unknown field `prot`"),
+        ("{host: a.b, path: '/x/*'}", "no path"),
+        ("{host: a.b, path: '/{x}'}", "no path"),
+        ("{host: a.b, path: /x/../y}", "no path"),
+        ("{host: a.b, path: x}", "no path"),
+        ("{host: a.b, path: /1/2/3/4/5}", "no path"),
+        ("{host: a.b, port: 65536}", "no port"),
+        ("a.b, expose: [1, 2]", "needs a port"),
+        ("[a.b, A.b]", "twice"),
+        ("a.b, network_mode: host", "needs a network"),
+        ("{host: a.b, tls: maybe}", "tls must be"),
+        ("{host: a.b, tls: {cert_file: cert}}", "tls must be"),
+        ("{host: a.b, tls: {cert_file: absent, key_file: key}}", "absent can't be read"),
+        ("{host: a.b, tls: {cert_file: cert, key_secret: absent}}", "absent doesn't exist"),
+        ("{host: a.b, tls: {cert_file: key, key_file: key}}", "certificate is not in PEM"),
+        ("{host: a.b, tls: {cert_file: cert, key_file: other}}", "doesn't belong"),
+        ("{host: c.d, tls: {cert_file: cert, key_file: key}}", "not for c.d"),
+    ] {
+        let error = folder.translate(&format!("x-ingress: {value}"), "", &at_home()).unwrap_err();
+        let error = error.to_string();
+        assert!(error.contains(text) && error.contains("compose.yaml:3"), "{value}: {error}");
+    }
+}
+
+#[test]
+fn an_own_key_is_in_neither_the_record_nor_the_template() {
+    let (folder, own) = (Folder::new(), certificate("*.a.b"));
+    folder.write("cert", &own.chain);
+    folder.write("key", &own.key);
+    let keys = "x-ingress: {host: w.a.b, tls: {cert_file: ./cert, key_secret: key}}";
+    let translated = folder.translate(keys, "secrets: {key: {file: ./key}}", &at_home()).unwrap();
+    let definition = &translated.deployment.services["a"];
+    let Tls::Own { id, .. } = &definition.service.routes[0].tls else { panic!() };
+    assert_eq!(translated.deployment.certificates[id], own);
+    assert_eq!(definition.template, folder.template("", ""));
+    assert!(!serde_json::to_string(definition).unwrap().contains("PRIVATE"));
+}

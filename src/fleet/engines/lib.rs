@@ -1,0 +1,20 @@
+//! Works with the Docker Engine of any host. Servers, hosts and the command line all need this.
+//!
+//! Logs, `exec`, images and the data of volumes are too large for the store. They travel on streams, many of
+//! which share one connection ([`tunnel`]). A caller asks its [`Engines`] for a host, and gets the same client as for
+//! a local Engine. So one function finds, pulls or copies an image wherever it runs ([`images`]). A second kind of
+//! stream leads to the host's agent, which packs and unpacks [`volumes`].
+//!
+//! This crate has the mechanisms. What to pull, copy or move is decided in `deploy`, `controller` and `host`.
+//!
+//! Start reading at [`tunnel`].
+
+mod connect;
+mod found;
+pub mod images;
+pub mod proxy;
+pub mod tunnel;
+pub mod volumes;
+
+pub use connect::Engines;
+pub use found::found;

@@ -1,0 +1,14 @@
+//! Reaches the volumes of a host, on a second kind of stream beside those to its Engine.
+//!
+//! `wire` has the protocol, and [`Remote`] is its client. `host::volumes` answers.
+
+mod counted;
+mod remote;
+mod wire;
+
+pub use counted::Counted;
+pub use remote::Remote;
+pub use wire::{
+    BUFFER_BYTES, Incoming, Inspection, Installation, Outgoing, Packed, Request, Result,
+    VolumeError, on_thread, receive, send,
+};

@@ -1,0 +1,117 @@
+//! The volumes of a host, as the command line and the leader reach them.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWriteExt as _, BufReader};
+
+use super::wire::{
+    BUFFER_BYTES, Incoming, Inspection, Outgoing, Packed, Request, Result, VolumeError, on_thread,
+    receive, send,
+};
+use crate::connect::Engines;
+use crate::tunnel::Socket;
+
+/// The way to the volumes of one host. Each method fails if the host refuses, or can't be reached.
+pub struct Remote {
+    engines: Arc<dyn Engines>,
+    host: String,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
+impl Remote {
+    /// Opens no connection yet.
+    pub fn new(engines: Arc<dyn Engines>, host: &str) -> Self {
+        Self { engines, host: host.to_owned() }
+    }
+
+    /// Adds the host's name to an error.
+    fn failed(&self, error: impl std::fmt::Display) -> VolumeError {
+        VolumeError(format!("{}: {error}", self.host))
+    }
+
+    async fn open(&self, request: &Request) -> Result<Box<dyn Socket>> {
+        let mut stream = self.engines.volumes(&self.host).await?;
+        send(&mut stream, request).await.map_err(|it| self.failed(it))?;
+        Ok(stream)
+    }
+
+    async fn answer<T: DeserializeOwned>(&self, from: &mut (impl AsyncRead + Unpin)) -> Result<T> {
+        let answer: Result<T> = receive(from).await.map_err(|it| self.failed(it))?;
+        answer.map_err(|it| self.failed(it))
+    }
+
+    /// Sends a request whose answer is no archive.
+    pub async fn ask<T: DeserializeOwned>(&self, request: &Request) -> Result<T> {
+        self.answer(&mut self.open(request).await?).await
+    }
+
+    /// Describes a volume, which need not exist. To measure it, the host looks at each file.
+    pub async fn inspect(&self, volume: &str, measures: bool) -> Result<Inspection> {
+        self.ask(&Request::Inspect { volume: volume.to_owned(), measures }).await
+    }
+
+    /// The bytes that have arrived under this name; `None` if nothing is arriving.
+    pub async fn received(&self, incoming: &str) -> Result<Option<u64>> {
+        self.ask(&Request::Received(incoming.to_owned())).await
+    }
+
+    /// Writes a volume as an archive. `write` runs in a thread of its own, and reads the archive to its end.
+    pub async fn download(
+        &self,
+        volume: &str,
+        write: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
+    ) -> Result<Packed> {
+        let request = Request::Pack { volume: volume.to_owned(), is_move: false };
+        let mut archive = Incoming::new(self.open(&request).await?);
+        on_thread(move || {
+            write(&mut archive)?;
+            archive.packed.ok_or_else(|| VolumeError("the archive is not complete".to_owned()))
+        })
+        .await
+    }
+
+    /// Unpacks the archive that `read` writes in a thread of its own. Returns the inode of its folder.
+    pub async fn upload(
+        &self,
+        incoming: &str,
+        is_trusted: bool,
+        read: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Result<u64> {
+        let request = Request::Unpack { incoming: incoming.to_owned(), is_trusted };
+        let (mut answers, stream) = tokio::io::split(self.open(&request).await?);
+        let mut archive = Outgoing::new(stream);
+        let sending = on_thread(move || {
+            let result = read(&mut archive).map(|()| Packed::default()).map_err(VolumeError::from);
+            Ok(archive.finish(&result)?)
+        });
+        // The host's answer has each failure: its own, the sender's, or that of the connection.
+        tokio::select! {
+            answer = self.answer(&mut answers) => answer,
+            never = async { drop(sending.await); std::future::pending().await } => never,
+        }
+    }
+
+    /// Copies a volume to another host, which verifies it. Returns the inode of the new folder.
+    pub async fn copy(&self, volume: &str, target: &Self, incoming: &str) -> Result<u64> {
+        let unpack = Request::Unpack { incoming: incoming.to_owned(), is_trusted: true };
+        let (mut answers, mut to) = tokio::io::split(target.open(&unpack).await?);
+        let from = self.open(&Request::Pack { volume: volume.to_owned(), is_move: true }).await?;
+        let sending = async {
+            let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
+            let copied = tokio::io::copy_buf(&mut from, &mut to).await.and(to.shutdown().await);
+            match copied {
+                Ok(()) => std::future::pending().await,
+                Err(error) => {
+                    Err(VolumeError(format!("{} to {}: {error}", self.host, target.host)))
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = target.answer(&mut answers) => answer,
+            failed = sending => failed,
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! The host's connection to the store: its lease, its assignments and its reports.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::lifecycle::Shutdown;
+use base::model::Unavailable;
+use base::telemetry::LastProblem;
+use base::time;
+use client::{
+    Batch, Client, Lease, LeaseError, LeaseOptions, Raw, Record as _, StoreError, Stored,
+};
+use model::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
+use model::{Assignment, Host, RolloutStatus, Status, keys};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::reconcile::Reconciler;
+use crate::runtime::Runtime;
+use crate::store;
+
+/// How often a host looks whether the store still has what it has written. A restore takes that back.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(20);
+/// How long a report waits for the containers that are just being created or started. So a host writes
+/// once for all of them, and not for each step.
+const LINGER: Duration = Duration::from_millis(500);
+/// How long the last write at a shutdown may take.
+const FAREWELL_MAX: Duration = Duration::from_secs(1);
+
+/// The assignments by project; `None` for one that a later version has written.
+pub(super) type Assignments = BTreeMap<String, Option<Assignment>>;
+
+/// What the store wants of this host.
+#[derive(Clone, Debug)]
+pub(super) struct Orders {
+    /// `None` until they were read under the present lease.
+    pub assignments: Option<Arc<Assignments>>,
+    /// When singletons have to stop, unless the lease is renewed.
+    pub singletons_until: Instant,
+}
+
+/// What the store should have of this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Findings {
+    /// `None` until the Engine has answered once.
+    pub host: Option<Host>,
+    /// By project; `None` while the assignments or the containers are unknown.
+    pub statuses: Option<BTreeMap<String, Status>>,
+}
+
+impl Findings {
+    /// Whether no order is in the middle of its steps.
+    fn is_settled(&self) -> bool {
+        let mut reports =
+            self.statuses.iter().flatten().flat_map(|(_, status)| status.reports.values());
+        reports.all(|report| {
+            let is_judged =
+                report.rollout_status.as_ref().is_some_and(|(_, it)| *it != RolloutStatus::Pending);
+            report.order != 0 || report.error.is_some() || is_judged
+        })
+    }
+}
+
+/// The scheduler's part on a host.
+#[derive(Clone)]
+pub struct HostAgent {
+    /// The store.
+    pub client: Client,
+    /// The node's name.
+    pub name: String,
+    /// The node's id.
+    pub id: String,
+    /// The address at which other hosts reach this one.
+    pub address: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LinkError {
+    #[error(transparent)]
+    Lease(#[from] LeaseError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    #[error("the store has other records of this host than it has written")]
+    Differs,
+}
+
+impl HostAgent {
+    /// Runs until the shutdown. The containers and the lease go on then, for the next start.
+    pub async fn run(self, runtime: impl Runtime, mut shutdown: Shutdown) {
+        let first =
+            Orders { assignments: None, singletons_until: time::now() + SINGLETON_PATIENCE };
+        let (orders, findings) =
+            (watch::Sender::new(first), watch::Sender::new(Findings::default()));
+        let runtime = Arc::new(runtime);
+        let reconciler = Reconciler::new(Arc::clone(&runtime), self.client.clone());
+        let mut has_lease = false;
+        tokio::select! {
+            () = Box::pin(reconciler.run(orders.subscribe(), &findings)) => {}
+            () = Box::pin(self.stay_linked(&orders, &findings, &mut has_lease)) => {}
+            never = Box::pin(self.post_samples(&*runtime, orders.subscribe())) => match never {},
+            never = Box::pin(self.sweep_images(&*runtime, orders.subscribe())) => match never {},
+            () = shutdown.wait() => {}
+        }
+        // At a shutdown of the machine, the Engine has stopped first, and no container runs.
+        let farewell = async {
+            let is_away = runtime.containers().await.is_ok();
+            let host = findings.borrow().host.clone().unwrap_or_default();
+            let host = Host { is_away, ..self.complete(host) };
+            self.client
+                .transact([store::records(&self.client, keys::HOST).set(&self.name, &host)])
+                .await
+        };
+        if has_lease {
+            drop(timeout(FAREWELL_MAX, farewell).await);
+        }
+    }
+
+    fn complete(&self, host: Host) -> Host {
+        Host { id: self.id.clone(), address: self.address.clone(), ..host }
+    }
+
+    async fn stay_linked(
+        &self,
+        orders: &watch::Sender<Orders>,
+        findings: &watch::Sender<Findings>,
+        has_lease: &mut bool,
+    ) {
+        // A host without Docker takes no part.
+        drop(findings.subscribe().wait_for(|findings| findings.host.is_some()).await);
+        let mut last_problem = LastProblem::default();
+        loop {
+            let Err(why) = self.link(orders, findings.subscribe(), has_lease).await;
+            orders.send_modify(|orders| orders.assignments = None);
+            if last_problem.is_new(&why.to_string()) {
+                tracing::info!(%why, "cannot take orders of the scheduler; trying again");
+            }
+            sleep(RETRY_PAUSE + time::jitter(RETRY_PAUSE, 1, time::random())).await;
+        }
+    }
+
+    /// Works under one lease.
+    async fn link(
+        &self,
+        orders: &watch::Sender<Orders>,
+        findings: watch::Receiver<Findings>,
+        has_lease: &mut bool,
+    ) -> Result<Infallible, LinkError> {
+        let (client, name) = (&self.client, &self.name);
+        let live = store::records::<Raw>(client, keys::LIVE);
+        let earlier = live.get(name).await?.and_then(|stored| stored.lease());
+        let asked = time::now();
+        let options =
+            LeaseOptions { purpose: "containers of projects", node: name, ttl: LEASE_TTL };
+        let lease = Lease::resume(client, earlier, options).await?;
+        let host = self.complete(findings.borrow().host.clone().unwrap_or_default());
+        // The new version voids each plan that counts on this host being gone. The assignments are read
+        // after it, so they have all such plans that took effect.
+        let record = store::records(client, keys::HOST).set(name, &host).with_new_version();
+        if !client
+            .transact([record, live.hold(name, &Raw::default(), lease.id())])
+            .await?
+            .is_applied()
+        {
+            return Err(LinkError::Differs);
+        }
+        *has_lease = true;
+        let renewed = |sent| {
+            // A renewal gives the reconciler nothing to do, unless it has stopped singletons.
+            orders.send_if_modified(|orders| {
+                std::mem::replace(&mut orders.singletons_until, sent + SINGLETON_PATIENCE)
+                    < time::now() + super::reconcile::START_MARGIN
+            });
+        };
+        renewed(asked);
+        tokio::select! {
+            () = lease.keep_alive(LEASE_TTL * 2, renewed) => Err(LeaseError::Ended.into()),
+            never = self.follow(orders) => match never {},
+            failed = self.publish(&lease, host, findings) => failed,
+        }
+    }
+
+    async fn follow(&self, orders: &watch::Sender<Orders>) -> Infallible {
+        let mut watcher = store::records_of::<Raw>(&self.client, keys::ASSIGN, &self.name).watch();
+        let mut assignments = Assignments::new();
+        loop {
+            for change in watcher.next().await {
+                match change.after {
+                    Some(raw) => assignments.insert(change.name, Assignment::decode(&raw.0).ok()),
+                    None => assignments.remove(&change.name),
+                };
+            }
+            orders.send_modify(|orders| orders.assignments = Some(Arc::new(assignments.clone())));
+        }
+    }
+
+    /// Writes what differs from the store. The host's record goes first, so that the leader knows of a
+    /// volume when it learns of its container.
+    async fn publish(
+        &self,
+        lease: &Lease,
+        mut host: Host,
+        mut findings: watch::Receiver<Findings>,
+    ) -> Result<Infallible, LinkError> {
+        let (client, name) = (&self.client, &self.name);
+        let hosts = store::records::<Host>(client, keys::HOST);
+        let statuses = store::records_of::<Status>(client, keys::STATUS, name);
+        let values = |all: BTreeMap<String, Stored<Status>>| -> BTreeMap<_, _> {
+            all.into_iter().map(|(project, stored)| (project, stored.value)).collect()
+        };
+        let mut stored = values(statuses.list().await?);
+        let mut compare_at = time::now() + time::jitter(COMPARISON_INTERVAL, 1, time::random());
+        loop {
+            let Findings { host: found, statuses: wanted } = findings.borrow_and_update().clone();
+            let (mut batch, found) = (Batch::default(), self.complete(found.unwrap_or_default()));
+            if found != host {
+                batch.add(hosts.set(name, &found), 0);
+            }
+            if let Some(wanted) = wanted {
+                for (project, status) in
+                    wanted.iter().filter(|(it, new)| stored.get(*it) != Some(new))
+                {
+                    batch.add(statuses.set(project, status), status.reports.len() * 1024);
+                }
+                for project in stored.keys().filter(|project| !wanted.contains_key(*project)) {
+                    batch.add(statuses.remove(project), 0);
+                }
+                stored = wanted;
+            }
+            host = found;
+            for part in batch.parts {
+                client.transact(part).await?;
+            }
+            if tokio::time::timeout_at(compare_at, findings.changed()).await.is_ok() {
+                drop(timeout(LINGER, findings.wait_for(Findings::is_settled)).await);
+                continue;
+            }
+            compare_at = time::now() + COMPARISON_INTERVAL;
+            let live = store::records::<Raw>(client, keys::LIVE).get(name).await;
+            // Without the store there is nothing to compare, and the lease may still last.
+            if let (Ok(live), Ok(record), Ok(all)) =
+                (live, hosts.get(name).await, statuses.list().await)
+            {
+                let is_same = live.and_then(|live| live.lease()) == Some(lease.id())
+                    && record.is_some_and(|record| record.value == host);
+                if !is_same {
+                    return Err(LinkError::Differs);
+                }
+                stored = values(all);
+            }
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The scheduler's part on each host: it makes the Engine match the host's assignments.
+//!
+//! `link` talks to the store: it holds the host's lease, reads the assignments and writes the reports.
+//! `reconcile` compares them with the Engine, `steps` decides the next thing to do for one container, and
+//! `images` and `work` do it. `rollout_check` says whether a new container works. That
+//! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
+//! that was killed at any moment goes on where it was.
+//!
+//! `sampling` measures what the host uses, and `sweeping` removes old images.
+//!
+//! Without the store, the containers are left alone. Only a singleton is stopped then.
+
+mod images;
+mod last_lines;
+mod link;
+mod reconcile;
+mod rollout_check;
+mod sampling;
+mod steps;
+mod sweeping;
+mod work;
+
+pub use link::HostAgent;

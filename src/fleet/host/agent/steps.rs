@@ -1,0 +1,235 @@
+//! The next thing to do for one container (pure).
+
+use model::{Instance, Phase, Restart, Wanted};
+
+use crate::runtime::Container;
+
+/// One call to the engine. The texts are ids of containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Only get the image.
+    Pull,
+    /// Nothing yet: the old container runs on until the new one works.
+    Wait,
+    Create {
+        predecessor: Option<String>,
+    },
+    Rename(String),
+    Start(String),
+    /// Start a singleton that has exited, as the engine does for other containers.
+    Revive(String),
+    Stop(String),
+    Remove {
+        id: String,
+        with_volumes: bool,
+    },
+}
+
+impl Step {
+    pub(super) fn needs_template(&self) -> bool {
+        matches!(self, Self::Pull | Self::Create { .. } | Self::Start(_) | Self::Revive(_))
+    }
+}
+
+/// The container that an instance means.
+pub(super) fn current<'a>(
+    instance: &Instance,
+    containers: &[&'a Container],
+) -> Option<&'a Container> {
+    containers.iter().copied().find(|container| container.incarnation == instance.incarnation)
+}
+
+/// Separates the replacements that were created ahead of time from the containers that the order is about.
+pub(super) fn split_spares<'a>(
+    instance: &Instance,
+    containers: &[&'a Container],
+) -> (Vec<&'a Container>, Vec<&'a Container>) {
+    let is_settled = instance.wanted == Wanted::Run
+        && current(instance, containers)
+            .is_some_and(|it| !it.has_temporary_name && it.report.phase.is_alive());
+    containers
+        .iter()
+        .partition(|it| is_settled && it.has_temporary_name && it.report.phase == Phase::Created)
+}
+
+/// What the host knows of a container, and the engine doesn't.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Notes {
+    /// Whether this host has stopped it for lack of a lease.
+    pub was_fenced: bool,
+    /// Whether its rollout check has not yet shown that it works.
+    pub is_unproven: bool,
+}
+
+/// `None` if the order is carried out. `containers` are all that have the instance's name.
+pub(super) fn next_step(
+    instance: Option<&Instance>,
+    containers: &[&Container],
+    Notes { was_fenced, is_unproven }: Notes,
+) -> Option<Step> {
+    let Some(instance) = instance else { return containers.first().map(|it| remove(it, false)) };
+    match instance.wanted {
+        Wanted::Stop | Wanted::Keep if instance.vacates => {
+            containers.first().map(|it| remove(it, false))
+        }
+        Wanted::Keep | Wanted::Retire => None,
+        Wanted::Pull => Some(Step::Pull),
+        Wanted::Remove | Wanted::Purge => {
+            containers.first().map(|it| remove(it, instance.wanted == Wanted::Purge))
+        }
+        Wanted::Stop => {
+            let alive = containers.iter().find(|it| it.report.phase.is_alive());
+            alive.map(|it| Step::Stop(it.report.id.clone()))
+        }
+        Wanted::Prepare | Wanted::Run => {
+            let Some(current) = current(instance, containers) else {
+                let has_begun = instance.run.is_some_and(|run| run.has_begun);
+                return (!has_begun).then(|| create(containers));
+            };
+            let mut others = containers.iter().filter(|it| it.report.id != current.report.id);
+            if instance.relieves.is_some() && containers.len() > 1 {
+                if !current.has_temporary_name && current.report.phase == Phase::Exited {
+                    // A rollback has come too late to keep this one, so it is created anew.
+                    return Some(remove(current, false));
+                }
+                let is_served = others.clone().any(|it| it.report.phase == Phase::Running);
+                if current.has_temporary_name && is_unproven && is_served {
+                    return start(instance, current, was_fenced).or(Some(Step::Wait));
+                }
+            }
+            // The replacement exists and has the volumes, so nothing is lost with the old one.
+            if let Some(old) = others.next() {
+                return Some(remove(old, false));
+            }
+            if current.has_temporary_name {
+                return Some(Step::Rename(current.report.id.clone()));
+            }
+            start(instance, current, was_fenced).filter(|_| instance.wanted == Wanted::Run)
+        }
+    }
+}
+
+fn create(outdated: &[&Container]) -> Step {
+    // Of a replacement that was interrupted, one container is enough: both have the same volumes.
+    let unfinished = outdated.iter().find(|it| it.has_temporary_name);
+    match (unfinished, outdated) {
+        (Some(unfinished), [_]) => Step::Rename(unfinished.report.id.clone()),
+        (Some(unfinished), _) => {
+            let has_taken_over = |old: &&&Container| {
+                unfinished.report.phase.is_alive() && !old.report.phase.is_alive()
+            };
+            remove(outdated.iter().find(has_taken_over).unwrap_or(unfinished), false)
+        }
+        (None, _) => Step::Create { predecessor: outdated.first().map(|it| it.report.id.clone()) },
+    }
+}
+
+fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option<Step> {
+    let (report, id) = (&container.report, || container.report.id.clone());
+    let is_stale = instance.stale_start.as_ref() == Some(&report.started_at);
+    if report.phase.is_alive() {
+        return is_stale.then(|| Step::Stop(id()));
+    }
+    if instance.run.is_some() && report.phase != Phase::Created {
+        return None;
+    }
+    if report.phase == Phase::Created || is_stale || container.was_interrupted || was_fenced {
+        return Some(Step::Start(id()));
+    }
+    let restarts = match instance.restart {
+        Restart::Never => false,
+        Restart::OnFailure => report.exit_code != 0,
+        Restart::Always => true,
+    };
+    (instance.is_singleton && restarts).then(|| Step::Revive(id()))
+}
+
+fn remove(container: &Container, with_volumes: bool) -> Step {
+    let id = container.report.id.clone();
+    if container.report.phase.is_alive() {
+        Step::Stop(id)
+    } else {
+        Step::Remove { id, with_volumes }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Report;
+
+    /// `ID:INCARNATION:PHASE`, and `:temporary` or `:interrupted`.
+    fn container(text: &str) -> Container {
+        let parts: Vec<_> = text.split(':').collect();
+        let phase = serde_json::from_value(parts[2].into()).unwrap();
+        let started_at = if phase == Phase::Created { "" } else { "noon" }.to_owned();
+        Container {
+            incarnation: parts[1].to_owned(),
+            has_temporary_name: parts.contains(&"temporary"),
+            was_interrupted: parts.contains(&"interrupted"),
+            report: Report { id: parts[0].to_owned(), phase, started_at, ..Report::default() },
+            ..Container::default()
+        }
+    }
+
+    #[test]
+    fn each_state_of_the_engine_has_one_next_step() {
+        let order =
+            |wanted| Instance { wanted, incarnation: "new".to_owned(), ..Instance::default() };
+        let run = order(Wanted::Run);
+        let again = Instance { stale_start: Some("noon".to_owned()), ..run.clone() };
+        let done = Instance { stale_start: Some("morning".to_owned()), ..run.clone() };
+        let singleton = Instance { is_singleton: true, restart: Restart::Always, ..run.clone() };
+        let first = Instance { relieves: Some("old".to_owned()), ..run.clone() };
+        let unproven =
+            Instance { rollout_check: Some(model::RolloutCheck::default()), ..first.clone() };
+        let job =
+            |has_begun| Instance { run: Some(model::JobRun { at: 0, has_begun }), ..run.clone() };
+        let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
+        for (instance, containers, expected) in [
+            (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
+            (&unproven, "a:old:running b:new:running:temporary", "Some(Wait)"),
+            (&unproven, "a:old:running b:new:exited:temporary", "Some(Wait)"),
+            (&unproven, "a:old:exited b:new:running:temporary", removal),
+            (&first, "a:old:running b:new:running:temporary", r#"Some(Stop("a"))"#),
+            (&unproven, "a:old:running b:bad:running:temporary", r#"Some(Stop("b"))"#),
+            (&unproven, "a:old:exited b:bad:running:temporary", removal),
+            (&unproven, "a:new:running b:bad:running:temporary", r#"Some(Stop("b"))"#),
+            (&unproven, "a:new:exited b:bad:running:temporary", removal),
+            (&run, "", "Some(Create { predecessor: None })"),
+            (&run, "a:old:running", r#"Some(Create { predecessor: Some("a") })"#),
+            (&run, "a:old:running b:new:created:temporary", r#"Some(Stop("a"))"#),
+            (
+                &run,
+                "a:old:exited b:new:created:temporary",
+                r#"Some(Remove { id: "a", with_volumes: false })"#,
+            ),
+            (&run, "b:new:created:temporary", r#"Some(Rename("b"))"#),
+            (&run, "b:newer:created:temporary", r#"Some(Rename("b"))"#),
+            (&run, "b:new:created", r#"Some(Start("b"))"#),
+            (&run, "b:new:running", "None"),
+            (&run, "b:new:exited", "None"),
+            (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
+            (&job(false), "b:new:created", r#"Some(Start("b"))"#),
+            (&job(false), "b:new:exited:interrupted", "None"),
+            (&job(true), "", "None"),
+            (&again, "b:new:running", r#"Some(Stop("b"))"#),
+            (&again, "b:new:exited", r#"Some(Start("b"))"#),
+            (&done, "b:new:exited", "None"),
+            (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
+            (&order(Wanted::Prepare), "b:new:created", "None"),
+            (&Instance { vacates: true, ..order(Wanted::Keep) }, "a:new:exited", removal),
+            (&order(Wanted::Keep), "", "None"),
+            (
+                &order(Wanted::Purge),
+                "b:new:exited",
+                r#"Some(Remove { id: "b", with_volumes: true })"#,
+            ),
+        ] {
+            let all: Vec<_> = containers.split_whitespace().map(container).collect();
+            let notes = Notes { was_fenced: false, is_unproven: instance.rollout_check.is_some() };
+            let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), notes);
+            assert_eq!(format!("{step:?}"), expected, "{containers}");
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! The calls to the engine that are under way, and the pauses after those that have failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use model::Instance;
+use model::limits::ERROR_CHARS_MAX;
+use model::template::Template;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::link::Assignments;
+use super::rollout_check::Judge;
+use super::steps::Step;
+use crate::runtime::{Container, Creation, Runtime, RuntimeError};
+
+/// Maximum number of containers that are created or started at the same time.
+const CALLS_MAX: usize = 16;
+/// The first and the longest pause after a failure.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A first failure is often a race with the start of a network or of another container, so a report has
+/// the error only after so many.
+const FAILURES_TO_REPORT: u32 = 3;
+/// A singleton that has run for this long counts as recovered. Source: Docker's restart policies.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// A container of a project, or with an empty name the project itself.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    pub project: String,
+    name: String,
+}
+
+impl Key {
+    pub(super) fn new(project: &str, name: &str) -> Self {
+        Self { project: project.to_owned(), name: name.to_owned() }
+    }
+}
+
+/// What is remembered of a key between two comparisons.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+struct Memory {
+    /// The order that the failures belong to.
+    order: u64,
+    is_busy: bool,
+    /// Whether the call that is under way is a start.
+    is_starting: bool,
+    /// Whether it is no part of the order, so that its result doesn't count.
+    is_aside: bool,
+    /// What the last such call was about.
+    tried: String,
+    is_seen: bool,
+    failures: u32,
+    error: Option<RuntimeError>,
+    retry_at: Option<Instant>,
+    was_fenced: bool,
+    judge: Judge,
+    /// How often a singleton was revived in a row, and when last.
+    revived: Option<(u32, Instant)>,
+    deleted_volumes: BTreeSet<String>,
+    /// The containers of Docker Compose that are left, after the project was taken over.
+    foreign: Option<Vec<Container>>,
+}
+
+/// What some steps need.
+#[derive(Default)]
+pub(super) struct Means {
+    /// For a creation or a start.
+    pub with: Option<(Instance, Arc<Template>)>,
+    /// For a stop.
+    pub timeout: Option<u32>,
+}
+
+enum Done {
+    Step(Step),
+    TookOver(Vec<Container>),
+    Deleted(BTreeSet<String>),
+}
+
+pub(super) struct Work<R> {
+    runtime: Arc<R>,
+    memory: BTreeMap<Key, Memory>,
+    tasks: JoinSet<(Key, Result<Done, RuntimeError>)>,
+    ended: Vec<(Key, Result<Done, RuntimeError>)>,
+    calls: Arc<Semaphore>,
+}
+
+/// An error as a report has it.
+pub(super) fn text(error: &RuntimeError) -> String {
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
+}
+
+fn pause(failures: u32) -> Duration {
+    (PAUSE_MIN * (1 << failures.saturating_sub(1).min(10))).min(PAUSE_MAX)
+}
+
+impl<R: Runtime> Work<R> {
+    pub(super) fn new(runtime: Arc<R>) -> Self {
+        let calls = Arc::new(Semaphore::new(CALLS_MAX));
+        Self { runtime, memory: BTreeMap::new(), tasks: JoinSet::new(), ended: Vec::new(), calls }
+    }
+
+    /// Whether a call for this key may begin. A new order doesn't wait for the pause of the last one.
+    pub(super) fn is_free(&mut self, key: &Key, order: u64) -> bool {
+        let memory = self.memory.entry(key.clone()).or_default();
+        memory.is_seen = true;
+        if std::mem::replace(&mut memory.order, order) != order {
+            (memory.failures, memory.error, memory.retry_at) = (0, None, None);
+        }
+        !memory.is_busy && memory.retry_at.is_none_or(|at| at <= time::now())
+    }
+
+    /// Whether a step of the order is under way.
+    pub(super) fn is_busy(&self, key: &Key) -> bool {
+        self.memory.get(key).is_some_and(|memory| memory.is_busy && !memory.is_aside)
+    }
+
+    pub(super) fn is_starting(&self, key: &Key) -> bool {
+        self.memory.get(key).is_some_and(|memory| memory.is_busy && memory.is_starting)
+    }
+
+    pub(super) fn was_fenced(&self, key: &Key) -> bool {
+        self.memory.get(key).is_some_and(|memory| memory.was_fenced)
+    }
+
+    pub(super) fn judge(&mut self, key: &Key) -> &mut Judge {
+        &mut self.memory.entry(key.clone()).or_default().judge
+    }
+
+    pub(super) fn is_crashing(&self, key: &Key) -> bool {
+        let revived = self.memory.get(key).and_then(|memory| memory.revived);
+        revived.is_some_and(|(_, at)| at.elapsed() < STABLE_AFTER)
+    }
+
+    pub(super) fn error(&self, key: &Key) -> Option<String> {
+        let memory = self.memory.get(key).filter(|memory| memory.failures >= FAILURES_TO_REPORT)?;
+        memory.error.as_ref().map(text)
+    }
+
+    /// Why a container can't start, if that is its own fault.
+    pub(super) fn refusal(&self, key: &Key) -> Option<String> {
+        let memory = self.memory.get(key)?;
+        match memory.error.as_ref()? {
+            error @ RuntimeError::Hook(_) => Some(text(error)),
+            RuntimeError::Failed(_) => self.error(key),
+            RuntimeError::Unreachable(_) | RuntimeError::NoImage(_) => None,
+        }
+    }
+
+    /// Whether a call has just failed for lack of the image.
+    pub(super) fn take_missing_image(&mut self, key: &Key) -> bool {
+        let error = self.memory.get_mut(key).map(|memory| &mut memory.error);
+        error.and_then(|it| it.take_if(|it| matches!(it, RuntimeError::NoImage(_)))).is_some()
+    }
+
+    /// Notes that an order has no step left. Returns why it has failed nevertheless.
+    pub(super) fn finish(&mut self, key: &Key) -> Option<String> {
+        let memory = self.memory.get_mut(key)?;
+        memory.failures = 0;
+        memory.error.take_if(|error| !matches!(error, RuntimeError::Hook(_)));
+        memory.error.as_ref().map(text)
+    }
+
+    pub(super) fn has_taken_over(&self, project: &str) -> bool {
+        self.memory.get(&Key::new(project, "")).is_some_and(|memory| memory.foreign.is_some())
+    }
+
+    /// Those of the `asked` volumes that are deleted.
+    pub(super) fn deleted_volumes(
+        &mut self,
+        key: &Key,
+        asked: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let deleted = &mut self.memory.entry(key.clone()).or_default().deleted_volumes;
+        deleted.retain(|name| asked.contains(name));
+        deleted.clone()
+    }
+
+    /// The containers of Docker Compose that an instance is to replace.
+    pub(super) fn foreign(&mut self, assignments: &Assignments) -> Vec<Container> {
+        let mut all = Vec::new();
+        for (project, assignment) in assignments {
+            let Some(memory) = self.memory.get_mut(&Key::new(project, "")) else { continue };
+            let Some(assignment) = assignment.as_ref().filter(|it| it.takes_over) else {
+                memory.foreign = None;
+                continue;
+            };
+            let is_replaced = |it: &&Container| {
+                assignment.instances.get(&it.instance).is_some_and(|it| it.wanted.is_active())
+            };
+            all.extend(memory.foreign.iter().flatten().filter(is_replaced).cloned());
+        }
+        all
+    }
+
+    /// When the next pause ends, or a revived singleton counts as recovered.
+    pub(super) fn next_retry(&self) -> Option<Instant> {
+        let times = |it: &Memory| [it.retry_at, it.revived.map(|(_, at)| at + STABLE_AFTER)];
+        self.memory.values().flat_map(times).flatten().filter(|at| *at > time::now()).min()
+    }
+
+    /// Forgets the keys that [`Self::is_free`] was not asked for since the last call.
+    pub(super) fn forget_unseen(&mut self) {
+        self.memory.retain(|_, memory| std::mem::take(&mut memory.is_seen) || memory.is_busy);
+    }
+
+    /// Stops a singleton, and remembers to start it when the host has a lease again.
+    pub(super) fn fence(&mut self, container: &Container) {
+        let key = Key::new(&container.project, &container.instance);
+        let memory = self.memory.entry(key.clone()).or_default();
+        if !memory.is_busy {
+            tracing::warn!(
+                key.name,
+                "stopping a singleton, because no server renews this host's lease"
+            );
+            memory.was_fenced = true;
+            self.start(key, Step::Stop(container.report.id.clone()), Means::default());
+        }
+    }
+
+    /// Begins a step that no order needs yet, unless the last such step had the same `subject`.
+    pub(super) fn try_once(&mut self, key: Key, subject: &str, step: Step, means: Means) {
+        let memory = self.memory.entry(key.clone()).or_default();
+        if !memory.is_busy && memory.tried != subject {
+            (memory.is_aside, memory.tried) = (true, subject.to_owned());
+            self.start(key, step, means);
+        }
+    }
+
+    /// Begins a step.
+    pub(super) fn start(&mut self, key: Key, step: Step, Means { with, timeout }: Means) {
+        let (runtime, calls, names) =
+            (Arc::clone(&self.runtime), Arc::clone(&self.calls), key.clone());
+        self.memory.entry(key.clone()).or_default().is_starting = matches!(step, Step::Start(_));
+        self.spawn(key, async move {
+            // A singleton must not wait, because its lease may end meanwhile.
+            let waits = with.as_ref().is_some_and(|(instance, _)| !instance.is_singleton);
+            let _permit = if waits { calls.acquire().await.ok() } else { None };
+            match (&step, &with) {
+                (Step::Create { predecessor }, Some((instance, template))) => {
+                    let creation = Creation {
+                        project: &names.project,
+                        instance: &names.name,
+                        number: instance.number,
+                        incarnation: &instance.incarnation,
+                        is_singleton: instance.is_singleton,
+                        template,
+                        predecessor: predecessor.as_deref(),
+                        is_awaited: instance.relieves.is_some(),
+                    };
+                    runtime.create(creation).await?;
+                }
+                (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
+                    runtime.start(id, template).await?;
+                }
+                (Step::Rename(id), _) => runtime.rename(id, &names.name).await?,
+                (Step::Stop(id), _) => runtime.stop(id, timeout).await?,
+                (Step::Remove { id, with_volumes }, _) => runtime.remove(id, *with_volumes).await?,
+                (Step::Pull | Step::Wait, _)
+                | (Step::Create { .. } | Step::Start(_) | Step::Revive(_), None) => {}
+            }
+            Ok(Done::Step(step))
+        });
+    }
+
+    pub(super) fn take_over(&mut self, key: Key) {
+        let (runtime, project) = (Arc::clone(&self.runtime), key.project.clone());
+        self.spawn(key, async move { runtime.take_over(&project).await.map(Done::TookOver) });
+    }
+
+    pub(super) fn delete_volumes(&mut self, key: Key, names: BTreeSet<String>) {
+        let runtime = Arc::clone(&self.runtime);
+        self.spawn(key, async move {
+            runtime.delete_volumes(&names).await.map(|()| Done::Deleted(names))
+        });
+    }
+
+    fn spawn(
+        &mut self,
+        key: Key,
+        call: impl Future<Output = Result<Done, RuntimeError>> + Send + 'static,
+    ) {
+        self.memory.entry(key.clone()).or_default().is_busy = true;
+        self.tasks.spawn(async move { (key, call.await) });
+    }
+
+    /// Returns when a call has ended. Cancel safe.
+    pub(super) async fn finished(&mut self) {
+        match self.tasks.join_next().await {
+            Some(joined) => self.keep(joined),
+            None => std::future::pending().await,
+        }
+    }
+
+    fn keep(&mut self, joined: Result<(Key, Result<Done, RuntimeError>), tokio::task::JoinError>) {
+        match joined {
+            Ok(ended) => self.ended.push(ended),
+            // The key would stay busy for ever, so the agent has to start again.
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Err(_) => {}
+        }
+    }
+
+    /// Takes in the results of all calls that have ended.
+    pub(super) fn collect(&mut self) {
+        while let Some(joined) = self.tasks.try_join_next() {
+            self.keep(joined);
+        }
+        for (key, result) in std::mem::take(&mut self.ended) {
+            if let Ok(Done::Step(Step::Remove { id, .. })) = &result
+                && let Some(of_project) = self.memory.get_mut(&Key::new(&key.project, ""))
+                && let Some(foreign) = &mut of_project.foreign
+            {
+                foreign.retain(|container| container.report.id != *id);
+            }
+            self.memory.entry(key.clone()).or_default().take_in(&key, result);
+        }
+    }
+}
+
+impl Memory {
+    fn take_in(&mut self, key: &Key, result: Result<Done, RuntimeError>) {
+        self.is_busy = false;
+        if std::mem::take(&mut self.is_aside) {
+            return;
+        }
+        match result {
+            Err(error) => {
+                self.failures = self.failures.saturating_add(1);
+                if self.failures == FAILURES_TO_REPORT {
+                    tracing::warn!(key.project, key.name, %error, "the Docker Engine keeps refusing");
+                }
+                (self.error, self.retry_at) =
+                    (Some(error), Some(time::now() + pause(self.failures)));
+                return;
+            }
+            Ok(Done::Step(Step::Start(_))) => self.was_fenced = false,
+            Ok(Done::Step(Step::Revive(_))) => {
+                let recent =
+                    self.revived.filter(|(count, at)| at.elapsed() < STABLE_AFTER + pause(*count));
+                let count = recent.map_or(1, |(count, _)| count + 1);
+                (self.revived, self.retry_at) =
+                    (Some((count, time::now())), Some(time::now() + pause(count)));
+            }
+            Ok(Done::Step(_)) => {}
+            Ok(Done::TookOver(containers)) => self.foreign = Some(containers),
+            Ok(Done::Deleted(names)) => self.deleted_volumes = names,
+        }
+        (self.failures, self.error) = (0, None);
+    }
+}

@@ -1,0 +1,235 @@
+//! Creates a container, after all that it needs.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::time;
+use bollard::models::{ContainerInspectResponse, NetworkConnectRequest, VolumeCreateRequest};
+use bollard::query_parameters::CreateContainerOptions;
+use engines::found;
+use model::template::{DeliveryKind, Endpoint, NamedVolume, Template};
+use model::{Placeholders, labels};
+use tokio::time::sleep;
+
+use super::engine::{Engine, Result, ask, failure, is_conflict};
+use super::files::Folders;
+use super::observe::{Observed, anonymous_volumes, label};
+use super::request::Findings;
+use super::runtime::Docker;
+use super::{files, request};
+use crate::runtime::{Creation, RuntimeError};
+
+/// How long a new network of the cluster may take to appear in the Engine.
+const NETWORK_WAIT_MAX: Duration = Duration::from_secs(5);
+const NETWORK_PAUSE: Duration = Duration::from_millis(25);
+
+impl Docker {
+    pub(super) async fn create_container(&self, creation: Creation<'_>) -> Result<String> {
+        let Creation { project, instance, incarnation, number, template, .. } = creation;
+        let engine = self.engine().await?;
+        request::check_version(template, engine.api)?;
+        let mut findings = self.find_image(&engine, template).await?;
+        let mut name = instance.to_owned();
+        let mut written = Vec::new();
+        if let Some(id) = creation.predecessor {
+            name = format!("{id:.12}_{instance}");
+            let predecessor = self.inspect_own(&engine, id).await?;
+            if let Some(predecessor) = &predecessor {
+                let notes = Observed::new(predecessor, 0).notes;
+                (findings.inherited, written) = (notes.unmounted, notes.writable);
+                findings.inherited.extend(anonymous_volumes(predecessor));
+            }
+        }
+        let placeholders = Placeholders {
+            node_id: &self.options.node_id,
+            node_name: &self.options.node_name,
+            architecture: &engine.platform.architecture,
+            service: request::service(template),
+            project,
+            instance,
+            incarnation,
+            number,
+        };
+        for endpoint in &template.endpoints {
+            self.wait_for_network(&engine, endpoint).await?;
+        }
+        for (name, volume) in &template.volumes {
+            let name = if template.has_placeholders { &placeholders.fill(name) } else { name };
+            let created = create_volume(&engine, name, volume).await;
+            self.touch(None);
+            created?;
+        }
+        let folders = self.folders_of([project, instance, incarnation]);
+        findings.sources = self.sources(&folders, project, template);
+        // A changed original stays in use even if the new template comes from another machine.
+        for file in written.iter().filter(|file| files::differs(&file.path, &file.hash)) {
+            let all = template.deliveries.iter().zip(&mut findings.sources);
+            for (_, source) in all.filter(|(delivery, _)| delivery.name == file.name) {
+                source.clone_from(&file.path);
+            }
+        }
+        let mut body = request::build(creation, &findings, &placeholders)?;
+        Box::pin(self.rotate_logs(&engine, &mut body)).await;
+        self.deliver(&folders, project, template, (&findings.sources, false)).await?;
+        let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
+        let id = match engine.client.create_container(Some(options), body).await {
+            Ok(created) => created.id,
+            Err(error) => self.recover(&engine, creation, &name, error).await?,
+        };
+        self.touch(Some(&id));
+        if let Some(created) = engine.inspect(&id).await? {
+            join_networks(&engine, &created, template).await?;
+        }
+        Ok(id)
+    }
+
+    /// Returns the container that an earlier attempt has created, or else cleans up and fails.
+    async fn recover(
+        &self,
+        engine: &Engine,
+        creation: Creation<'_>,
+        name: &str,
+        error: bollard::errors::Error,
+    ) -> Result<String> {
+        let identity = [creation.project, creation.instance, creation.incarnation];
+        let names = [labels::PROJECT, labels::INSTANCE, labels::INCARNATION];
+        let holder = engine.inspect(name).await?;
+        let is_same = |it: &&ContainerInspectResponse| {
+            names.map(|name| label(it, name)) == identity.map(Some)
+        };
+        if let Some(id) = holder.as_ref().filter(is_same).and_then(|it| it.id.clone()) {
+            return Ok(id);
+        }
+        let is_taken = is_conflict(&error) && holder.is_some_and(|it| !self.is_own(&it));
+        let error = failure(error);
+        // Without an answer, the container may still appear.
+        if matches!(error, RuntimeError::Failed(_)) {
+            self.remove_files(identity, Vec::new()).await?;
+        }
+        let why = format!("a container that Portolan did not start has the name {name}; remove it");
+        Err(if is_taken { RuntimeError::Failed(why) } else { error })
+    }
+
+    async fn find_image(&self, engine: &Engine, template: &Template) -> Result<Findings> {
+        let missing =
+            || RuntimeError::NoImage(format!("the host lacks the image {}", template.image.name));
+        let image = self.image_reference(engine, template).await?.ok_or_else(missing)?;
+        let described = ask(async { found(engine.client.inspect_image(&image).await) }).await?;
+        let described = described.ok_or_else(missing)?;
+        Ok(Findings {
+            api: engine.api,
+            image,
+            image_id: described.id.unwrap_or_default(),
+            image_check: described.config.as_ref().and_then(|it| it.healthcheck.clone()),
+            image_volumes: described.config.and_then(|it| it.volumes).unwrap_or_default(),
+            ..Findings::default()
+        })
+    }
+
+    async fn wait_for_network(&self, engine: &Engine, endpoint: &Endpoint) -> Result {
+        let (name, deadline) = (&endpoint.network, time::now() + NETWORK_WAIT_MAX);
+        let overlay = self.options.overlay.as_ref();
+        loop {
+            let network =
+                ask(async { found(engine.client.inspect_network(name, None).await) }).await?;
+            let why = match network.and_then(|network| network.driver) {
+                Some(driver) if driver == overlay::DRIVER => return Ok(()),
+                Some(_) if endpoint.is_external || overlay.is_none() => return Ok(()),
+                Some(_) => format!("a network of this host alone has the name {name}; remove it"),
+                None => format!("the host's Docker Engine has no network {name}"),
+            };
+            if overlay.is_none() || time::now() >= deadline {
+                return Err(RuntimeError::Failed(why));
+            }
+            sleep(NETWORK_PAUSE).await;
+        }
+    }
+
+    /// Chooses for each delivery between its original and a copy. A copy that exists may hold changes.
+    fn sources(&self, folders: &Folders, project: &str, template: &Template) -> Vec<PathBuf> {
+        let service = [project, request::service(template)];
+        let all = template.deliveries.iter().enumerate().map(|(index, delivery)| {
+            let copy = folders.copy(service, index, delivery);
+            let original =
+                delivery.original.as_ref().filter(|it| it.host == self.options.node_name);
+            let original = original.map(|it| Path::new(&it.path));
+            match original.filter(|path| path.exists() && delivery.kind != DeliveryKind::Secret) {
+                Some(original) if !copy.exists() => original.to_owned(),
+                _ => copy,
+            }
+        });
+        all.collect()
+    }
+
+    /// Writes the hooks, and the copies that are among the `mounted` paths. `is_starting` says whether
+    /// the predecessor has stopped.
+    pub(super) async fn deliver(
+        &self,
+        folders: &Folders,
+        project: &str,
+        template: &Template,
+        (mounted, is_starting): (&[PathBuf], bool),
+    ) -> Result {
+        let service = [project, request::service(template)];
+        let all = template.deliveries.iter().enumerate();
+        let all = all.map(|(index, delivery)| (folders.copy(service, index, delivery), delivery));
+        let copies = all.filter(|(copy, _)| mounted.contains(copy));
+        let copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
+        let (hooks, hooks_path) = (template.pre_stop.clone(), folders.hooks());
+        if copies.is_empty() && hooks.is_empty() {
+            return Ok(());
+        }
+        self.on_disk("write the container's files", move || {
+            if !hooks.is_empty() {
+                files::write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
+            }
+            copies
+                .iter()
+                .try_for_each(|(path, delivery)| files::deliver(path, delivery, is_starting))
+        })
+        .await
+    }
+}
+
+async fn create_volume(engine: &Engine, name: &str, volume: &NamedVolume) -> Result {
+    let NamedVolume { is_external, driver, options, labels: own } = volume.clone();
+    if let Some(old) = ask(async { found(engine.client.inspect_volume(name).await) }).await? {
+        let is_same = old.options.into_iter().collect::<std::collections::BTreeMap<_, _>>()
+            == options
+            && (driver.is_empty() || driver == old.driver);
+        if !is_same && !is_external {
+            tracing::warn!(name, "a volume keeps the driver and options with which it was created");
+        }
+        return Ok(());
+    } else if is_external {
+        return Err(RuntimeError::Failed(format!("the host lacks the external volume {name}")));
+    }
+    let version = (labels::COMPOSE_VERSION.to_owned(), labels::REFERENCE_VERSION.to_owned());
+    let request = VolumeCreateRequest {
+        name: Some(name.to_owned()),
+        driver: Some(driver),
+        driver_opts: Some(options.into_iter().collect()),
+        labels: Some(own.into_iter().chain([version]).collect()),
+        cluster_volume_spec: None,
+    };
+    engine.client.create_volume(request).await.map(drop).map_err(failure)
+}
+
+/// Joins the networks that an older Engine did not take in the request.
+pub(super) async fn join_networks(
+    engine: &Engine,
+    container: &ContainerInspectResponse,
+    template: &Template,
+) -> Result {
+    let joined = container.network_settings.as_ref().and_then(|it| it.networks.as_ref());
+    let is_missing = |it: &&Endpoint| joined.is_none_or(|all| !all.contains_key(&it.network));
+    let instance = label(container, labels::INSTANCE).unwrap_or_default();
+    for endpoint in template.endpoints.iter().skip(1).filter(is_missing) {
+        let request = NetworkConnectRequest {
+            container: container.id.clone().unwrap_or_default(),
+            endpoint_config: Some(request::endpoint(endpoint, instance)?),
+        };
+        engine.client.connect_network(&endpoint.network, request).await.map_err(failure)?;
+    }
+    Ok(())
+}

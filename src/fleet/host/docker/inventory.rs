@@ -1,0 +1,90 @@
+//! What the Engine has besides the scheduler's containers.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use bollard::models::{ContainerInspectResponse, ContainerSummaryStateEnum as State};
+use bollard::query_parameters::ListVolumesOptions;
+use futures::stream::{self, StreamExt, TryStreamExt};
+use model::{Port, labels};
+
+use super::engine::{Engine, Result, ask};
+use super::observe;
+use super::observe::is_anonymous;
+use super::runtime::Docker;
+use super::watch::INSPECTIONS_MAX;
+use crate::runtime::Inventory;
+
+impl Docker {
+    pub(super) async fn describe_host(&self) -> Result<Inventory> {
+        let engine = self.engine().await?;
+        let (cached, changes) = {
+            let cache = self.cache.lock();
+            (cache.inventory.clone(), cache.host_changes)
+        };
+        let mut inventory = match cached {
+            Some((inventory, read_at)) if read_at == changes => inventory,
+            _ => read(&engine, &self.options.node_id).await?,
+        };
+        let mut cache = self.cache.lock();
+        inventory.used = cache.usage.of(inventory.capacity);
+        let overlay = self.options.overlay.as_ref();
+        inventory.closed_ports = overlay.map(overlay::Overlay::port_problems).unwrap_or_default();
+        cache.closed_ports.clone_from(&inventory.closed_ports);
+        cache.inventory = Some((inventory.clone(), changes));
+        Ok(inventory)
+    }
+}
+
+async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
+    let (platform, capacity) = (engine.platform.clone(), engine.capacity);
+    let mut inventory = Inventory { platform, capacity, ..Inventory::default() };
+    let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
+    for mut volume in volumes.into_iter().flatten().filter(|it| !is_anonymous(&it.name)) {
+        inventory.volumes.insert(volume.name, volume.labels.remove(labels::COMPOSE_PROJECT));
+    }
+    let networks = ask(engine.client.list_networks(None)).await?.into_iter();
+    let local = networks.filter(|network| network.driver.as_deref() != Some(overlay::DRIVER));
+    inventory.local_networks = local.filter_map(|network| network.name).collect();
+    let mut inspections = Vec::new();
+    for container in engine.list(None).await? {
+        let mut all = container.labels.unwrap_or_default();
+        if all.get(labels::NODE).is_some_and(|id| id == node) {
+            continue;
+        }
+        // The other names are those of links, such as `/web/db`.
+        let names = container.names.iter().flatten().map(|name| name.trim_start_matches('/'));
+        let name = names.into_iter().find(|name| !name.contains('/')).unwrap_or_default();
+        if let (Some(project), Some(service), Some("False")) = (
+            all.remove(labels::COMPOSE_PROJECT),
+            all.remove(labels::COMPOSE_SERVICE),
+            all.get(labels::COMPOSE_ONE_OFF).map(String::as_str),
+        ) {
+            inventory.foreign_projects.entry(project).or_default().insert(name.to_owned(), service);
+        }
+        // A container in a loop of restarts keeps its ports, so that the inventory stays the same.
+        let has_ports = container.ports.iter().flatten().any(|port| port.public_port.is_some());
+        if has_ports || container.state == Some(State::RESTARTING) {
+            let id = container.id.unwrap_or_default();
+            inspections.push(async move { engine.inspect(&id).await });
+        }
+    }
+    let found: Vec<_> = stream::iter(inspections).buffered(INSPECTIONS_MAX).try_collect().await?;
+    let ports = found.iter().flatten().map(|it| (observe::name(it).to_owned(), fixed_ports(it)));
+    inventory.foreign_ports = ports.filter(|(_, ports)| !ports.is_empty()).collect();
+    Ok(inventory)
+}
+
+/// The ports that the container has asked for by number.
+fn fixed_ports(found: &ContainerInspectResponse) -> Vec<Port> {
+    let all = found.host_config.iter().flat_map(|it| it.port_bindings.iter().flatten());
+    let all = all.flat_map(|(inside, bindings)| {
+        bindings.iter().flatten().filter_map(move |binding| {
+            let number = binding.host_port.as_ref()?.parse().ok().filter(|number| *number != 0)?;
+            let address = binding.host_ip.as_ref().and_then(|it| it.parse::<IpAddr>().ok());
+            let protocol = inside.split_once('/').map_or("tcp", |(_, it)| it).to_owned();
+            Some(Port { address: address.filter(|it| !it.is_unspecified()), number, protocol })
+        })
+    });
+    all.collect::<BTreeSet<_>>().into_iter().collect()
+}

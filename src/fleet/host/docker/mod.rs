@@ -1,0 +1,32 @@
+//! The [`Runtime`](crate::Runtime) for a Docker Engine.
+//!
+//! All that must outlive the agent is in the labels of the containers and in two folders, so every
+//! call can be repeated after a crash. `watch` keeps a cache of the containers, which `observe` reads
+//! from the Engine's descriptions, and `inventory` and `usage` describe the host. `request` completes
+//! a template for one container, `create` sends it, and `files` writes what travels with it.
+//! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
+//! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
+//! `sweep` removes old images.
+//!
+//! There is no background task: the Engine's events are received while a caller waits for a change.
+//! Start reading at `runtime`.
+
+mod cgroup;
+mod create;
+mod engine;
+mod files;
+mod hooks;
+mod inventory;
+mod leave;
+mod logs;
+mod measure;
+mod observe;
+mod request;
+mod runtime;
+mod serving;
+mod sweep;
+mod take_over;
+mod usage;
+mod watch;
+
+pub use runtime::{Docker, DockerOptions};

@@ -1,0 +1,312 @@
+//! Reads the Engine's description of a container (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
+use model::{Health, Phase, Report, labels};
+use serde::{Deserialize, Serialize};
+
+use super::serving::Wiring;
+use crate::runtime::Container;
+
+/// How long a restarted container must run until it no longer counts as crashing, in seconds. The
+/// Engine resets its pauses after the same time.
+const STEADY_SECONDS: u64 = 10;
+/// For how long a report remembers restarts and a lack of memory, in seconds.
+const MEMORY_SECONDS: u64 = 60;
+/// How long before the Engine's start a container may have ended and still count as stopped by the
+/// shutdown, in seconds.
+const DOWNTIME_SECONDS_MAX: u64 = 600;
+
+/// What the label [`labels::MOUNTS`] holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MountNotes {
+    /// The targets of the anonymous volumes. The Engine takes inherited ones for named volumes.
+    pub(super) anonymous: BTreeSet<String>,
+    /// The anonymous volumes of its predecessors that it doesn't mount, by target. A rollback needs them.
+    pub(super) unmounted: BTreeMap<String, String>,
+    pub(super) writable: Vec<WritableFile>,
+    pub(super) has_secrets: bool,
+}
+
+/// A travelling file that the container may change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct WritableFile {
+    /// What the user calls it.
+    pub(super) name: String,
+    /// Where it is on this host.
+    pub(super) path: PathBuf,
+    /// The hash of the template's content.
+    pub(super) hash: String,
+}
+
+/// A container as the Engine has described it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Observed {
+    pub(super) container: Container,
+    pub(super) notes: MountNotes,
+    pub(super) wiring: Wiring,
+    /// When it was last started and when it last ended, in seconds since 1970.
+    pub(super) started: u64,
+    finished: u64,
+    was_out_of_memory: bool,
+    /// When the kernel has last killed one of its processes, if that is recent.
+    killed_at: Option<u64>,
+    /// How often the Engine has restarted it since the last order to start.
+    restart_count: u32,
+    /// Whether the Engine has failed to start it.
+    pub(super) has_error: bool,
+}
+
+/// When the Engine's containers last had to stop, in seconds since 1970.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Outage {
+    pub(super) boot: u64,
+    /// `None` if the Engine doesn't show when it has started.
+    pub(super) engine_start: Option<u64>,
+}
+
+pub(super) fn label<'a>(found: &'a ContainerInspectResponse, name: &str) -> Option<&'a str> {
+    found.config.as_ref()?.labels.as_ref()?.get(name).map(String::as_str)
+}
+
+pub(super) fn name(found: &ContainerInspectResponse) -> &str {
+    found.name.as_deref().unwrap_or_default().trim_start_matches('/')
+}
+
+/// Whether the Engine has chosen this name of a volume.
+pub(super) fn is_anonymous(volume: &str) -> bool {
+    volume.len() == 64 && volume.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The names of a container's anonymous volumes, by their targets.
+pub(super) fn anonymous_volumes(found: &ContainerInspectResponse) -> BTreeMap<String, String> {
+    let mounts = found.mounts.iter().flatten();
+    let volumes = mounts.filter_map(|mount| mount.destination.clone().zip(mount.name.clone()));
+    volumes.filter(|(_, name)| is_anonymous(name)).collect()
+}
+
+impl Observed {
+    /// `now` is in seconds since 1970.
+    pub(super) fn new(found: &ContainerInspectResponse, now: u64) -> Self {
+        use ContainerStateStatusEnum as Status;
+        let text = |name: &str| label(found, name).unwrap_or_default().to_owned();
+        let notes: MountNotes = serde_json::from_str(&text(labels::MOUNTS)).unwrap_or_default();
+        let state = found.state.clone().unwrap_or_default();
+        let started = state.started_at.as_deref().and_then(seconds);
+        let phase = match state.status {
+            Some(Status::RUNNING | Status::STOPPING) => Phase::Running,
+            Some(Status::PAUSED) => Phase::Paused,
+            Some(Status::RESTARTING) => Phase::Restarting,
+            Some(Status::CREATED) => Phase::Created,
+            _ => Phase::Exited,
+        };
+        let is_young = phase == Phase::Running && now < started.unwrap_or(0) + STEADY_SECONDS;
+        let report = Report {
+            id: found.id.clone().unwrap_or_default(),
+            phase,
+            health: health(found),
+            exit_code: state.exit_code.unwrap_or(0),
+            started_at: state.started_at.filter(|_| started.is_some()).unwrap_or_default(),
+            is_crashing: phase == Phase::Restarting || (is_young && found.restart_count > Some(0)),
+            ports: ports(found),
+            keeps_data: notes
+                .anonymous
+                .first()
+                .map(|at| format!("has an anonymous volume at {at}")),
+            ..Report::default()
+        };
+        let container = Container {
+            project: text(labels::PROJECT),
+            instance: text(labels::INSTANCE),
+            incarnation: text(labels::INCARNATION),
+            has_temporary_name: name(found) != text(labels::INSTANCE),
+            is_singleton: text(labels::SINGLETON) == "true",
+            was_interrupted: false,
+            report,
+        };
+        Self {
+            container,
+            notes,
+            wiring: Wiring::of(found),
+            started: started.unwrap_or(0),
+            finished: state.finished_at.as_deref().and_then(seconds).unwrap_or(0),
+            was_out_of_memory: state.oom_killed == Some(true),
+            killed_at: None,
+            restart_count: found.restart_count.and_then(|it| it.try_into().ok()).unwrap_or(0),
+            has_error: state.error.is_some_and(|error| !error.is_empty()),
+        }
+    }
+
+    /// Adds what the Engine forgets at each start. `was_killed` says that it has reported a lack of memory
+    /// since `before`.
+    pub(super) fn remember(&mut self, before: Option<&Self>, was_killed: bool, now: u64) {
+        let report = &mut self.container.report;
+        report.restarts = match before.map(|it| (it.restart_count, &it.container.report)) {
+            _ if report.phase == Phase::Running && now >= self.started + MEMORY_SECONDS => 0,
+            Some((count, seen)) if !seen.started_at.is_empty() => {
+                // The agent restarts a singleton, and the Engine doesn't count that.
+                let is_new_run = u32::from(seen.started_at != report.started_at);
+                let is_counted = self.restart_count > 0;
+                let new =
+                    if is_counted { self.restart_count.saturating_sub(count) } else { is_new_run };
+                seen.restarts.saturating_add(new)
+            }
+            _ => self.restart_count,
+        };
+        let earlier = before.and_then(|it| it.killed_at).filter(|at| now < at + MEMORY_SECONDS);
+        self.killed_at = if was_killed { Some(now) } else { earlier };
+        report.is_out_of_memory =
+            self.killed_at.is_some() || self.was_out_of_memory && report.phase != Phase::Running;
+    }
+
+    /// Whether only the time that has passed changes the report.
+    pub(super) fn has_become_steady(&self, now: u64) -> bool {
+        let Report { is_crashing, restarts, phase, .. } = self.container.report;
+        let has_run = |seconds| phase == Phase::Running && now >= self.started + seconds;
+        is_crashing && has_run(STEADY_SECONDS)
+            || restarts > 0 && has_run(MEMORY_SECONDS)
+            || self.killed_at.is_some_and(|at| now >= at + MEMORY_SECONDS)
+    }
+
+    /// Whether the container has exited because of a reboot or the end of the Engine. `before` is what
+    /// was last seen of it, and `outage` is given for the first look after connecting.
+    pub(super) fn was_interrupted(&self, before: Option<&Self>, outage: Option<Outage>) -> bool {
+        let report = &self.container.report;
+        let before = before.filter(|it| it.container.report.started_at == report.started_at);
+        if report.phase != Phase::Exited || self.was_out_of_memory {
+            return false;
+        } else if let Some(seen) = before.filter(|it| it.container.report.phase == Phase::Exited) {
+            return seen.container.was_interrupted;
+        }
+        let Some(Outage { boot, engine_start }) = outage else { return false };
+        // The Engine reports 255 for a container that it finds dead, and else the signal that it sent.
+        let was_killed = matches!(report.exit_code, 255 | 137 | 143);
+        let back = boot.max(engine_start.unwrap_or(0));
+        if self.started > back {
+            return was_killed && engine_start.is_none();
+        }
+        // A program may answer the signal with any exit code.
+        was_killed || before.is_some() || self.finished + DOWNTIME_SECONDS_MAX > back
+    }
+}
+
+/// The Engine has no result before the first start, and keeps the last one after the end.
+fn health(found: &ContainerInspectResponse) -> Option<Health> {
+    match found.state.as_ref()?.health.as_ref().and_then(|health| health.status) {
+        Some(HealthStatusEnum::HEALTHY) => Some(Health::Healthy),
+        Some(HealthStatusEnum::UNHEALTHY) => Some(Health::Unhealthy),
+        Some(HealthStatusEnum::STARTING) => Some(Health::Starting),
+        _ => {
+            let kind = found.config.as_ref()?.healthcheck.as_ref()?.test.as_ref()?.first()?;
+            (kind != "NONE").then_some(Health::Starting)
+        }
+    }
+}
+
+fn ports(found: &ContainerInspectResponse) -> Vec<String> {
+    let all = found.network_settings.iter().flat_map(|it| it.ports.iter().flatten());
+    let all = all.flat_map(|(inside, bindings)| {
+        bindings.iter().flatten().filter_map(move |binding| {
+            let (address, port) = (binding.host_ip.as_ref()?, binding.host_port.as_ref()?);
+            let address = if address.contains(':') { &format!("[{address}]") } else { address };
+            Some(format!("{address}:{port}->{inside}"))
+        })
+    });
+    all.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Reads a time of RFC 3339 as seconds since 1970. The Engine writes "never" as the year 1.
+pub(super) fn seconds(text: &str) -> Option<u64> {
+    let number = |text: &str, at: usize| text.get(at..at + 2)?.parse::<i64>().ok();
+    let [century, year, month, day, hour, minute, second] =
+        [0, 2, 5, 8, 11, 14, 17].map(|at| number(text, at));
+    // In a year that begins with March, the leap day is the last one.
+    let (year, month) = (century? * 100 + year? - i64::from(month? < 3), (month? + 9) % 12);
+    let leap_days = year / 4 - year / 100 + year / 400;
+    let days = year * 365 + leap_days + (153 * month + 2) / 5 + day? - 719_469;
+    let zone = text.get(19..)?.trim_start_matches(|it: char| it == '.' || it.is_ascii_digit());
+    let offset = number(zone, 1).zip(number(zone, 4)).map_or(0, |(hours, rest)| hours * 60 + rest);
+    let offset = if zone.starts_with('-') { -offset } else { offset };
+    u64::try_from(((days * 24 + hour?) * 60 + minute? - offset) * 60 + second?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const NOON: u64 = 1_709_208_000;
+
+    fn observed(status: &str, code: i64, finished: &str) -> Observed {
+        let state = json!({ "Status": status, "ExitCode": code,
+            "StartedAt": "2024-02-29T09:00:00.5Z", "FinishedAt": format!("2024-02-29T{finished}:00Z") });
+        Observed::new(&serde_json::from_value(json!({ "State": state })).unwrap(), NOON)
+    }
+
+    #[test]
+    fn times_are_read() {
+        assert_eq!(seconds("2024-02-29T12:00:00.123456789Z"), Some(NOON));
+        assert_eq!(seconds("2024-03-01T01:30:00.1+13:30"), Some(NOON));
+        assert_eq!(seconds("2024-02-29T07:00:00-05:00"), Some(NOON));
+        assert_eq!(seconds("0001-01-01T00:00:00Z"), None);
+        assert_eq!(seconds(""), None);
+    }
+
+    #[test]
+    fn an_exit_is_an_interruption_only_if_an_outage_explains_it() {
+        let reboot = Some(Outage { boot: NOON, engine_start: Some(NOON + 9) });
+        let agent_restart = Some(Outage { boot: 5, engine_start: Some(9) });
+        let (running, ended) = (observed("running", 0, "00:00"), observed("exited", 0, "11:59"));
+        for (case, code, finished, before, outage, expected) in [
+            ("power cut", 255, "12:01", None, reboot, true),
+            ("clean stop at a reboot", 0, "11:59", None, reboot, true),
+            ("seen running before a long outage", 0, "10:00", Some(&running), reboot, true),
+            ("finished long before", 0, "09:01", None, reboot, false),
+            ("seen finished before", 0, "11:59", Some(&ended), reboot, false),
+            ("only the agent was away", 255, "11:59", None, agent_restart, false),
+            ("killed while connected", 137, "11:59", Some(&running), None, false),
+        ] {
+            let found = observed("exited", code, finished).was_interrupted(before, outage);
+            assert_eq!(found, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn restarts_and_a_lack_of_memory_are_remembered_for_a_minute() {
+        let mut before = None;
+        for (started, count, was_killed, now, expected) in [
+            ("00:00", 0, false, 0, (0, false)),
+            ("00:05", 1, true, 5, (1, true)),
+            ("00:09", 3, false, 9, (3, true)),
+            ("00:09", 3, false, 65, (3, false)),
+            ("00:09", 3, false, 69, (0, false)),
+            ("09:00", 4, false, 540, (1, false)),
+            ("09:01", 0, false, 541, (2, false)),
+        ] {
+            let found = json!({ "RestartCount": count,
+                "State": { "Status": "running", "StartedAt": format!("2024-02-29T12:{started}Z") } });
+            let mut seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON + now);
+            seen.remember(before.as_ref(), was_killed, NOON + now);
+            let report = &seen.container.report;
+            assert_eq!((report.restarts, report.is_out_of_memory), expected, "at {now}");
+            assert_eq!(seen.has_become_steady(NOON + now + 60), expected != (0, false));
+            before = Some(seen);
+        }
+    }
+
+    #[test]
+    fn a_restarted_container_counts_as_crashing_for_a_while() {
+        let found = json!({ "RestartCount": 2,
+            "State": { "Status": "running", "StartedAt": "2024-02-29T12:00:00Z" } });
+        let found = serde_json::from_value(found).unwrap();
+        let young = Observed::new(&found, NOON + 1);
+        assert!(young.container.report.is_crashing && !young.has_become_steady(NOON + 2));
+        assert!(young.has_become_steady(NOON + STEADY_SECONDS));
+        assert!(!Observed::new(&found, NOON + STEADY_SECONDS).container.report.is_crashing);
+    }
+}

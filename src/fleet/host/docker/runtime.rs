@@ -1,0 +1,351 @@
+//! The calls of [`Runtime`].
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use bollard::models::ContainerInspectResponse;
+use bollard::query_parameters::{
+    LogsOptions, RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
+    StopContainerOptions,
+};
+use engines::{found, images};
+use futures::StreamExt as _;
+use model::images::KeptImages;
+use model::template::{Credentials, Template};
+use model::{Sample, labels};
+use overlay::Overlay;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::create::join_networks;
+use super::engine::{Engine, Result, failure, is_conflict};
+use super::files::Folders;
+use super::measure::Meter;
+use super::observe::{Observed, WritableFile, anonymous_volumes, label};
+use super::sweep::Sweeper;
+use super::watch::Cache;
+use super::{hooks, observe};
+use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+
+/// How long the hooks of `post_start` may take together.
+const POST_START_MAX: Duration = Duration::from_mins(5);
+/// How long a start waits until the container's names are in the store.
+const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
+/// The Engine's default for the grace period, in seconds.
+const STOP_SECONDS: u64 = 10;
+/// How long the Engine may take to stop a container, beyond the grace period.
+const KILL_MAX: Duration = Duration::from_mins(1);
+/// How often an image is found to be unneeded before it is removed.
+const SWEEPS_A_DELAY: u32 = 6;
+
+/// What [`Docker`] needs to know of its host.
+#[derive(Clone, Default)]
+pub struct DockerOptions {
+    /// The folder for travelling files and configs. The Engine must see it at the same path.
+    pub files: PathBuf,
+    /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
+    pub secrets: PathBuf,
+    /// The node's id.
+    pub node_id: String,
+    /// The node's name.
+    pub node_name: String,
+    /// The networks of the cluster, if this host takes part in them.
+    pub overlay: Option<Overlay>,
+    /// Says without a request whether the Engine runs. systemd starts a stopped one at any connection.
+    pub engine_runs: Option<fn() -> bool>,
+    /// For how long nothing must have needed an image until it is removed. With `None`, none is.
+    pub image_delay: Option<Duration>,
+}
+
+/// The Docker Engine of this host, at `DOCKER_HOST` or at Docker's default socket.
+pub struct Docker {
+    pub(super) options: DockerOptions,
+    pub(super) cache: Mutex<Cache>,
+    /// Notified when the caller of `changed` must look at the cache again.
+    pub(super) wake: Notify,
+    pub(super) connecting: tokio::sync::Mutex<()>,
+    pub(super) refreshing: tokio::sync::Mutex<()>,
+    /// Locked while files are written or removed, because the copies of a service share some.
+    disk: Arc<Mutex<()>>,
+    pub(super) meter: Arc<Mutex<Meter>>,
+    sweeper: tokio::sync::Mutex<Sweeper>,
+}
+
+impl Docker {
+    /// Connects at the first call that needs the Engine, and again after the Engine has restarted.
+    pub fn new(options: DockerOptions) -> Self {
+        let (wake, connecting, refreshing, disk, meter, sweeper) = Default::default();
+        Self {
+            options,
+            cache: Mutex::new(Cache::new()),
+            wake,
+            connecting,
+            refreshing,
+            disk,
+            meter,
+            sweeper,
+        }
+    }
+
+    /// `docker commit` passes the labels on to other containers, which have another name and image.
+    pub(super) fn is_own(&self, found: &ContainerInspectResponse) -> bool {
+        let has_name = |name: &str| observe::name(found).ends_with(name);
+        label(found, labels::NODE) == Some(&self.options.node_id)
+            && (label(found, labels::INSTANCE).is_some_and(has_name)
+                || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref())
+    }
+
+    /// Inspects a container that the scheduler may touch. Returns `None` if it is gone.
+    pub(super) async fn inspect_own(
+        &self,
+        engine: &Engine,
+        id: &str,
+    ) -> Result<Option<ContainerInspectResponse>> {
+        let Some(found) = engine.inspect(id).await? else {
+            self.touch(Some(id));
+            return Ok(None);
+        };
+        if self.is_own(&found) || self.cache.lock().taken_over.contains(id) {
+            return Ok(Some(found));
+        }
+        let name = observe::name(&found);
+        Err(RuntimeError::Failed(format!("Portolan did not start {name}, and leaves it alone")))
+    }
+
+    pub(super) fn folders_of(&self, identity: [&str; 3]) -> Folders {
+        Folders::new(&self.options.files, &self.options.secrets, identity)
+    }
+
+    pub(super) fn folders(&self, container: &Container) -> Folders {
+        self.folders_of([&container.project, &container.instance, &container.incarnation])
+    }
+
+    pub(super) async fn on_disk(
+        &self,
+        what: &str,
+        work: impl FnOnce() -> io::Result<()> + Send + 'static,
+    ) -> Result {
+        let disk = Arc::clone(&self.disk);
+        let done = tokio::task::spawn_blocking(move || {
+            let _alone = disk.lock();
+            work()
+        });
+        let done = done.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        done.map_err(|error| RuntimeError::Failed(format!("can't {what}: {error}")))
+    }
+
+    /// Removes the files of a container that is gone or never came to be, unless another container has
+    /// the same identity or mounts the same writable file.
+    pub(super) async fn remove_files(
+        &self,
+        identity: [&str; 3],
+        mut writable: Vec<WritableFile>,
+    ) -> Result {
+        let others = self.refresh().await?;
+        if others.iter().any(|it| [&it.project, &it.instance, &it.incarnation] == identity) {
+            return Ok(());
+        }
+        writable.retain(|file| {
+            let cache = self.cache.lock();
+            let mut used = cache.containers.values().flat_map(|it| &it.notes.writable);
+            !used.any(|other| other.path == file.path)
+        });
+        let folders = self.folders_of(identity);
+        self.on_disk("remove the container's files", move || folders.remove(&writable)).await
+    }
+
+    pub(super) async fn image_reference(
+        &self,
+        engine: &Engine,
+        template: &Template,
+    ) -> Result<Option<String>> {
+        let found = images::find(&engine.client, &template.image).await;
+        found.map_err(|error| RuntimeError::Failed(error.to_string()))
+    }
+
+    pub(super) async fn stop_found(
+        &self,
+        engine: &Engine,
+        container: &ContainerInspectResponse,
+        timeout: Option<u32>,
+    ) -> Result {
+        let whole = Observed::new(container, time::wall_seconds());
+        let (observed, id) = (&whole.container, &whole.container.report.id);
+        let grace =
+            timeout.map(i64::from).or(container.config.as_ref().and_then(|it| it.stop_timeout));
+        let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
+        let _absence = Box::pin(self.leave(&whole, grace)).await;
+        if observed.report.phase == model::Phase::Running
+            && let Ok(stored) = tokio::fs::read(self.folders(observed).hooks()).await
+        {
+            let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
+            // A hook must not keep a container alive that has to stop.
+            if let Err(error) = hooks::run(engine, id, "pre_stop", &all, grace).await {
+                tracing::warn!(container = observed.instance, %error, "a hook has failed");
+            }
+        }
+        let client = engine.client.clone().with_timeout(grace + KILL_MAX);
+        let t = timeout.map(|seconds| i32::try_from(seconds).unwrap_or(i32::MAX));
+        let options = StopContainerOptions { t, signal: None };
+        let stopped = client.stop_container(id, Some(options)).await;
+        self.touch(self.is_own(container).then_some(id));
+        found(stopped).map(drop).map_err(failure)
+    }
+
+    async fn wait_for_names(&self, engine: &Engine, id: &str) -> Result {
+        let Some(overlay) = &self.options.overlay else { return Ok(()) };
+        let networks = engine.inspect(id).await?.and_then(|it| it.network_settings?.networks);
+        let endpoints = networks.into_iter().flatten().filter_map(|(_, it)| it.endpoint_id);
+        overlay.wait_for_names(&endpoints.collect::<Vec<_>>(), NAMES_WAIT_MAX).await;
+        Ok(())
+    }
+}
+
+impl Runtime for Docker {
+    async fn inventory(&self) -> Result<Inventory> {
+        self.describe_host().await
+    }
+
+    async fn containers(&self) -> Result<Vec<Container>> {
+        self.refresh().await
+    }
+
+    async fn changed(&self) {
+        self.wait_for_news().await;
+    }
+
+    async fn sample(&self, counted: &BTreeSet<String>) -> Result<Option<Sample>> {
+        self.measure(counted).await
+    }
+
+    async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
+        let Ok(engine) = self.engine().await else { return Vec::new() };
+        let tail = count.to_string();
+        let options = LogsOptions { stdout: true, stderr: true, tail, ..LogsOptions::default() };
+        let parts = engine.client.logs(id, Some(options)).take(count);
+        parts
+            .filter_map(|part| {
+                std::future::ready(part.ok().map(|it| it.to_string().trim_end().to_owned()))
+            })
+            .collect()
+            .await
+    }
+
+    async fn has_image(&self, template: &Template) -> Result<bool> {
+        Ok(self.image_reference(&*self.engine().await?, template).await?.is_some())
+    }
+
+    async fn pull(&self, template: &Template, credentials: Option<&Credentials>) -> Result {
+        let (engine, image) = (self.engine().await?, &template.image);
+        if image.digest.is_none() {
+            return Err(RuntimeError::NoImage(format!("no registry has the image {}", image.name)));
+        }
+        let pulled = images::pull_pinned(&engine.client, image, credentials).await;
+        pulled.map_err(|error| RuntimeError::NoImage(error.to_string()))
+    }
+
+    fn sweep_interval(&self) -> Option<Duration> {
+        self.options.image_delay.map(|delay| delay / SWEEPS_A_DELAY)
+    }
+
+    async fn sweep_images(&self, kept: Option<&KeptImages>) -> Result {
+        let mut sweeper = self.sweeper.lock().await;
+        let engine = self.cache.lock().connected();
+        let (Some(engine), Some(kept), Some(delay)) = (engine, kept, self.options.image_delay)
+        else {
+            *sweeper = Sweeper::default();
+            return Ok(());
+        };
+        let swept = Box::pin(sweeper.sweep(&engine.client, kept, delay)).await;
+        swept.map_err(|error| RuntimeError::Failed(error.to_string()))
+    }
+
+    async fn create(&self, creation: Creation<'_>) -> Result<String> {
+        Box::pin(self.create_container(creation)).await
+    }
+
+    async fn rename(&self, id: &str, name: &str) -> Result {
+        let engine = self.engine().await?;
+        if observe::name(&self.inspect_own(&engine, id).await?.ok_or_else(gone)?) == name {
+            self.touch(Some(id));
+            return Ok(());
+        }
+        let options = RenameContainerOptions { name: name.to_owned() };
+        let renamed = engine.client.rename_container(id, options).await;
+        self.touch(Some(id));
+        renamed.map_err(failure)
+    }
+
+    async fn start(&self, id: &str, template: &Template) -> Result {
+        let engine = self.engine().await?;
+        let found = self.inspect_own(&engine, id).await?.ok_or_else(gone)?;
+        if found.state.as_ref().is_some_and(|state| state.running == Some(true)) {
+            self.touch(Some(id));
+            return self.wait_for_names(&engine, id).await;
+        }
+        let container = Observed::new(&found, time::wall_seconds()).container;
+        let sources = found.mounts.iter().flatten().filter_map(|mount| mount.source.as_ref());
+        let mounted: Vec<_> = sources.map(PathBuf::from).collect();
+        self.deliver(&self.folders(&container), &container.project, template, (&mounted, true))
+            .await?;
+        join_networks(&engine, &found, template).await?;
+        let started = engine.client.start_container(id, None).await;
+        self.touch(Some(id));
+        started.map_err(failure)?;
+        let hooks =
+            hooks::run(&engine, id, "post_start", &template.post_start, POST_START_MAX).await;
+        hooks.map_err(|error| RuntimeError::Hook(error.to_string()))?;
+        self.wait_for_names(&engine, id).await
+    }
+
+    async fn stop(&self, id: &str, timeout: Option<u32>) -> Result {
+        let engine = self.engine().await?;
+        let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
+        self.stop_found(&engine, &found, timeout).await
+    }
+
+    async fn remove(&self, id: &str, with_volumes: bool) -> Result {
+        let engine = self.engine().await?;
+        let Some(old) = self.inspect_own(&engine, id).await? else { return Ok(()) };
+        let Observed { container, notes, .. } = Observed::new(&old, time::wall_seconds());
+        let options = RemoveContainerOptions { v: with_volumes, ..Default::default() };
+        let removed = engine.client.remove_container(id, Some(options)).await;
+        self.touch(self.is_own(&old).then_some(id));
+        found(removed).map_err(failure)?;
+        self.cache.lock().taken_over.remove(id);
+        let anonymous = anonymous_volumes(&old).into_iter();
+        for (_, name) in anonymous.filter(|(at, _)| with_volumes && notes.anonymous.contains(at)) {
+            match found(engine.client.remove_volume(&name, None::<RemoveVolumeOptions>).await) {
+                Err(error) if !is_conflict(&error) => return Err(failure(error)),
+                _ => {} // the last container that uses it deletes it
+            }
+        }
+        let identity = [&container.project, &container.instance, &container.incarnation];
+        self.remove_files(identity.map(String::as_str), notes.writable).await
+    }
+
+    async fn delete_volumes(&self, names: &BTreeSet<String>) -> Result {
+        let engine = self.engine().await?;
+        for name in names {
+            let removed = engine.client.remove_volume(name, None::<RemoveVolumeOptions>).await;
+            self.touch(None);
+            match found(removed) {
+                Err(error) if !is_conflict(&error) => return Err(failure(error)),
+                _ => {} // one that another container uses stays
+            }
+        }
+        Ok(())
+    }
+
+    async fn take_over(&self, project: &str) -> Result<Vec<Container>> {
+        Box::pin(self.stop_compose(project)).await
+    }
+}
+
+fn gone() -> RuntimeError {
+    RuntimeError::Failed("the container is gone".to_owned())
+}

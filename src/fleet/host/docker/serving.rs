@@ -1,0 +1,244 @@
+//! Finds out which containers are ready for requests, and tells the balancer.
+//!
+//! The Engine has no event for a container that begins to listen, so its sockets are read: often at
+//! first, and more rarely the longer it runs without listening. One that has listened once is not read again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::sockets::{tcp_clients, tcp_listeners};
+use base::time;
+use bollard::models::ContainerInspectResponse;
+use model::{Health, Phase, labels};
+use overlay::kernel::HostPort;
+use overlay::{CopyState, LocalCopy, service_id};
+use tokio::time::Instant;
+
+use super::observe::{Observed, label};
+use super::runtime::Docker;
+use super::watch::Cache;
+
+/// The pause between two looks is this part of the time for which the container has run.
+const PAUSE_SHARE: u32 = 50;
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// After this time any port counts, because a program need not use the ports that its image declares.
+const DECLARED_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// How a container is connected.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Wiring {
+    /// What the balancer needs, without a state. The container of `run` is no copy.
+    pub(super) copy: Option<LocalCopy>,
+    /// The folder that describes its network namespace, while it runs.
+    pub(super) sockets: PathBuf,
+    /// The TCP ports that it publishes, or else those that it exposes.
+    declared: BTreeSet<u16>,
+    /// Whether it publishes them. No other port counts then.
+    is_published: bool,
+    /// Whether it is in the network namespace of the host or of another container.
+    pub(super) is_guest: bool,
+    /// If its health check begins early: when the first one would have run. Until then it has to listen too,
+    /// because a check such as `pgrep` passes too soon.
+    early_until: Option<Duration>,
+}
+
+impl Wiring {
+    pub(super) fn of(found: &ContainerInspectResponse) -> Self {
+        let (host, network) = (found.host_config.as_ref(), found.network_settings.as_ref());
+        let bindings = host.iter().flat_map(|it| it.port_bindings.iter().flatten());
+        let tcp = |port: &String| port.strip_suffix("/tcp")?.parse().ok();
+        let mut declared: BTreeSet<_> = bindings.clone().filter_map(|(it, _)| tcp(it)).collect();
+        let is_published = !declared.is_empty();
+        if !is_published {
+            let exposed = found.config.iter().flat_map(|it| it.exposed_ports.iter().flatten());
+            declared.extend(exposed.filter_map(tcp));
+        }
+        let mode = host.and_then(|it| it.network_mode.as_deref()).unwrap_or_default();
+        let ports = bindings.flat_map(|(inside, all)| {
+            all.iter().flatten().filter_map(move |it| {
+                let (address, number) = (it.host_ip.as_deref(), it.host_port.as_deref()?);
+                HostPort::of_binding(address.unwrap_or_default(), number, inside.split_once('/')?.1)
+            })
+        });
+        let endpoints = network.iter().flat_map(|it| it.networks.iter().flatten());
+        let endpoints = endpoints.filter_map(|(_, it)| it.endpoint_id.clone());
+        let sandbox = network.and_then(|it| it.sandbox_key.as_ref()).filter(|it| !it.is_empty());
+        let text = |name| label(found, name).unwrap_or_default();
+        let copy = LocalCopy {
+            service: service_id(text(labels::PROJECT), text(labels::COMPOSE_SERVICE)),
+            state: None,
+            endpoints: endpoints.filter(|id| !id.is_empty()).collect(),
+            sandbox: sandbox.map(PathBuf::from),
+            ports: ports.collect(),
+        };
+        let process = found.state.as_ref().and_then(|state| state.pid).unwrap_or_default();
+        Self {
+            copy: (text(labels::COMPOSE_ONE_OFF) != "True").then_some(copy),
+            sockets: format!("/proc/{process}/net").into(),
+            declared,
+            is_published,
+            is_guest: mode == "host" || mode.starts_with("container:"),
+            early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
+        }
+    }
+
+    /// The number of connections that it has accepted. In a shared namespace, only its declared ports count.
+    pub(super) fn clients(&self) -> Option<u32> {
+        if self.is_guest && self.declared.is_empty() {
+            return None;
+        }
+        let counts = |port| !self.is_guest || self.declared.contains(&port);
+        tcp_clients(&self.sockets, counts).map(|count| u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
+    /// Whether a container that has run for `age` and has these listeners accepts requests.
+    fn accepts(&self, listeners: &BTreeSet<u16>, age: Duration) -> bool {
+        let any_counts = !self.is_guest
+            && (self.declared.is_empty() || age >= DECLARED_WAIT_MAX && !self.is_published);
+        self.early_until.is_some_and(|until| age >= until)
+            || listeners.iter().any(|port| any_counts || self.declared.contains(port))
+    }
+}
+
+/// One run of a container without a health check, or with an early one.
+#[derive(Debug)]
+struct Run {
+    started_at: String,
+    seen: Instant,
+    /// For how long it had run when it was first `seen`.
+    age: Duration,
+    /// When to look again; `None` if it listens.
+    next: Option<Instant>,
+}
+
+/// What is known of the containers besides their descriptions. All are named by their ids.
+#[derive(Debug, Default)]
+pub(super) struct Serving {
+    runs: BTreeMap<String, Run>,
+    /// The containers that are being stopped.
+    pub(super) leaving: BTreeSet<String>,
+    /// The containers that are ready, which the store didn't know at the last report.
+    pub(super) unstored: Vec<String>,
+}
+
+impl Serving {
+    /// When the sockets of a container are to be read next.
+    pub(super) fn next_look(&self) -> Option<Instant> {
+        self.runs.values().filter_map(|run| run.next).min()
+    }
+
+    /// Notes the runs that have begun or ended.
+    pub(super) fn follow(&mut self, containers: &BTreeMap<String, Observed>) {
+        let mut known = std::mem::take(&mut self.runs);
+        for (id, observed) in containers {
+            let report = &observed.container.report;
+            if report.phase != Phase::Running
+                || report.health.is_some() && observed.wiring.early_until.is_none()
+            {
+                continue;
+            }
+            let run = known.remove(id).filter(|run| run.started_at == report.started_at);
+            let run = run.unwrap_or_else(|| Run {
+                started_at: report.started_at.clone(),
+                seen: time::now(),
+                age: Duration::from_secs(time::wall_seconds().saturating_sub(observed.started + 1)),
+                next: Some(time::now()),
+            });
+            self.runs.insert(id.clone(), run);
+        }
+    }
+
+    /// `None` if the container doesn't run.
+    pub(super) fn state(&self, observed: &Observed) -> Option<CopyState> {
+        let report = &observed.container.report;
+        let listens = |run: &Run| run.next.is_none() && run.started_at == report.started_at;
+        let is_ready = match report.health {
+            Some(health) if health != Health::Healthy => false,
+            Some(_) if observed.wiring.early_until.is_none() => true,
+            _ => self.runs.get(&report.id).is_some_and(listens),
+        };
+        Some(match report.phase {
+            Phase::Running | Phase::Paused if self.leaving.contains(&report.id) => {
+                CopyState::Leaving
+            }
+            Phase::Running if is_ready => CopyState::Ready,
+            Phase::Running | Phase::Paused => CopyState::Running,
+            _ => return None,
+        })
+    }
+}
+
+impl Docker {
+    /// Reads the sockets of the containers whose turn it is. Returns whether one has begun to listen.
+    /// Cancel safe.
+    pub(super) async fn look_for_listeners(&self) -> bool {
+        let due: Vec<_> = {
+            let (cache, now) = (self.cache.lock(), time::now());
+            let due =
+                cache.serving.runs.iter().filter(|(_, it)| it.next.is_some_and(|at| at <= now));
+            due.map(|(id, run)| {
+                let wiring =
+                    cache.containers.get(id).map(|it| it.wiring.clone()).unwrap_or_default();
+                (id.clone(), run.seen, run.age + run.seen.elapsed(), wiring)
+            })
+            .collect()
+        };
+        if due.is_empty() {
+            return false;
+        }
+        let looked = tokio::task::spawn_blocking(move || {
+            let all = due.into_iter().map(|(id, seen, age, wiring)| {
+                (id, seen, age, wiring.accepts(&tcp_listeners(&wiring.sockets), age))
+            });
+            all.collect::<Vec<_>>()
+        });
+        let looked = looked.await.unwrap_or_default();
+        let (mut cache, mut has_news) = (self.cache.lock(), false);
+        for (id, seen, age, listens) in looked {
+            let run = cache.serving.runs.get_mut(&id);
+            if let Some(run) = run.filter(|run| run.seen == seen && run.next.is_some()) {
+                let pause = (age / PAUSE_SHARE).clamp(PAUSE_MIN, PAUSE_MAX);
+                run.next = (!listens).then(|| time::now() + pause);
+                has_news |= listens;
+            }
+        }
+        has_news
+    }
+
+    /// Tells the balancer the state of all copies. The cache must have all containers.
+    pub(super) fn announce(&self, cache: &Cache) {
+        let Some(overlay) = &self.options.overlay else { return };
+        overlay.set_copies(cache.containers.iter().filter_map(|(id, observed)| {
+            let state = cache.serving.state(observed);
+            Some((id.as_str(), LocalCopy { state, ..observed.wiring.copy.clone()? }))
+        }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn declared_ports_count_first() {
+        let (young, old) = (Duration::ZERO, DECLARED_WAIT_MAX);
+        for (mode, published, exposed, listener, age, expected) in [
+            ("shop", json!({}), json!({}), 9000, young, true),
+            ("shop", json!({}), json!({"80/tcp": {}}), 80, young, true),
+            ("shop", json!({}), json!({"80/tcp": {}}), 9000, young, false),
+            ("shop", json!({}), json!({"80/tcp": {}}), 9000, old, true),
+            ("shop", json!({"81/tcp": []}), json!({"80/tcp": {}, "81/tcp": {}}), 80, old, false),
+            ("host", json!({}), json!({}), 22, old, false),
+        ] {
+            let found = json!({"Config": {"ExposedPorts": exposed},
+                "HostConfig": {"NetworkMode": mode, "PortBindings": published}});
+            let wiring = Wiring::of(&serde_json::from_value(found.clone()).unwrap());
+            assert_eq!(wiring.accepts(&[listener].into(), age), expected, "{found}, {listener}");
+            assert!(!wiring.accepts(&BTreeSet::new(), age));
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! The cache of the scheduler's containers.
+//!
+//! An event or a call only marks a container as outdated, and the next read inspects it. Once a minute
+//! all are inspected, because an event may be lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use base::time;
+use bollard::models::{EventMessage, EventMessageTypeEnum};
+use bollard::query_parameters::EventsOptions;
+use engines::found;
+use futures::future::OptionFuture;
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use model::{Phase, labels};
+use overlay::{CopyState, Overlay, PortProblems};
+use tokio::time::{Instant, sleep_until};
+
+use super::engine::{Engine, Result, ask};
+use super::files::Changes;
+use super::observe;
+use super::observe::{Observed, Outage};
+use super::runtime::Docker;
+use super::serving::Serving;
+use super::usage::Usage;
+use crate::runtime::{Container, Inventory, RuntimeError};
+
+/// The pause between two looks at what has no events: files, the host's load, and the time.
+const TICK: Duration = Duration::from_secs(3);
+/// The pause between two attempts to reach the Engine.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
+/// The pause between two comparisons of everything.
+const COMPARE_INTERVAL: Duration = Duration::from_mins(1);
+/// Maximum number of inspections at the same time.
+pub(super) const INSPECTIONS_MAX: usize = 8;
+/// The events that change a report or the inventory. Those of exec, which each health check causes,
+/// are not among them.
+const EVENTS: [&str; 9] =
+    ["create", "start", "die", "oom", "destroy", "rename", "pause", "unpause", "health_status"];
+
+struct Connection {
+    engine: Arc<Engine>,
+    events: BoxStream<'static, std::result::Result<EventMessage, bollard::errors::Error>>,
+    /// It is there until all containers have been inspected once.
+    outage: Option<Outage>,
+    /// When the containers were last listed.
+    listed: Option<Instant>,
+}
+
+/// What is known of the Engine.
+pub(super) struct Cache {
+    connection: Option<Connection>,
+    /// The scheduler's containers, by id.
+    pub(super) containers: BTreeMap<String, Observed>,
+    /// Whether all containers have been inspected once.
+    pub(super) is_complete: bool,
+    pub(super) serving: Serving,
+    /// The problems of published ports that were last reported.
+    pub(super) closed_ports: PortProblems,
+    /// The containers to inspect, each with the number of its last mark.
+    outdated: BTreeMap<String, u64>,
+    marks: u64,
+    /// Those of them of which the kernel has killed a process for lack of memory.
+    killed: BTreeSet<String>,
+    /// The last inventory, and the value of `host_changes` before it was read.
+    pub(super) inventory: Option<(Inventory, u64)>,
+    /// Counts what may have changed the inventory.
+    pub(super) host_changes: u64,
+    pub(super) usage: Usage,
+    /// The containers of Docker Compose that were taken over.
+    pub(super) taken_over: BTreeSet<String>,
+    files: Changes,
+    /// Whether `changed` has something to report.
+    has_news: bool,
+    /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
+    has_run: bool,
+    ticked: Instant,
+}
+
+impl Cache {
+    pub(super) fn new() -> Self {
+        Self {
+            connection: None,
+            containers: BTreeMap::new(),
+            is_complete: false,
+            serving: Serving::default(),
+            closed_ports: PortProblems::new(),
+            outdated: BTreeMap::new(),
+            marks: 0,
+            killed: BTreeSet::new(),
+            inventory: None,
+            host_changes: 0,
+            usage: Usage::new(),
+            taken_over: BTreeSet::new(),
+            files: Changes::default(),
+            has_news: false,
+            has_run: false,
+            ticked: time::now(),
+        }
+    }
+
+    /// The Engine, if it has not closed the connection.
+    pub(super) fn connected(&self) -> Option<Arc<Engine>> {
+        self.connection.as_ref().map(|connection| Arc::clone(&connection.engine))
+    }
+
+    fn mark(&mut self, id: &str) {
+        self.marks += 1;
+        self.outdated.insert(id.to_owned(), self.marks);
+    }
+
+    /// Takes in the events that have arrived.
+    fn receive(&mut self, context: &mut Context<'_>) {
+        while let Some(connection) = &mut self.connection {
+            let Poll::Ready(event) = connection.events.poll_next_unpin(context) else { return };
+            self.has_news = true;
+            let Some(Ok(event)) = event else {
+                self.connection = None;
+                return;
+            };
+            let actor = event.actor.unwrap_or_default();
+            let is_own = event.typ == Some(EventMessageTypeEnum::CONTAINER)
+                && actor.attributes.is_some_and(|all| all.contains_key(labels::INSTANCE));
+            match actor.id {
+                Some(id) if is_own => {
+                    self.mark(&id);
+                    self.killed.extend((event.action.as_deref() == Some("oom")).then_some(id));
+                }
+                _ => self.host_changes += 1,
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        self.ticked = time::now();
+        let listed = self.connection.as_ref().and_then(|connection| connection.listed);
+        let must_list = listed.is_none_or(|listed| listed.elapsed() >= COMPARE_INTERVAL);
+        let now = time::wall_seconds();
+        let steady = self.containers.iter().filter(|(_, it)| it.has_become_steady(now));
+        for id in steady.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.mark(&id);
+        }
+        let (usage, files) = (self.usage.sample(), self.check_files());
+        self.has_news |= must_list || usage || files || !self.outdated.is_empty();
+    }
+
+    fn check_files(&mut self) -> bool {
+        self.files.check(self.containers.values().flat_map(|it| &it.notes.writable))
+    }
+
+    fn report(&self, observed: &Observed) -> Container {
+        let mut container = observed.container.clone();
+        let changed = observed.notes.writable.iter().find(|file| self.files.is_changed(file));
+        let changed = changed.map(|file| format!("has changed {}", file.name));
+        container.report.keeps_data = changed.or(container.report.keeps_data);
+        container
+    }
+}
+
+impl Docker {
+    /// Returns the Engine, and connects to it if necessary.
+    pub(super) async fn engine(&self) -> Result<Arc<Engine>> {
+        let current = || {
+            let mut cache = self.cache.lock();
+            cache.receive(&mut Context::from_waker(Waker::noop()));
+            self.wake.notify_one(); // this poll has replaced the waker of the waiting task
+            cache.connected()
+        };
+        let _connecting = self.connecting.lock().await;
+        self.check_that_it_runs()?;
+        if let Some(engine) = current() {
+            return Ok(engine);
+        }
+        let engine = Arc::new(Engine::connect().await?);
+        // The Engine creates its default network anew at each start.
+        let bridge =
+            ask(async { found(engine.client.inspect_network("bridge", None).await) }).await?;
+        let engine_start = bridge.and_then(|it| observe::seconds(&it.created?));
+        let outage = Outage { boot: procfs::boot_time_secs().unwrap_or(0), engine_start };
+        let filters = [("type", &["container", "volume", "network"][..]), ("event", &EVENTS)]
+            .map(|(name, of)| (name.to_owned(), of.iter().map(|it| (*it).to_owned()).collect()));
+        // The request may arrive after the first list. The Engine repeats the events in between.
+        let since = Some(time::wall_seconds().saturating_sub(1).to_string());
+        let options = EventsOptions { since, until: None, filters: Some(filters.into()) };
+        let events = engine.client.events(Some(options)).boxed();
+        let connection =
+            Connection { engine: Arc::clone(&engine), events, outage: Some(outage), listed: None };
+        let mut cache = self.cache.lock();
+        (cache.connection, cache.has_news) = (Some(connection), true);
+        cache.host_changes += 1;
+        self.wake.notify_one();
+        Ok(engine)
+    }
+
+    /// A request would start an Engine again that an administrator has stopped.
+    fn check_that_it_runs(&self) -> Result {
+        let runs = self.options.engine_runs.is_some_and(|runs| runs());
+        let mut cache = self.cache.lock();
+        cache.has_run |= runs;
+        if cache.has_run && !runs {
+            cache.connection = None;
+            return Err(RuntimeError::Unreachable("it is stopped".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Notes that a call may have changed a container, or with `None` the inventory.
+    pub(super) fn touch(&self, id: Option<&str>) {
+        let mut cache = self.cache.lock();
+        match id {
+            Some(id) => cache.mark(id),
+            None => cache.host_changes += 1,
+        }
+        cache.has_news = true;
+        self.wake.notify_one();
+    }
+
+    /// Brings the cache up to date, and returns its containers.
+    pub(super) async fn refresh(&self) -> Result<Vec<Container>> {
+        let _refreshing = self.refreshing.lock().await;
+        let engine = self.engine().await?;
+        let state = self.cache.lock().connection.as_ref().map(|it| (it.listed, it.outage));
+        let lost = || RuntimeError::Unreachable("it has closed the connection".to_owned());
+        let (listed, outage) = state.ok_or_else(lost)?;
+        let must_list = listed.is_none_or(|listed| listed.elapsed() >= COMPARE_INTERVAL);
+        if must_list {
+            let listed = engine.list(Some(labels::INSTANCE)).await?;
+            let mut cache = self.cache.lock();
+            let known: Vec<_> = cache.containers.keys().cloned().collect();
+            for id in listed.into_iter().filter_map(|it| it.id).chain(known) {
+                cache.mark(&id);
+            }
+            cache.host_changes += 1;
+        }
+        let outdated = self.cache.lock().outdated.clone();
+        let inspections =
+            outdated.into_iter().map(|(id, mark)| self.update(&engine, id, mark, outage));
+        let inspections: Vec<_> = inspections.collect();
+        stream::iter(inspections).buffer_unordered(INSPECTIONS_MAX).try_collect::<()>().await?;
+        {
+            let cache = &mut *self.cache.lock();
+            cache.serving.follow(&cache.containers);
+        }
+        self.look_for_listeners().await;
+        let mut cache = self.cache.lock();
+        let connection = cache.connection.as_mut().filter(|it| Arc::ptr_eq(&it.engine, &engine));
+        let connection = connection.ok_or_else(lost)?;
+        if must_list {
+            (connection.listed, connection.outage) = (Some(time::now()), None);
+        }
+        cache.check_files();
+        cache.is_complete = true;
+        self.announce(&cache);
+        Ok(self.reports(&mut cache))
+    }
+
+    fn reports(&self, cache: &mut Cache) -> Vec<Container> {
+        let (overlay, mut unstored) = (self.options.overlay.as_ref(), Vec::new());
+        let reports = cache.containers.iter().map(|(id, observed)| {
+            let mut container = cache.report(observed);
+            if cache.serving.state(observed) == Some(CopyState::Ready) {
+                container.report.is_serving = overlay.is_none_or(|it| it.is_copy_stored(id));
+                unstored.extend((!container.report.is_serving).then(|| id.clone()));
+            }
+            container
+        });
+        let reports = reports.collect();
+        cache.serving.unstored = unstored;
+        reports
+    }
+
+    /// Returns when a container has begun to serve, or the ports have other problems. Cancel safe.
+    async fn serving_changed(&self) {
+        let (unstored, closed_ports) = {
+            let cache = self.cache.lock();
+            (cache.serving.unstored.clone(), cache.closed_ports.clone())
+        };
+        let overlay = self.options.overlay.as_ref();
+        let listens = async {
+            loop {
+                let next = self.cache.lock().serving.next_look();
+                let Some(next) = next else { return std::future::pending().await };
+                sleep_until(next).await;
+                if self.look_for_listeners().await {
+                    return;
+                }
+            }
+        };
+        let ports = overlay.map(|overlay| overlay.port_problems_changed(&closed_ports));
+        tokio::select! {
+            () = listens => {}
+            Some(()) = OptionFuture::from(overlay.map(|it| it.copy_stored(&unstored))) => {
+                self.cache.lock().serving.unstored.clear();
+            }
+            Some(()) = OptionFuture::from(ports) => {
+                self.cache.lock().closed_ports = overlay.map(Overlay::port_problems).unwrap_or_default();
+            }
+        }
+    }
+
+    async fn update(
+        &self,
+        engine: &Engine,
+        id: String,
+        mark: u64,
+        outage: Option<Outage>,
+    ) -> Result {
+        let found = engine.inspect(&id).await?.filter(|it| self.is_own(it));
+        let mut cache = self.cache.lock();
+        if cache.outdated.get(&id) == Some(&mark) {
+            cache.outdated.remove(&id);
+        }
+        let (before, was_killed) = (cache.containers.remove(&id), cache.killed.remove(&id));
+        let Some(found) = found else { return Ok(()) };
+        let mut observed = Observed::new(&found, time::wall_seconds());
+        observed.remember(before.as_ref(), was_killed, time::wall_seconds());
+        let lacks_secrets = observed.container.report.phase == Phase::Exited
+            && observed.has_error
+            && observed.notes.has_secrets
+            && !self.folders(&observed.container).has_secrets();
+        observed.container.was_interrupted =
+            lacks_secrets || observed.was_interrupted(before.as_ref(), outage);
+        cache.containers.insert(id, observed);
+        Ok(())
+    }
+
+    /// Waits until there is something new. All state is in the cache, so the future may be dropped.
+    pub(super) async fn wait_for_news(&self) {
+        loop {
+            let next_tick = {
+                let mut cache = self.cache.lock();
+                if std::mem::take(&mut cache.has_news) {
+                    return;
+                }
+                cache.ticked + if cache.connection.is_some() { TICK } else { RECONNECT_PAUSE }
+            };
+            let event = poll_fn(|context| {
+                let mut cache = self.cache.lock();
+                cache.receive(context);
+                if cache.has_news { Poll::Ready(()) } else { Poll::Pending }
+            });
+            tokio::select! {
+                () = event => {}
+                () = self.wake.notified() => {}
+                () = self.serving_changed() => return,
+                () = sleep_until(next_tick) => self.cache.lock().tick(),
+            }
+        }
+    }
+}

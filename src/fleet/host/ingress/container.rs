@@ -1,0 +1,185 @@
+//! Caddy's container on this host's Engine.
+//!
+//! Its ports are published from a bridge of its own. That stays its way outside while it joins and leaves
+//! the networks of projects, so no connection notices.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+
+use bollard::Docker;
+use bollard::errors::Error;
+use bollard::models::{
+    ContainerInspectResponse, NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest,
+};
+use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use engines::found;
+use serde_json::json;
+
+use super::caddy::MOUNT;
+use super::folder::CONFIGURATION;
+
+/// The name of the container, and of its bridge.
+pub(super) const NAME: &str = "portolan-ingress";
+/// Its value is the folder, so that no other agent on this Engine touches the container.
+const LABEL: &str = "portolan.ingress";
+
+/// Why an entry host doesn't serve. Each text continues "the entry host h1".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Problem {
+    #[error("can't reach its Docker Engine")]
+    Stopped,
+    #[error("can't run Caddy: {0}")]
+    Engine(#[from] Error),
+    #[error("has a container {NAME} that this agent did not start; remove it")]
+    Foreign,
+    #[error("can't start Caddy, because port 80 or 443 is taken: {0}")]
+    PortTaken(String),
+    #[error("lacks the image {image}: {cause}")]
+    NoImage { image: String, cause: String },
+    #[error("can't connect Caddy to the network {0}: {1}")]
+    Network(String, Error),
+    #[error("has a Caddy that doesn't answer on port 80; see \"docker logs {NAME}\" there")]
+    Silent,
+    #[error("can't write Caddy's files: {0}")]
+    Files(#[from] io::Error),
+}
+
+/// What the Engine says of the container.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Found {
+    pub image: String,
+    pub is_running: bool,
+    /// The networks of projects.
+    pub networks: BTreeSet<String>,
+}
+
+pub(super) struct Container<'a> {
+    pub docker: Docker,
+    pub folder: &'a Path,
+}
+
+impl Container<'_> {
+    pub(super) async fn inspect(&self) -> Result<Option<Found>, Problem> {
+        let Some(ContainerInspectResponse { config, state, network_settings, .. }) =
+            found(self.docker.inspect_container(NAME, None).await)?
+        else {
+            return Ok(None);
+        };
+        let config = config.unwrap_or_default();
+        if config.labels.unwrap_or_default().get(LABEL).map(Path::new) != Some(self.folder) {
+            return Err(Problem::Foreign);
+        }
+        let networks = network_settings.and_then(|it| it.networks).unwrap_or_default();
+        Ok(Some(Found {
+            image: config.image.unwrap_or_default(),
+            is_running: state.and_then(|it| it.running).unwrap_or_default(),
+            networks: networks.into_keys().filter(|name| name != NAME).collect(),
+        }))
+    }
+
+    pub(super) async fn create(&self, image: &str) -> Result<(), Problem> {
+        if found(self.docker.inspect_network(NAME, None).await)?.is_none() {
+            let request = NetworkCreateRequest { name: NAME.to_owned(), ..Default::default() };
+            self.docker.create_network(request).await?;
+        }
+        let folder = self.folder.display().to_string();
+        let body = json!({
+            "Image": image,
+            "Entrypoint": ["caddy"],
+            "Cmd": ["run", "--config", format!("{MOUNT}/{CONFIGURATION}")],
+            // Caddy has no capability to read the files of another user.
+            "User": nix::unistd::geteuid().to_string(),
+            "Env": ["SERVICE_IGNORE=true", "XDG_DATA_HOME=/data", "XDG_CONFIG_HOME=/data"],
+            "Labels": { LABEL: folder },
+            "ExposedPorts": { "80/tcp": {}, "443/tcp": {} },
+            "HostConfig": {
+                "NetworkMode": NAME,
+                "PortBindings": {
+                    "80/tcp": [{ "HostPort": "80" }],
+                    "443/tcp": [{ "HostPort": "443" }],
+                },
+                "RestartPolicy": { "Name": "always" },
+                "Binds": [format!("{folder}:{MOUNT}:ro,z")],
+                "Tmpfs": { "/data": "size=16m,mode=1777" },
+                "ReadonlyRootfs": true,
+                "UsernsMode": "host",
+                "CapDrop": ["ALL"],
+                "CapAdd": ["NET_BIND_SERVICE"],
+                "SecurityOpt": ["no-new-privileges"],
+                "Sysctls": {
+                    // It is in the networks of several projects, and must not route between them.
+                    "net.ipv4.ip_forward": "0",
+                    // Each request takes a port, which would otherwise rest for a minute.
+                    "net.ipv4.tcp_tw_reuse": "1",
+                    "net.ipv4.ip_local_port_range": "4096 65535",
+                },
+                // This driver limits the size of the log.
+                "LogConfig": { "Type": "local" },
+            },
+        });
+        let body = serde_json::from_value(body).map_err(|err| Error::JsonSerdeError { err })?;
+        let options = CreateContainerOptions { name: Some(NAME.to_owned()), ..Default::default() };
+        self.docker.create_container(Some(options), body).await?;
+        Ok(())
+    }
+
+    pub(super) async fn start(&self) -> Result<(), Problem> {
+        match self.docker.start_container(NAME, None).await {
+            // The Engine has no code for this. Only the wording of the report depends on its text.
+            Err(Error::DockerResponseServerError { message, .. })
+                if message.contains("already in use") || message.contains("already allocated") =>
+            {
+                let cause = message.rsplit_once("): ").map_or(&*message, |(_, cause)| cause);
+                Err(Problem::PortTaken(cause.to_owned()))
+            }
+            other => Ok(other?),
+        }
+    }
+
+    pub(super) async fn join(&self, network: &str) -> Result<(), Problem> {
+        let request = NetworkConnectRequest { container: NAME.to_owned(), endpoint_config: None };
+        let joined = self.docker.connect_network(network, request).await;
+        joined.map_err(|error| Problem::Network(network.to_owned(), error))
+    }
+
+    pub(super) async fn leave(&self, network: &str) -> Result<(), Problem> {
+        let request = NetworkDisconnectRequest { container: NAME.to_owned(), force: Some(true) };
+        Ok(found(self.docker.disconnect_network(network, request).await).map(drop)?)
+    }
+
+    /// Lets the requests finish, and removes the container.
+    pub(super) async fn remove(&self) -> Result<(), Problem> {
+        found(self.docker.stop_container(NAME, None).await)?;
+        let options = RemoveContainerOptions { force: true, v: true, ..Default::default() };
+        Ok(found(self.docker.remove_container(NAME, Some(options)).await).map(drop)?)
+    }
+
+    pub(super) async fn remove_bridge(&self) {
+        // Another container may have joined it.
+        drop(self.docker.remove_network(NAME).await);
+    }
+}
+
+/// Removes Caddy with its routes and keys from a host whose agent has stopped. Returns whether it was there.
+///
+/// # Errors
+///
+/// If the Engine or the disk refuses.
+pub async fn remove_proxy() -> io::Result<bool> {
+    let docker = match Docker::connect_with_defaults() {
+        Err(Error::SocketNotFoundError(_)) => return Ok(false),
+        docker => docker.map_err(io::Error::other)?,
+    };
+    let inspected = found(docker.inspect_container(NAME, None).await).map_err(io::Error::other)?;
+    let Some(folder) = inspected.and_then(|it| it.config?.labels?.remove(LABEL)) else {
+        return Ok(false);
+    };
+    let container = Container { docker, folder: Path::new(&folder) };
+    container.remove().await.map_err(io::Error::other)?;
+    container.remove_bridge().await;
+    if container.folder.ends_with("ingress") && container.folder.join(CONFIGURATION).exists() {
+        std::fs::remove_dir_all(container.folder)?;
+    }
+    Ok(true)
+}

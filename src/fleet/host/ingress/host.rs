@@ -1,0 +1,292 @@
+//! The part of each host: makes its Caddy match the leader's records for this host.
+//!
+//! Each pass starts from what the Engine and the folder have, so an agent may end at any moment. Until the
+//! store has answered, nothing is touched. A host without routes only waits for its first one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base::lifecycle::Shutdown;
+use base::telemetry::LastProblem;
+use base::time;
+use bollard::Docker;
+use client::{Client, Raw, Record as _, StoreError, Watcher};
+use engines::proxy::{Answer, ask};
+use engines::{found, images};
+use model::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served};
+use model::keys;
+use model::limits::ERROR_CHARS_MAX;
+use overlay::Overlay;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::container::{Container, Problem};
+use super::folder;
+use super::folder::Addresses;
+use crate::store;
+
+/// How often a host with routes looks at its Caddy, and the longest pause after a failure.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest pause after a failure. Most are brief, such as a network that has not arrived yet.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long a failure lasts before the host reports it.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long requests may still use a route that is replaced or removed.
+const LINGER: Duration = Duration::from_millis(500);
+/// The pauses between pulls that fail. Registries limit the number of requests.
+const PULL_PAUSE_MIN: Duration = Duration::from_secs(10);
+const PULL_PAUSE_MAX: Duration = Duration::from_mins(10);
+
+/// The ingress on one host.
+#[derive(Clone)]
+pub struct EntryHost {
+    /// The store.
+    pub client: Client,
+    /// The node's name.
+    pub name: String,
+    /// The folder for Caddy's files. The Engine must see it at the same path.
+    pub folder: PathBuf,
+    /// The networks of the cluster, if this host takes part in them.
+    pub overlay: Option<Overlay>,
+    /// Says without a request whether the Engine runs. systemd starts a stopped one at any connection.
+    pub engine_runs: fn() -> bool,
+}
+
+/// What the leader wants of this host.
+struct Orders {
+    entry: Entry,
+    bundles: BTreeMap<String, Bundle>,
+}
+
+impl EntryHost {
+    /// Runs until the shutdown. Caddy goes on then.
+    pub async fn run(self, mut shutdown: Shutdown) {
+        tokio::select! {
+            () = Box::pin(self.follow()) => {}
+            () = shutdown.wait() => {}
+        }
+    }
+
+    async fn follow(&self) {
+        let mut watcher = store::records_of::<Raw>(&self.client, keys::ENTRY, &self.name).watch();
+        let mut keeper = Keeper::new(self);
+        let (mut failing_since, mut last_problem) = (None, LastProblem::default());
+        let path = self.folder.clone();
+        if let Err(error) = on_disk(move || folder::forget_addresses(&path)).await {
+            tracing::warn!(%error, "Caddy may use addresses that the kernel no longer balances");
+        }
+        watcher.next().await;
+        loop {
+            let Ok(orders) = orders(&watcher) else {
+                tracing::warn!("a newer version wrote the routes; Caddy keeps those that it has");
+                watcher.next().await;
+                continue;
+            };
+            if orders.is_none() && !self.folder.exists() && keeper.reported.is_none() {
+                watcher.next().await;
+                continue;
+            }
+            let (mut served, addresses) = (Served::default(), self.addresses(orders.as_ref()));
+            let result = match &orders {
+                Some(orders) => keeper.serve(orders, &addresses, &mut served).await,
+                None => keeper.retire().await,
+            };
+            failing_since = result.is_err().then(|| failing_since.unwrap_or_else(time::now));
+            let failing_for = failing_since.map(|since| since.elapsed());
+            if let (Err(problem), true) = (result, failing_for > Some(PATIENCE)) {
+                let problem: String = problem.to_string().chars().take(ERROR_CHARS_MAX).collect();
+                if last_problem.is_new(&problem) {
+                    tracing::warn!("this entry host {problem}");
+                }
+                served.problem = Some(problem);
+            }
+            // Without the store, the next pass reports.
+            drop(timeout(LOOK_INTERVAL, keeper.report(orders.as_ref().map(|_| served))).await);
+            let pause = failing_for.map_or(LOOK_INTERVAL, |it| it / 8);
+            tokio::select! {
+                () = sleep(pause.clamp(RETRY_PAUSE, LOOK_INTERVAL)) => {}
+                () = self.addresses_changed(orders.as_ref(), &addresses) => {}
+                _ = watcher.next() => {
+                    failing_since = failing_since.filter(|since| since.elapsed() > PATIENCE);
+                }
+            }
+        }
+    }
+
+    fn addresses(&self, orders: Option<&Orders>) -> Addresses {
+        let (Some(overlay), Some(orders)) = (&self.overlay, orders) else {
+            return Addresses::new();
+        };
+        let mut networks = BTreeMap::new();
+        let found = orders.entry.routes.iter().filter_map(|Route { network, target, .. }| {
+            let all = networks.entry(network).or_insert_with(|| overlay.service_addresses(network));
+            let name = target.strip_suffix(network.as_str())?.strip_suffix('.')?;
+            Some((target.clone(), *all.get(&name.to_ascii_lowercase())?))
+        });
+        found.collect()
+    }
+
+    async fn addresses_changed(&self, orders: Option<&Orders>, known: &Addresses) {
+        while self.addresses(orders) == *known {
+            sleep(LINGER).await;
+        }
+    }
+}
+
+/// `None` if this is no entry host.
+fn orders(watcher: &Watcher<Raw>) -> Result<Option<Orders>, StoreError> {
+    let Some(stored) = watcher.records().get(ROUTES) else { return Ok(None) };
+    let (entry, mut bundles) = (Entry::decode(&stored.value.0)?, BTreeMap::new());
+    for (key, stored) in watcher.records() {
+        if let Some(name) = key.strip_prefix(KEY) {
+            bundles.insert(name.to_owned(), Bundle::decode(&stored.value.0)?);
+        }
+    }
+    Ok(Some(Orders { entry, bundles }))
+}
+
+/// What the passes remember.
+struct Keeper<'a> {
+    host: &'a EntryHost,
+    /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
+    has_run: bool,
+    /// The report that the store may have.
+    reported: Option<Served>,
+    pulls: JoinSet<Result<(), String>>,
+    /// The image of the last pull, why that has failed, and the pause that follows it.
+    pulled: (String, Option<String>, Duration),
+    pull_at: Instant,
+}
+
+impl<'a> Keeper<'a> {
+    fn new(host: &'a EntryHost) -> Self {
+        let (pulls, pulled) = Default::default();
+        Self { host, has_run: false, reported: None, pulls, pulled, pull_at: time::now() }
+    }
+
+    fn connect(&mut self) -> Result<Container<'a>, Problem> {
+        let runs = (self.host.engine_runs)();
+        self.has_run |= runs;
+        if self.has_run && !runs {
+            return Err(Problem::Stopped);
+        }
+        Ok(Container { docker: Docker::connect_with_defaults()?, folder: &self.host.folder })
+    }
+
+    async fn serve(
+        &mut self,
+        orders: &Orders,
+        addresses: &Addresses,
+        served: &mut Served,
+    ) -> Result<(), Problem> {
+        let (Orders { entry, bundles }, container) = (orders, self.connect()?);
+        let mut current = container.inspect().await?;
+        // A container keeps the folder that it has mounted, even if that was deleted.
+        if current.is_some() && !self.host.folder.exists() {
+            container.remove().await?;
+            current = None;
+        }
+        let routes = entry.routes.iter().filter(|route| route.is_valid());
+        let networks: BTreeSet<_> = routes.map(|route| route.network.clone()).collect();
+        let (path, all) = (self.host.folder.clone(), folder::files(entry, bundles, addresses));
+        let stale = on_disk(move || folder::add(&path, &all)).await?;
+        // The old container serves until the new image is here, and each network is independent of the
+        // others. So these problems stop nothing else.
+        let mut outcome = Ok(());
+        if current.as_ref().is_none_or(|it| it.image != entry.image) {
+            outcome = self.find_image(&container.docker, &entry.image).await;
+            served.lacks_image = outcome.is_err().then(|| entry.image.clone());
+            if outcome.is_ok() {
+                container.remove().await?;
+                container.create(&entry.image).await?;
+                current = container.inspect().await?;
+            }
+        }
+        let Some(mut current) = current else { return outcome };
+        if !current.is_running {
+            // A network may be gone, or have another id, since the container has stopped.
+            for network in std::mem::take(&mut current.networks) {
+                container.leave(&network).await?;
+            }
+            container.start().await?;
+        }
+        for network in networks.difference(&current.networks) {
+            outcome = outcome.and(container.join(network).await);
+        }
+        if !stale.is_empty() {
+            sleep(LINGER).await;
+            let path = self.host.folder.clone();
+            on_disk(move || folder::remove(&path, &stale)).await?;
+        }
+        for network in current.networks.difference(&networks) {
+            outcome = outcome.and(container.leave(network).await);
+        }
+        if ask(Ipv4Addr::LOCALHOST.into(), "localhost").await != Answer::EntryHost {
+            return Err(Problem::Silent);
+        }
+        served.names.clone_from(&entry.names);
+        outcome
+    }
+
+    /// Begins to pull an image that is missing. Meanwhile, the leader may copy it from another host.
+    async fn find_image(&mut self, docker: &Docker, image: &str) -> Result<(), Problem> {
+        if model::images::is_name(image) && found(docker.inspect_image(image).await)?.is_some() {
+            self.pulls = JoinSet::new();
+            return Ok(());
+        }
+        let (pulled, error, pause) = &mut self.pulled;
+        if pulled != image {
+            (*pulled, *error, *pause) = (image.to_owned(), None, PULL_PAUSE_MIN);
+            (self.pulls, self.pull_at) = (JoinSet::new(), time::now());
+        }
+        if let Some(result) = self.pulls.try_join_next() {
+            *error = result.ok().and_then(Result::err);
+            (self.pull_at, *pause) = (time::now() + *pause, (*pause * 2).min(PULL_PAUSE_MAX));
+        } else if self.pulls.is_empty() && time::now() >= self.pull_at {
+            let (docker, image) = (docker.clone(), image.to_owned());
+            self.pulls.spawn(async move {
+                images::pull(&docker, &image, "", None).await.map(drop).map_err(|it| it.to_string())
+            });
+        }
+        let cause = error.clone().unwrap_or_else(|| "it is being pulled".to_owned());
+        Err(Problem::NoImage { image: image.to_owned(), cause })
+    }
+
+    /// Removes the container, and then the folder, whose absence says that all is gone.
+    async fn retire(&mut self) -> Result<(), Problem> {
+        let container = self.connect()?;
+        match container.inspect().await {
+            Err(Problem::Foreign) => {}
+            Err(problem) => return Err(problem),
+            Ok(_) => {
+                container.remove().await?;
+                container.remove_bridge().await;
+            }
+        }
+        self.pulls = JoinSet::new();
+        let path = self.host.folder.clone();
+        Ok(on_disk(move || if path.exists() { std::fs::remove_dir_all(path) } else { Ok(()) })
+            .await?)
+    }
+
+    /// Reads the store each time, because a restore may have taken the last report back.
+    async fn report(&mut self, served: Option<Served>) -> Result<(), StoreError> {
+        let EntryHost { client, name, .. } = self.host;
+        let reports = store::records::<Served>(client, keys::SERVED);
+        self.reported = served.clone().or(self.reported.take());
+        if reports.get(name).await?.map(|stored| stored.value) != served {
+            let write = served.as_ref().map_or(reports.remove(name), |it| reports.set(name, it));
+            client.transact([write]).await?;
+        }
+        self.reported = served;
+        Ok(())
+    }
+}
+
+async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> std::io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
+}

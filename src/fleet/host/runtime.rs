@@ -1,0 +1,171 @@
+//! What the scheduler needs of a host's container engine. Docker and the simulation implement it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::images::KeptImages;
+use model::template::{Credentials, Template};
+use model::{Host, Report, Sample};
+
+/// Why the engine did not do something.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RuntimeError {
+    /// The engine can't be reached.
+    #[error("the Docker Engine doesn't answer: {0}")]
+    Unreachable(String),
+    /// The host lacks the image, and no registry gives it.
+    #[error("{0}")]
+    NoImage(String),
+    /// The container runs, but its `post_start` has failed. To repeat the start would not run it again.
+    #[error("{0}")]
+    Hook(String),
+    /// Anything else. The text is for the user.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// What an engine knows of its host: all of [`Host`] but `id`, `address`, `problem` and `is_away`.
+pub type Inventory = Host;
+
+/// A container that the scheduler has created.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Container {
+    /// Its project.
+    pub project: String,
+    /// The name of its instance. The container has this name too, except while it replaces another.
+    pub instance: String,
+    /// The incarnation of its instance.
+    pub incarnation: String,
+    /// Whether it still has the temporary name of a replacement.
+    pub has_temporary_name: bool,
+    /// Whether it is a singleton.
+    pub is_singleton: bool,
+    /// Whether a reboot or the end of the engine has stopped it, or has kept it from starting again.
+    pub was_interrupted: bool,
+    /// Its state. `order`, `rollout_status`, `error` and `lacks_image` are not set.
+    pub report: Report,
+}
+
+/// A container to create.
+#[derive(Clone, Copy, Debug)]
+pub struct Creation<'a> {
+    /// Its project.
+    pub project: &'a str,
+    /// The name of its instance.
+    pub instance: &'a str,
+    /// The copy's number.
+    pub number: u32,
+    /// The incarnation of its instance.
+    pub incarnation: &'a str,
+    /// Whether it is a singleton. The engine must never start such a container by itself.
+    pub is_singleton: bool,
+    /// Its description.
+    pub template: &'a Template,
+    /// The id of the container that it will replace. The new one gets a temporary name, and inherits the
+    /// anonymous volumes and the changed travelling files.
+    pub predecessor: Option<&'a str>,
+    /// Whether its predecessor runs on until it is ready, so that it is worth finding that out soon.
+    pub is_awaited: bool,
+}
+
+/// A container engine. It never touches a container that the scheduler did not create, except in
+/// [`Runtime::take_over`]. Each method may be repeated after a crash, and its future may be dropped.
+pub trait Runtime: Send + Sync + 'static {
+    /// Describes the host.
+    fn inventory(&self) -> impl Future<Output = Result<Inventory, RuntimeError>> + Send;
+
+    /// All containers of the scheduler. They include the effects of all calls that have returned. This
+    /// is cheap if little has changed since the last call.
+    fn containers(&self) -> impl Future<Output = Result<Vec<Container>, RuntimeError>> + Send;
+
+    /// Returns when [`Self::containers`] or [`Self::inventory`] may have another result than at the last
+    /// return of this method. Cancel safe. It has only one caller at a time.
+    fn changed(&self) -> impl Future<Output = ()> + Send;
+
+    /// Measures what the host and its containers have used since the last call, and counts the connections
+    /// of the instances in `counted`. `None` at the first call, and while the engine is away. It has only
+    /// one caller at a time.
+    fn sample(
+        &self,
+        counted: &BTreeSet<String>,
+    ) -> impl Future<Output = Result<Option<Sample>, RuntimeError>> + Send;
+
+    /// Whether the host has the template's image.
+    fn has_image(
+        &self,
+        template: &Template,
+    ) -> impl Future<Output = Result<bool, RuntimeError>> + Send;
+
+    /// Pulls the template's image.
+    fn pull(
+        &self,
+        template: &Template,
+        credentials: Option<&Credentials>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// The last lines of a container's log; none if that can't be read.
+    fn last_lines(&self, _id: &str, _count: usize) -> impl Future<Output = Vec<String>> + Send {
+        std::future::ready(Vec::new())
+    }
+
+    /// The time between two calls of [`Self::sweep_images`]; `None` if this engine removes no images.
+    fn sweep_interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Removes the images that Portolan has brought, and that were neither kept nor in use in all calls for a
+    /// while. `None` means that the kept ones are unknown.
+    fn sweep_images(
+        &self,
+        _kept: Option<&KeptImages>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Creates a container with its volumes, files and secrets, and returns its id.
+    fn create(
+        &self,
+        creation: Creation<'_>,
+    ) -> impl Future<Output = Result<String, RuntimeError>> + Send;
+
+    /// Gives a replacement the name of its instance.
+    fn rename(&self, id: &str, name: &str)
+    -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Starts a container that doesn't run. Secrets that a reboot has erased are written again first.
+    fn start(
+        &self,
+        id: &str,
+        template: &Template,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Stops a container within its grace period, or within `timeout` seconds. One that doesn't run or
+    /// is gone is no error.
+    fn stop(
+        &self,
+        id: &str,
+        timeout: Option<u32>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Removes a stopped container, its secrets, and the travelling files that nothing has changed or
+    /// still uses. Its anonymous volumes are deleted only `with_volumes`. One that is gone is no error.
+    fn remove(
+        &self,
+        id: &str,
+        with_volumes: bool,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Deletes named volumes. One that is gone, or that another container uses, is no error.
+    fn delete_volumes(
+        &self,
+        names: &BTreeSet<String>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Stops the containers that Docker Compose has made for a project, and removes its local networks.
+    /// Returns these containers, with their names as `instance` and an empty `incarnation`. They may be
+    /// predecessors then, and be removed.
+    fn take_over(
+        &self,
+        project: &str,
+    ) -> impl Future<Output = Result<Vec<Container>, RuntimeError>> + Send;
+}

@@ -1,0 +1,190 @@
+//! The calls to a simulated host: those of the scheduler, and those of a test.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use model::template::{Credentials, Template};
+use model::{ContainerUse, HostUse, Phase, Platform, Resources, Sample};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::machine::{Machine, Run};
+use super::program::Program;
+use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+
+type Result<T> = std::result::Result<T, RuntimeError>;
+
+/// The engine of one simulated host. It outlives the host's agent. Cheap to clone.
+#[derive(Clone)]
+pub struct Engine {
+    machine: Arc<Mutex<Machine>>,
+    changes: Arc<Notify>,
+    latency: Duration,
+    created: Instant,
+}
+
+impl Engine {
+    /// An engine without images, containers or volumes. Each call that changes something takes `latency`.
+    pub fn new(host: &str, latency: Duration) -> Self {
+        let machine = Arc::new(Mutex::new(Machine::new(host)));
+        Self { machine, changes: Arc::default(), latency, created: time::now() }
+    }
+
+    /// All runs so far, in the order of their starts.
+    pub fn runs(&self) -> Vec<Run> {
+        self.settled().runs.clone()
+    }
+
+    /// The containers that exist, each with its program.
+    pub fn contents(&self) -> Vec<(Container, Program)> {
+        self.settled().containers().map(|(it, program)| (it.clone(), program.clone())).collect()
+    }
+
+    /// The named volumes.
+    pub fn volumes(&self) -> BTreeSet<String> {
+        self.settled().volumes.keys().cloned().collect()
+    }
+
+    /// Ends all containers at once. The engine doesn't answer until [`Self::boot`].
+    pub fn cut_power(&self) {
+        self.change(Machine::cut_power);
+    }
+
+    /// Ends a power cut. Containers start again as their restart policies say.
+    pub fn boot(&self) {
+        self.change(Machine::boot);
+    }
+
+    /// Makes the containers of the program with this name exit with 1.
+    pub fn crash(&self, program: &str) {
+        self.change(|machine, now| machine.crash(program, now));
+    }
+
+    /// Sets what each running container of the program with this name uses. At first, that is nothing.
+    pub fn set_use(&self, program: &str, used: ContainerUse) {
+        self.machine.lock().uses.insert(program.to_owned(), used);
+    }
+
+    /// Sets the host's disks, and what it uses besides its containers.
+    pub fn set_host_use(&self, used: HostUse) {
+        self.machine.lock().own_use = used;
+    }
+
+    fn settled(&self) -> MutexGuard<'_, Machine> {
+        let mut machine = self.machine.lock();
+        if machine.settle(time::now()) {
+            self.changes.notify_one();
+        }
+        machine
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Machine, Instant) -> T) -> T {
+        let result = change(&mut self.settled(), time::now());
+        self.changes.notify_one();
+        result
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Result<T> {
+        let machine = self.settled();
+        if machine.is_off {
+            return Err(RuntimeError::Unreachable("the host has no power".to_owned()));
+        }
+        Ok(read(&machine))
+    }
+
+    /// The change happens in the middle of the call, so a caller that is dropped may or may not cause it.
+    async fn call<T>(&self, change: impl FnOnce(&mut Machine, Instant) -> Result<T>) -> Result<T> {
+        sleep(self.latency / 2).await;
+        self.read(|_| ())?;
+        let result = self.change(change);
+        sleep(self.latency / 2).await;
+        result
+    }
+}
+
+impl Runtime for Engine {
+    async fn inventory(&self) -> Result<Inventory> {
+        self.read(|machine| {
+            let volumes = machine.volumes.iter();
+            Inventory {
+                platform: Platform { os: "linux".to_owned(), architecture: "amd64".to_owned() },
+                capacity: Resources { millicpus: 8_000, memory: 32 << 30 },
+                volumes: volumes.map(|(name, (of, _))| (name.clone(), Some(of.clone()))).collect(),
+                ..Inventory::default()
+            }
+        })
+    }
+
+    async fn containers(&self) -> Result<Vec<Container>> {
+        self.read(|machine| machine.containers().map(|(it, _)| it.clone()).collect())
+    }
+
+    async fn changed(&self) {
+        let next_event = self.settled().next_event();
+        match next_event {
+            Some(at) => drop(timeout_at(at, self.changes.notified()).await),
+            None => self.changes.notified().await,
+        }
+    }
+
+    async fn sample(&self, counted: &BTreeSet<String>) -> Result<Option<Sample>> {
+        let at = u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let sample = self.read(|machine| {
+            let mut sample = Sample { at, host: machine.own_use.clone(), ..Sample::default() };
+            for (it, program) in
+                machine.containers().filter(|it| it.0.report.phase == Phase::Running)
+            {
+                let mut used = machine.uses.get(&program.name).cloned().unwrap_or_default();
+                used.connections =
+                    counted.contains(&it.instance).then_some(used.connections.unwrap_or(0));
+                sample.host.millicpus += used.millicpus;
+                sample.host.memory += used.memory;
+                sample.add(&it.project, &it.instance, used);
+            }
+            sample
+        });
+        Ok(sample.ok())
+    }
+
+    async fn has_image(&self, template: &Template) -> Result<bool> {
+        self.read(|machine| machine.images.contains(&template.image.id))
+    }
+
+    async fn pull(&self, template: &Template, _: Option<&Credentials>) -> Result<()> {
+        self.call(|machine, _| Ok(machine.images.insert(template.image.id.clone()))).await.map(drop)
+    }
+
+    async fn create(&self, creation: Creation<'_>) -> Result<String> {
+        self.call(|machine, _| machine.create(creation)).await
+    }
+
+    async fn rename(&self, id: &str, name: &str) -> Result<()> {
+        self.call(|machine, _| machine.rename(id, name)).await
+    }
+
+    async fn start(&self, id: &str, _: &Template) -> Result<()> {
+        self.call(|machine, now| machine.start(id, now)).await
+    }
+
+    async fn stop(&self, id: &str, timeout: Option<u32>) -> Result<()> {
+        sleep_until(self.call(|machine, now| Ok(machine.stop(id, timeout, now))).await?).await;
+        self.read(|_| ())
+    }
+
+    /// An anonymous volume can't be reached without its container, so it makes no difference whether it stays.
+    async fn remove(&self, id: &str, _: bool) -> Result<()> {
+        self.call(|machine, _| machine.remove(id)).await
+    }
+
+    async fn delete_volumes(&self, names: &BTreeSet<String>) -> Result<()> {
+        self.call(|machine, _| machine.delete_volumes(names)).await
+    }
+
+    /// Docker Compose never runs on a simulated host.
+    async fn take_over(&self, _: &str) -> Result<Vec<Container>> {
+        self.read(|_| Vec::new())
+    }
+}

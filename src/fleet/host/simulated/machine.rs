@@ -1,0 +1,264 @@
+//! The containers and volumes of one simulated host. The caller supplies the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{ContainerUse, Health, HostUse, Phase, Report, Restart};
+use tokio::time::Instant;
+
+use super::program::Program;
+use crate::runtime::{Container, Creation, RuntimeError};
+
+/// The exit code of a container that a power cut has ended.
+const FOUND_DEAD: i64 = 255;
+/// The exit code of a container that was stopped.
+const TERMINATED: i64 = 143;
+
+/// The time from one start of a container to its end.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The host.
+    pub host: String,
+    /// The name of the container's instance.
+    pub instance: String,
+    /// The incarnation of the instance.
+    pub incarnation: String,
+    /// What ran.
+    pub program: Program,
+    /// Each volume by name or path, with a text that no other volume on any host has.
+    pub data: BTreeMap<String, String>,
+    /// When it started.
+    pub started: Instant,
+    /// When it became healthy.
+    pub healthy: Option<Instant>,
+    /// When it ended, and its exit code.
+    pub ended: Option<(Instant, i64)>,
+}
+
+struct Held {
+    container: Container,
+    program: Program,
+    data: BTreeMap<String, String>,
+    /// The place of its present run in [`Machine::runs`].
+    run: Option<usize>,
+    /// When its present run ends, and with which exit code.
+    ends: Option<(Instant, i64)>,
+    /// When it becomes healthy.
+    recovers: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct Machine {
+    pub host: String,
+    pub is_off: bool,
+    pub images: BTreeSet<String>,
+    /// Each named volume with its project and the text of [`Run::data`].
+    pub volumes: BTreeMap<String, (String, String)>,
+    pub runs: Vec<Run>,
+    /// What each container of a program uses, and what the host uses besides.
+    pub uses: BTreeMap<String, ContainerUse>,
+    pub own_use: HostUse,
+    held: BTreeMap<String, Held>,
+    last_id: u64,
+}
+
+fn refusal<T>(why: &str) -> Result<T, RuntimeError> {
+    Err(RuntimeError::Failed(why.to_owned()))
+}
+
+impl Machine {
+    pub(super) fn new(host: &str) -> Self {
+        Self { host: host.to_owned(), ..Self::default() }
+    }
+
+    pub(super) fn containers(&self) -> impl Iterator<Item = (&Container, &Program)> {
+        self.held.values().map(|held| (&held.container, &held.program))
+    }
+
+    /// When something next happens by itself.
+    pub(super) fn next_event(&self) -> Option<Instant> {
+        let times = |held: &Held| [held.recovers, held.ends.map(|(at, _)| at)];
+        self.held.values().flat_map(times).flatten().min()
+    }
+
+    /// Carries out what is due. Returns whether there was anything.
+    pub(super) fn settle(&mut self, now: Instant) -> bool {
+        let has_news = self.next_event().is_some_and(|at| at <= now);
+        for held in self.held.values_mut().filter(|_| has_news) {
+            let until = held.ends.map_or(now, |(at, _)| at.min(now));
+            if let Some((run, at)) = held.run.zip(held.recovers.take_if(|at| *at <= until)) {
+                let (report, works) = (&mut held.container.report, !held.program.is_broken);
+                report.health = Some(if works { Health::Healthy } else { Health::Unhealthy });
+                report.is_serving = works;
+                self.runs[run].healthy = works.then_some(at);
+            }
+            if let Some(end) = held.ends.filter(|(at, _)| *at <= now) {
+                held.end(&mut self.runs, end);
+            }
+        }
+        has_news
+    }
+
+    fn new_id(&mut self) -> String {
+        self.last_id += 1;
+        format!("{}#{}", self.host, self.last_id)
+    }
+
+    fn is_taken(&self, name: &str) -> bool {
+        self.containers().any(|(it, _)| it.instance == name && !it.has_temporary_name)
+    }
+
+    pub(super) fn create(&mut self, creation: Creation<'_>) -> Result<String, RuntimeError> {
+        let program = Program::of(creation.template)?;
+        if !self.images.contains(&creation.template.image.id) {
+            return Err(RuntimeError::NoImage("the host lacks the image".to_owned()));
+        }
+        let inherited = match creation.predecessor.map(|id| self.held.get(id)) {
+            None if self.is_taken(creation.instance) => return refusal("the name is in use"),
+            None => BTreeMap::new(),
+            Some(None) => return refusal("the predecessor is gone"),
+            Some(Some(predecessor)) => predecessor.data.clone(),
+        };
+        let mut data = BTreeMap::new();
+        for path in &program.anonymous {
+            data.insert(
+                path.clone(),
+                inherited.get(path).cloned().unwrap_or_else(|| self.new_id()),
+            );
+        }
+        for name in &program.volumes {
+            let new = (creation.project.to_owned(), self.new_id());
+            data.insert(name.clone(), self.volumes.entry(name.clone()).or_insert(new).1.clone());
+        }
+        let (id, keeps_data) = (self.new_id(), program.keeps_data());
+        let container = Container {
+            project: creation.project.to_owned(),
+            instance: creation.instance.to_owned(),
+            incarnation: creation.incarnation.to_owned(),
+            has_temporary_name: creation.predecessor.is_some(),
+            is_singleton: creation.is_singleton,
+            was_interrupted: false,
+            report: Report {
+                id: id.clone(),
+                phase: Phase::Created,
+                keeps_data,
+                ..Report::default()
+            },
+        };
+        let held = Held { container, program, data, run: None, ends: None, recovers: None };
+        self.held.insert(id.clone(), held);
+        Ok(id)
+    }
+
+    pub(super) fn rename(&mut self, id: &str, name: &str) -> Result<(), RuntimeError> {
+        let is_taken = self.is_taken(name);
+        let Some(held) = self.held.get_mut(id) else { return refusal("no such container") };
+        if is_taken && held.container.has_temporary_name {
+            return refusal("the name is in use");
+        }
+        held.container.has_temporary_name = false;
+        Ok(())
+    }
+
+    pub(super) fn start(&mut self, id: &str, now: Instant) -> Result<(), RuntimeError> {
+        let Some(held) = self.held.get_mut(id) else { return refusal("no such container") };
+        if held.run.is_none() {
+            held.begin(&self.host, &mut self.runs, now);
+        }
+        Ok(())
+    }
+
+    /// Sends the signal to stop, and returns when the container will have ended.
+    pub(super) fn stop(&mut self, id: &str, timeout: Option<u32>, now: Instant) -> Instant {
+        let Some(held) = self.held.get_mut(id).filter(|it| it.run.is_some()) else { return now };
+        let limit = timeout.map(|seconds| std::time::Duration::from_secs(seconds.into()));
+        let takes = held.program.stops_after;
+        let end = (now + limit.map_or(takes, |limit| limit.min(takes)), TERMINATED);
+        held.ends.insert(held.ends.map_or(end, |earlier| earlier.min(end))).0
+    }
+
+    pub(super) fn remove(&mut self, id: &str) -> Result<(), RuntimeError> {
+        if self.held.get(id).is_some_and(|held| held.run.is_some()) {
+            return refusal("the container runs");
+        }
+        self.held.remove(id);
+        Ok(())
+    }
+
+    pub(super) fn delete_volumes(&mut self, names: &BTreeSet<String>) -> Result<(), RuntimeError> {
+        if self.containers().any(|(_, program)| !program.volumes.is_disjoint(names)) {
+            return refusal("the volume is in use");
+        }
+        self.volumes.retain(|name, _| !names.contains(name));
+        Ok(())
+    }
+
+    pub(super) fn cut_power(&mut self, now: Instant) {
+        self.is_off = true;
+        for held in self.held.values_mut().filter(|held| held.run.is_some()) {
+            held.end(&mut self.runs, (now, FOUND_DEAD));
+            held.container.was_interrupted = true;
+        }
+    }
+
+    pub(super) fn boot(&mut self, now: Instant) {
+        self.is_off = false;
+        for held in self.held.values_mut() {
+            if held.container.was_interrupted && held.is_restarted_by_engine() {
+                held.begin(&self.host, &mut self.runs, now);
+            }
+        }
+    }
+
+    /// Makes the containers of a program fail, except for those that are about to end.
+    pub(super) fn crash(&mut self, program: &str, now: Instant) {
+        for held in self.held.values_mut().filter(|it| it.run.is_some() && it.ends.is_none()) {
+            if held.program.name == program {
+                held.end(&mut self.runs, (now, 1));
+                if held.is_restarted_by_engine() {
+                    held.begin(&self.host, &mut self.runs, now);
+                }
+            }
+        }
+    }
+}
+
+impl Held {
+    fn is_restarted_by_engine(&self) -> bool {
+        self.program.restart != Restart::Never && !self.container.is_singleton
+    }
+
+    fn begin(&mut self, host: &str, runs: &mut Vec<Run>, now: Instant) {
+        let (Container { instance, incarnation, report, was_interrupted, .. }, program) =
+            (&mut self.container, &self.program);
+        tracing::debug!(host, instance, program.version, "a simulated container starts");
+        *was_interrupted = false;
+        (report.phase, report.exit_code) = (Phase::Running, 0);
+        report.started_at = format!("run {}", runs.len());
+        report.health = program.healthy_after.map(|_| Health::Starting);
+        report.is_serving = report.health.is_none();
+        self.recovers = program.healthy_after.map(|after| now + after);
+        self.ends = program.exits_after.map(|after| (now + after, 0));
+        self.run = Some(runs.len());
+        runs.push(Run {
+            host: host.to_owned(),
+            instance: instance.clone(),
+            incarnation: incarnation.clone(),
+            program: program.clone(),
+            data: self.data.clone(),
+            started: now,
+            healthy: None,
+            ended: None,
+        });
+    }
+
+    fn end(&mut self, runs: &mut [Run], (at, code): (Instant, i64)) {
+        let Some(run) = self.run.take().map(|run| &mut runs[run]) else { return };
+        tracing::debug!(run.host, run.instance, code, "a simulated container has ended");
+        run.ended = Some((at, code));
+        (self.ends, self.recovers) = (None, None);
+        let report = &mut self.container.report;
+        (report.phase, report.exit_code) = (Phase::Exited, code);
+        report.is_serving = false;
+        report.health = report.health.map(|_| Health::Unhealthy);
+    }
+}

@@ -1,0 +1,67 @@
+//! How a simulated container behaves.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::api::Definition;
+use model::template::Template;
+use model::{Image, Restart, Service};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::runtime::RuntimeError;
+
+/// What the containers of a simulated service do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Program {
+    /// The name of the service and of its image.
+    pub name: String,
+    /// Another version is another image.
+    pub version: u32,
+    /// When its health check passes after a start; `None` if it has none.
+    pub healthy_after: Option<Duration>,
+    /// Whether its health check fails at that time instead.
+    pub is_broken: bool,
+    /// When a job exits with 0 after a start; `None` if it never exits by itself.
+    pub exits_after: Option<Duration>,
+    /// How long it takes to stop.
+    pub stops_after: Duration,
+    /// Its restart policy.
+    pub restart: Restart,
+    /// Its named volumes.
+    pub volumes: BTreeSet<String>,
+    /// The paths of its anonymous volumes.
+    pub anonymous: BTreeSet<String>,
+}
+
+impl Program {
+    /// A service with one copy of this program. Its grace period is just long enough.
+    pub fn definition(&self) -> Definition {
+        let id = format!("{}:{}", self.name, self.version);
+        let image = Image { name: self.name.clone(), id, ..Image::default() };
+        let seconds = self.stops_after.as_millis().div_ceil(1000);
+        let mut service = Service {
+            replicas: 1,
+            image: image.clone(),
+            restart: self.restart,
+            stop_seconds: u32::try_from(seconds).unwrap_or(u32::MAX),
+            ..Service::default()
+        };
+        service.placement.volumes.clone_from(&self.volumes);
+        service.placement.stays = self.keeps_data();
+        let mut template = Template { image, ..Template::default() };
+        if let Ok(Value::Object(request)) = serde_json::to_value(self) {
+            template.request = request;
+        }
+        Definition { service, template, credentials: None }
+    }
+
+    pub(super) fn of(template: &Template) -> Result<Self, RuntimeError> {
+        serde_json::from_value(Value::Object(template.request.clone()))
+            .map_err(|error| RuntimeError::Failed(format!("this is no simulated program: {error}")))
+    }
+
+    pub(super) fn keeps_data(&self) -> Option<String> {
+        self.anonymous.first().map(|path| format!("has an anonymous volume at {path}"))
+    }
+}

@@ -1,0 +1,22 @@
+//! A folder as a tar archive, and back.
+//!
+//! `write` and `read` know the format: POSIX tar with the records that GNU tar uses for extended attributes
+//! and sparse files. The crate `tar` gives them only the headers, because it splits records at each line
+//! feed, which binary attributes contain, and reads long names without a limit.
+//!
+//! `pack` and `unpack` know the disk. They run as root, and neither the volume nor the archive is trusted. So
+//! they open one name at a time below a folder that they hold open, and never follow a link.
+
+mod acl;
+mod digest;
+mod entry;
+mod pack;
+mod read;
+#[cfg(test)]
+mod tests;
+mod unpack;
+mod write;
+
+pub(super) use entry::ArchiveError;
+pub(super) use pack::{Reading, measure, pack};
+pub(super) use unpack::unpack;

@@ -1,0 +1,221 @@
+//! The volumes of this host's Engine, and their folders.
+//!
+//! An Engine can't rename a volume. So two volumes exchange their folders, which the kernel does at once.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::time;
+use bollard::models::{ContainerSummaryStateEnum as State, VolumeCreateRequest};
+use bollard::query_parameters::{ListContainersOptions, RemoveVolumeOptions};
+use engines::found;
+use engines::volumes::{Installation, Result, VolumeError, on_thread};
+use model::labels;
+use model::volumes::{is_volume_name, old_name};
+use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
+use rustix::io::Errno;
+
+/// How long the Engine may take. Deleting many files takes minutes.
+const ANSWER_MAX: Duration = Duration::from_mins(10);
+/// The label of a volume that data arrives in, and of one with data that is out of date. Their value is the
+/// name of the real volume.
+pub(super) const INCOMING: &str = "portolan.incoming";
+const OLD: &str = "portolan.old";
+
+/// A volume whose data is a plain folder.
+#[derive(Clone)]
+pub(super) struct Volume {
+    pub labels: BTreeMap<String, String>,
+    path: PathBuf,
+}
+
+impl Volume {
+    pub(super) fn open(&self) -> Result<File> {
+        let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let opened = rustix::fs::open(&self.path, flags, Mode::empty());
+        opened.map(File::from).map_err(|error| {
+            let path = self.path.display();
+            VolumeError(format!("the agent needs {path} as a folder that it can open: {error}"))
+        })
+    }
+
+    pub(super) fn has_data(&self) -> Result<bool> {
+        self.open()?;
+        Ok(std::fs::read_dir(&self.path)?.next().is_some())
+    }
+
+    fn inode(&self) -> Result<u64> {
+        Ok(self.open()?.metadata()?.ino())
+    }
+
+    /// Gives `other` this folder, and takes that one's. Returns when this is on the disk.
+    async fn exchange(&self, other: &Self) -> Result {
+        let (own, other) = (self.path.clone(), other.path.clone());
+        on_thread(move || {
+            match rustix::fs::renameat_with(CWD, &own, CWD, &other, RenameFlags::EXCHANGE) {
+                Err(Errno::INVAL | Errno::XDEV | Errno::BUSY) => {
+                    let why = "the Engine's file system can't exchange the folders of two volumes";
+                    return Err(VolumeError(why.to_owned()));
+                }
+                exchanged => exchanged.map_err(io::Error::from)?,
+            }
+            let above = [&own, &other].into_iter().flat_map(|it| it.ancestors().skip(1).take(2));
+            Ok(above.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())?)
+        })
+        .await
+    }
+}
+
+/// A container that has a volume.
+pub(super) struct User {
+    pub name: String,
+    pub runs: bool,
+    pub is_foreign: bool,
+}
+
+pub(super) struct Shelf {
+    engine: bollard::Docker,
+}
+
+impl Shelf {
+    pub(super) fn connect() -> Result<Self> {
+        Ok(Self { engine: bollard::Docker::connect_with_defaults()?.with_timeout(ANSWER_MAX) })
+    }
+
+    /// `None` if the Engine has no such volume.
+    pub(super) async fn find(&self, name: &str) -> Result<Option<Volume>> {
+        if !is_volume_name(name) {
+            return Err(VolumeError(format!("{name:?} can't be the name of a volume")));
+        }
+        let Some(volume) = found(self.engine.inspect_volume(name).await)? else { return Ok(None) };
+        if volume.driver != "local" {
+            let driver = volume.driver;
+            return Err(VolumeError(format!(
+                "{name} has the driver {driver}; only \"local\" works"
+            )));
+        }
+        if let Some(option) = volume.options.keys().min() {
+            return Err(VolumeError(format!(
+                "{name} has the option \"{option}\", as for NFS or a bound folder; only a volume without options works"
+            )));
+        }
+        Ok(Some(Volume {
+            labels: volume.labels.into_iter().collect(),
+            path: volume.mountpoint.into(),
+        }))
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Volume> {
+        self.find(name).await?.ok_or_else(|| VolumeError(format!("there is no volume {name}")))
+    }
+
+    /// A volume that exists stays as it is.
+    pub(super) async fn create(
+        &self,
+        name: &str,
+        labels: BTreeMap<String, String>,
+    ) -> Result<Volume> {
+        if let Some(volume) = self.find(name).await? {
+            return Ok(volume);
+        }
+        let (name, labels) = (name.to_owned(), Some(labels.into_iter().collect()));
+        let request =
+            VolumeCreateRequest { name: Some(name.clone()), labels, ..Default::default() };
+        self.engine.create_volume(request).await?;
+        self.get(&name).await
+    }
+
+    async fn remove(&self, name: &str) -> Result {
+        Ok(found(self.engine.remove_volume(name, None::<RemoveVolumeOptions>).await).map(drop)?)
+    }
+
+    /// The bytes that are free for a new volume.
+    pub(super) async fn free(&self) -> Result<u64> {
+        let root = self.engine.info().await?.docker_root_dir.unwrap_or_default();
+        let disk = rustix::fs::statvfs(Path::new(&root).join("volumes"));
+        let disk =
+            disk.map_err(|error| VolumeError(format!("the agent can't use {root}: {error}")))?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    pub(super) async fn users(&self, volume: &str) -> Result<Vec<User>> {
+        let filters = Some([("volume".to_owned(), vec![volume.to_owned()])].into());
+        let options = ListContainersOptions { all: true, filters, ..Default::default() };
+        let users = self.engine.list_containers(Some(options)).await?.into_iter().map(|it| User {
+            name: it.names.iter().flatten().take(1).map(|it| it.trim_start_matches('/')).collect(),
+            runs: !matches!(it.state, Some(State::CREATED | State::EXITED | State::DEAD)),
+            is_foreign: !it.labels.is_some_and(|all| all.contains_key(labels::NODE)),
+        });
+        Ok(users.collect())
+    }
+
+    /// Fails if a container has the volume that `counts`.
+    pub(super) async fn check_unused(&self, volume: &str, counts: fn(&User) -> bool) -> Result {
+        match self.users(volume).await?.into_iter().find(counts) {
+            Some(User { name, .. }) => {
+                Err(VolumeError(format!("the container {name} uses {volume}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Deletes a volume that data has arrived in. Another one with such a name stays.
+    pub(super) async fn discard(&self, name: &str) -> Result {
+        match self.find(name).await? {
+            Some(volume) if volume.labels.contains_key(INCOMING) => self.remove(name).await,
+            // After a power cut, the Engine may have the folder without its labels.
+            Some(volume) if !volume.has_data()? => self.remove(name).await,
+            Some(_) => Err(VolumeError(format!("Portolan has not created {name}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Moves the folder of a volume to a new one for old data.
+    async fn move_to_old(&self, from: &Volume, volume: &str, old: &str) -> Result<Volume> {
+        let new = self.create(old, [(OLD.to_owned(), volume.to_owned())].into()).await?;
+        if new.has_data()? {
+            return Err(VolumeError(format!("there is a volume {old} already")));
+        }
+        from.exchange(&new).await.map(|()| new)
+    }
+
+    pub(super) async fn set_aside(&self, name: &str) -> Result {
+        let Some(volume) = self.find(name).await? else { return Ok(()) };
+        self.check_unused(name, |_| true).await?;
+        if volume.has_data()? {
+            let old = old_name(name, time::wall_seconds());
+            self.move_to_old(&volume, name, &old).await?;
+            tracing::info!(name, old, "a volume that is out of date has got another name");
+        }
+        self.remove(name).await
+    }
+
+    /// Earlier data never passes through the incoming volume, which may be deleted at any step. So the new data
+    /// first gets the name for the old data, and then the two change places.
+    pub(super) async fn install(&self, installation: Installation) -> Result {
+        let Installation { volume: name, incoming, inode, labels, old } = installation;
+        let holding = async |name: &str| match self.find(name).await? {
+            Some(volume) if volume.inode()? == inode => Ok::<_, VolumeError>(Some(volume)),
+            _ => Ok(None),
+        };
+        if holding(&name).await?.is_none() {
+            self.check_unused(&name, |it| it.runs).await?;
+            let (arrived, renamed) = (holding(&incoming).await?, holding(&old).await?);
+            let Some(mut new) = renamed.clone().or(arrived) else {
+                return Err(VolumeError(format!(
+                    "the data that has arrived in {incoming} is gone"
+                )));
+            };
+            let volume = self.create(&name, labels).await?;
+            if renamed.is_none() && volume.has_data()? {
+                new = self.move_to_old(&new, &name, &old).await?;
+            }
+            new.exchange(&volume).await?;
+        }
+        self.discard(&incoming).await
+    }
+}

@@ -1,0 +1,306 @@
+//! What the command line and a server exchange, as JSON on the admin socket.
+//!
+//! | request | body | answer |
+//! |---|---|---|
+//! | `GET /v1/internal/compose/projects` | | a [`ProjectView`] for each project |
+//! | `GET /v1/internal/compose/project/NAME` | | [`ProjectView`], or 404 |
+//! | `PUT /v1/internal/compose/project/NAME`, also with [`Manner`] as parameters | [`Change`] | [`Accepted`] |
+//! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::summary::Summary) |
+//! | `GET /v1/internal/compose/use`; with `?project=NAME` also its containers | | [`UseView`] |
+//! | `GET /v1/internal/compose/glance/…` | | see [`overview`](crate::overview) |
+//! | `GET /v1/internal/compose/hosts` | | [`FleetView`] |
+//! | `PUT /v1/internal/compose/host/NAME` | [`HostChange`] | [`HostView`] |
+//! | `GET` or `PUT /v1/internal/compose/options` | [`Options`](crate::records::Options) | the same |
+//! | `GET /v1/internal/compose/ingress` | | [`IngressView`](crate::ingress::IngressView) |
+//! | `PUT /v1/internal/compose/ingress` | `controller::ingress::IngressChange` | the same |
+//! | `GET /v1/internal/compose/volumes` | | each [`VolumeView`](crate::volumes::VolumeView); with `?transfers`, [`Transfers`](crate::volumes::Transfers) |
+//! | `PUT /v1/internal/compose/volumes` | [`VolumeChange`](crate::volumes::VolumeChange) | its [`Transfer`](crate::volumes::Transfer), or null |
+//!
+//! With `?index=N`, the read of a project waits until its [`ProjectView::index`] is above `N`, but at
+//! most for a few seconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::records::{
+    Entry, Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
+};
+use crate::sample::Sample;
+use crate::template::{Credentials, Template};
+
+/// A command for a project. An empty list of services means all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Adds or replaces services, and starts them.
+    Up(Box<Deployment>),
+    /// Starts the stopped containers of these services and of their dependencies.
+    Start(BTreeSet<String>),
+    /// Stops the containers of these services.
+    Stop(BTreeSet<String>),
+    /// Restarts the containers of these services.
+    Restart(BTreeSet<String>),
+    /// Sets the numbers of copies.
+    Scale(BTreeMap<String, u32>),
+    /// Removes these services with their containers. An empty list removes nothing.
+    Remove {
+        /// The services.
+        services: BTreeSet<String>,
+        /// Whether their anonymous volumes are deleted.
+        volumes: bool,
+    },
+    /// Brings back a version of the history; by default the last one before the present that has not failed.
+    Rollback(Option<u64>),
+    /// Removes all containers and networks, and then the project.
+    Down {
+        /// Whether its named and anonymous volumes are deleted.
+        volumes: bool,
+        /// If the command has the files: the volumes that they declare as their own. No other named
+        /// volume is deleted then.
+        only: Option<BTreeSet<String>>,
+    },
+}
+
+/// How a [`Change`] is carried out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Manner {
+    /// `?dry-run`: the answer only says what would happen.
+    pub is_dry_run: bool,
+    /// `?timeout=SECONDS`: the grace period of all containers that the change stops.
+    pub timeout: Option<u32>,
+}
+
+/// What `up` sends. Services of the stored project that it doesn't name stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployment {
+    /// The Compose files.
+    pub config_files: Vec<String>,
+    /// The services, by name.
+    pub services: BTreeMap<String, Definition>,
+    /// Their Portolan networks, and external ones, by their full names.
+    pub networks: BTreeMap<String, Network>,
+    /// Their named volumes, by their full names.
+    pub volumes: BTreeMap<String, Volume>,
+    /// The own certificates of their routes, by the ids that the routes have.
+    pub certificates: BTreeMap<String, crate::ingress::Bundle>,
+    /// The stored services to remove (`--remove-orphans`).
+    pub orphans: BTreeSet<String>,
+    /// The services whose containers are replaced even if nothing has changed (`--force-recreate`).
+    pub recreate: BTreeSet<String>,
+    /// The services that stay as they are if the project has them, and are only started
+    /// (`--no-recreate`).
+    pub keep: BTreeSet<String>,
+    /// The services whose containers are created but not started (`--no-start`, and that of `run`).
+    pub create_only: BTreeSet<String>,
+    /// The host on which Docker Compose runs this project, if the user has agreed to take it over.
+    pub take_over: Option<String>,
+}
+
+/// A service with its secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Definition {
+    /// What the planner needs.
+    pub service: Service,
+    /// What the hosts need.
+    pub template: Template,
+    /// The credentials for the registry of its image.
+    pub credentials: Option<Credentials>,
+}
+
+/// The answer to a [`Change`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Accepted {
+    /// The project's new revision. The change is planned when [`Progress::revision`] has reached it.
+    pub revision: u64,
+    /// For a dry run: all that would happen, in its order.
+    pub decisions: Vec<Decision>,
+    /// The id of each service's template. Another id later means that another `up` has replaced it.
+    pub templates: BTreeMap<String, String>,
+}
+
+/// One thing that the planner has decided.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    /// What happens.
+    pub action: Action,
+    /// The container, network or volume.
+    pub name: String,
+    /// Where it happens; empty if that is no single host.
+    pub host: String,
+    /// Why.
+    pub reason: String,
+}
+
+/// What a [`Decision`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// A container gets a host.
+    Create,
+    /// A container is replaced on its host.
+    Replace,
+    /// A container starts.
+    Start,
+    /// A container is stopped and started.
+    Restart,
+    /// A container stops.
+    Stop,
+    /// A container is removed.
+    Remove,
+    /// A service goes back to its earlier version.
+    RollBack,
+    /// A service gets more copies for its load.
+    ScaleUp,
+    /// A service loses copies that its load doesn't need.
+    ScaleDown,
+    /// A container moves, so that the hosts are more even.
+    Rebalance,
+    /// A container stays after all, because its successor doesn't work.
+    Stay,
+    /// An unhealthy container is replaced.
+    Heal,
+    /// A job gets a schedule.
+    Schedule,
+    /// A job runs.
+    Run,
+    /// A run of a job is left out.
+    Skip,
+    /// A run of a job has ended.
+    Finish,
+    /// No host fits a container.
+    Unplaced,
+    /// A container can't leave its host.
+    Stuck,
+    /// A network is created.
+    CreateNetwork,
+    /// A volume is deleted.
+    DeleteVolume,
+    /// The move, the restore or the backup of a volume takes a step.
+    MoveVolume,
+}
+
+impl std::fmt::Display for Action {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Create => "create",
+            Self::Replace => "replace",
+            Self::Start => "start",
+            Self::Restart => "restart",
+            Self::Stop => "stop",
+            Self::Remove => "remove",
+            Self::RollBack => "roll back",
+            Self::ScaleUp => "scale up",
+            Self::ScaleDown => "scale down",
+            Self::Rebalance => "rebalance",
+            Self::Stay => "stay",
+            Self::Heal => "heal",
+            Self::Schedule => "schedule",
+            Self::Run => "run",
+            Self::Skip => "skip",
+            Self::Finish => "finish",
+            Self::Unplaced => "no place",
+            Self::Stuck => "can't move",
+            Self::CreateNetwork => "create network",
+            Self::DeleteVolume => "delete volume",
+            Self::MoveVolume => "transfer",
+        })
+    }
+}
+
+/// A project with the state of its containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectView {
+    /// The store's index at this read.
+    pub index: u64,
+    /// The project's name.
+    pub name: String,
+    /// What its administrator wants.
+    pub project: Project,
+    /// What the leader says.
+    pub progress: Progress,
+    /// What the fleet has lately done for it by itself, the oldest first.
+    pub journal: Vec<Entry>,
+    /// The containers that have a host, by service and number.
+    pub containers: Vec<ContainerView>,
+    /// What hosts report that concerns no single container, by host.
+    pub errors: BTreeMap<String, String>,
+    /// The address of the home host for each service whose published ports are open there.
+    pub entrances: BTreeMap<String, String>,
+    /// Why published ports are not open on hosts that should have them.
+    pub closed_ports: Vec<String>,
+}
+
+/// A container that has a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ContainerView {
+    /// Its name.
+    pub name: String,
+    /// Its host.
+    pub host: String,
+    /// The host's address.
+    pub address: String,
+    /// Whether the host is up. If it is not, the report is the last one that it sent.
+    pub is_host_up: bool,
+    /// What the leader asks for.
+    pub instance: Instance,
+    /// What the host reports. It has done what the leader asks for if the two orders are equal.
+    pub report: Report,
+}
+
+/// The hosts that can run containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FleetView {
+    /// The server that answers.
+    pub server: String,
+    /// The hosts, by name.
+    pub hosts: BTreeMap<String, HostView>,
+    /// The host of each named volume that a project has used.
+    pub volumes: BTreeMap<String, String>,
+}
+
+/// A host that can run containers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostView {
+    /// Whether it has a lease.
+    pub is_up: bool,
+    /// Whether it is a server.
+    pub is_server: bool,
+    /// What it reports.
+    pub host: Host,
+    /// What an administrator has said.
+    pub settings: HostSettings,
+    /// The number of its containers.
+    pub containers: usize,
+}
+
+/// What hosts and containers use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UseView {
+    /// The latest sample of each host, unless it is outdated.
+    pub samples: BTreeMap<String, Sample>,
+    /// Why figures of a host are missing.
+    pub problems: BTreeMap<String, String>,
+}
+
+/// A command for a host. What is `None` stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostChange {
+    /// Labels to set, or with `None` to remove.
+    pub labels: BTreeMap<String, Option<String>>,
+    /// Whether it is drained.
+    pub is_drained: Option<bool>,
+    /// The thousandths of processors that containers may reserve; 0 for the host's own figure.
+    pub millicpus: Option<u64>,
+    /// The same for bytes of memory.
+    pub memory: Option<u64>,
+}

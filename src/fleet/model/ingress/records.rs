@@ -1,0 +1,220 @@
+//! What the ingress keeps in the store. The names of the fields are the stored format.
+//!
+//! | key below `sched/` | record | writer | readers besides the servers |
+//! |---|---|---|---|
+//! | `ingress/settings` | [`Settings`] | an administrator; at first the leader | |
+//! | `ingress/claims` | nothing; each command for a project with routes changes its version | an administrator | |
+//! | `ingress/account` | [`Account`] | the leader | |
+//! | `ingress/name/NAME` | [`Name`] | the leader | |
+//! | `entry/HOST/routes` | [`Entry`] | the leader | the host |
+//! | `entry/HOST/key:NAME` | [`Bundle`] | the leader | the host |
+//! | `served/HOST` | [`Served`] | the host | the host |
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use record::{Raw, Record};
+use serde::{Deserialize, Serialize};
+
+use super::route::Route;
+use crate::keys;
+use crate::state::put;
+
+/// The ACME directory of Let's Encrypt.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// The key of the [`Settings`].
+pub const SETTINGS: &str = "ingress/settings";
+/// The key whose version changes with each command for a project with routes.
+pub const CLAIMS: &str = "ingress/claims";
+/// The key of the [`Account`].
+pub const ACCOUNT: &str = "ingress/account";
+/// The beginning of the key of each [`Name`].
+pub const NAME: &str = "ingress/name/";
+/// The end of the key of a host's [`Entry`].
+pub const ROUTES: &str = "routes";
+/// What precedes the host name in the key of a [`Bundle`].
+pub const KEY: &str = "key:";
+
+/// The settings of the cluster. They are stored with the first route, so that another default in a later
+/// version replaces no proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// Caddy's image.
+    pub image: String,
+    /// The URL of the authority's ACME directory.
+    pub directory: String,
+    /// More certificates that are trusted for this URL, in PEM.
+    pub root: String,
+    /// The address to which the authority may write. It may be empty.
+    pub email: String,
+    /// Whether the leader tests that each name leads to an entry host.
+    pub probes: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            image: "caddy:2.11.4".to_owned(),
+            directory: LETS_ENCRYPT.to_owned(),
+            root: String::new(),
+            email: String::new(),
+            probes: true,
+        }
+    }
+}
+
+/// A certificate with its key.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Bundle {
+    /// The certificate and then its issuers, in PEM.
+    pub chain: String,
+    /// The private key, in PEM.
+    pub key: String,
+}
+
+impl fmt::Debug for Bundle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bundle").finish_non_exhaustive()
+    }
+}
+
+/// The cluster's account, for all authorities.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Account {
+    /// The private key, in PEM.
+    pub key: String,
+    /// The hash of the public key, with which a challenge is answered.
+    pub thumbprint: String,
+}
+
+/// What the leader knows of a host name. It outlives the name's routes. Times are seconds since 1970.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Name {
+    /// The latest certificate.
+    pub certificate: Option<Issued>,
+    /// When the certificates of the last week were issued, by directory.
+    pub issued: BTreeMap<String, Vec<u64>>,
+    /// When the last attempts began that have not succeeded, the oldest first.
+    pub attempts: Vec<u64>,
+    /// The number of attempts since the last success.
+    pub failures: u32,
+    /// The directory of the last attempt.
+    pub directory: String,
+    /// Whether the last attempt has no result yet.
+    pub is_running: bool,
+    /// The order that an attempt may continue.
+    pub order: Option<Pending>,
+    /// Why the last attempt has failed.
+    pub error: Option<String>,
+    /// Whether that was a rate limit of the authority.
+    pub is_limited: bool,
+    /// Whether the cause of the failure may be gone, so that the next attempt comes sooner.
+    pub is_hurried: bool,
+    /// Why the name doesn't lead to an entry host.
+    pub finding: Option<String>,
+}
+
+/// A certificate from an authority.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Issued {
+    /// The certificate and its key.
+    pub bundle: Bundle,
+    /// The authority that has issued it.
+    pub directory: String,
+    /// When the leader has received it.
+    pub obtained_at: u64,
+    /// When it begins to be valid.
+    pub not_before: u64,
+    /// When it ends.
+    pub not_after: u64,
+    /// When the leader orders the next one.
+    pub renew_at: u64,
+}
+
+/// An order that the authority has.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pending {
+    /// The address of the order at the authority.
+    pub url: String,
+    /// The private key of the coming certificate, in PEM.
+    pub key: String,
+}
+
+/// What an entry host has to serve.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// Caddy's image.
+    pub image: String,
+    /// Their `tls` is never `Own`, because the id of a blob is the permission to read it.
+    pub routes: Vec<Route>,
+    /// All host names, each with the thumbprint that answers its challenges, or else an empty text.
+    pub names: BTreeMap<String, String>,
+}
+
+/// What an entry host reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Served {
+    /// The names of the last [`Entry`] that it has carried out, if its proxy answers.
+    pub names: BTreeMap<String, String>,
+    /// The image that its Engine lacks.
+    pub lacks_image: Option<String>,
+    /// Why it can't serve its routes.
+    pub problem: Option<String>,
+}
+
+/// All records of the ingress.
+#[derive(Clone, Default)]
+pub struct Records {
+    /// `None` until the first route exists.
+    pub settings: Option<Settings>,
+    /// `None` until the first certificate is needed.
+    pub account: Option<Account>,
+    /// The records of the host names.
+    pub names: BTreeMap<String, Name>,
+    /// The records below `entry/`, by the rest of their keys.
+    pub entries: BTreeMap<String, Raw>,
+    /// The reports of the entry hosts.
+    pub served: BTreeMap<String, Served>,
+    /// Grows with each record that may concern the ingress.
+    pub changes: u64,
+}
+
+impl fmt::Debug for Records {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Records").finish_non_exhaustive()
+    }
+}
+
+impl Records {
+    /// Takes any record of the scheduler; `None` if it is gone. Returns whether it could be read.
+    pub fn apply(&mut self, key: &str, raw: Option<&Raw>) -> bool {
+        let is_frequent = [keys::STATUS, keys::ASSIGN, keys::PROGRESS];
+        self.changes += u64::from(!is_frequent.iter().any(|kind| key.starts_with(kind)));
+        if let Some(name) = key.strip_prefix(NAME) {
+            put(&mut self.names, name, raw)
+        } else if let Some(rest) = key.strip_prefix(keys::ENTRY) {
+            put(&mut self.entries, rest, raw)
+        } else if let Some(host) = key.strip_prefix(keys::SERVED) {
+            // A host writes this, so it must not be able to stop the leader.
+            put(&mut self.served, host, raw);
+            true
+        } else if key == SETTINGS {
+            replace(&mut self.settings, raw)
+        } else {
+            key != ACCOUNT || replace(&mut self.account, raw)
+        }
+    }
+}
+
+fn replace<T: Record>(slot: &mut Option<T>, raw: Option<&Raw>) -> bool {
+    raw.map(|raw| T::decode(&raw.0)).transpose().map(|record| *slot = record).is_ok()
+}

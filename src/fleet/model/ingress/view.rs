@@ -1,0 +1,37 @@
+//! What an administrator sees of the ingress.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::records::Settings;
+
+/// The settings and all routes. It has no secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IngressView {
+    /// The settings.
+    pub settings: Settings,
+    /// The routes, by host name.
+    pub routes: Vec<RouteView>,
+    /// What is wrong, each in a sentence.
+    pub problems: Vec<String>,
+}
+
+/// A route with its state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteView {
+    /// The address for a browser.
+    pub url: String,
+    /// The project.
+    pub project: String,
+    /// The service.
+    pub service: String,
+    /// The port of its containers.
+    pub port: u16,
+    /// The entry hosts that serve it now.
+    pub hosts: BTreeSet<String>,
+    /// The state of its certificate, in words.
+    pub certificate: String,
+}

@@ -1,0 +1,48 @@
+//! The labels of containers, volumes and networks.
+
+/// The version of Docker Compose whose behaviour Portolan follows.
+pub const REFERENCE_VERSION: &str = "5.5.1";
+
+/// The project's name.
+pub const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+/// The service's name.
+pub const COMPOSE_SERVICE: &str = "com.docker.compose.service";
+/// The copy's number.
+pub const COMPOSE_NUMBER: &str = "com.docker.compose.container-number";
+/// Whether `run` has created the container.
+pub const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
+/// The random part of the name of such a container.
+pub const COMPOSE_SLUG: &str = "com.docker.compose.slug";
+/// A hash of the service's settings.
+pub const COMPOSE_HASH: &str = "com.docker.compose.config-hash";
+/// The image's id.
+pub const COMPOSE_IMAGE: &str = "com.docker.compose.image";
+/// The dependencies with their conditions.
+pub const COMPOSE_DEPENDS_ON: &str = "com.docker.compose.depends_on";
+/// The version of Docker Compose.
+pub const COMPOSE_VERSION: &str = "com.docker.compose.version";
+/// The project's folder.
+pub const COMPOSE_FOLDER: &str = "com.docker.compose.project.working_dir";
+/// The Compose files.
+pub const COMPOSE_FILES: &str = "com.docker.compose.project.config_files";
+/// The container that this one replaces.
+pub const COMPOSE_REPLACE: &str = "com.docker.compose.replace";
+/// A network's name in the Compose file.
+pub const COMPOSE_NETWORK: &str = "com.docker.compose.network";
+/// A volume's name in the Compose file.
+pub const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
+
+/// The id of the node that has created a container. No other agent on this Engine touches it.
+pub const NODE: &str = "portolan.node";
+/// The project of a container that the scheduler has created.
+pub const PROJECT: &str = "portolan.project";
+/// The name of its instance.
+pub const INSTANCE: &str = "portolan.instance";
+/// The incarnation of its instance.
+pub const INCARNATION: &str = "portolan.incarnation";
+/// Whether it is a singleton.
+pub const SINGLETON: &str = "portolan.singleton";
+/// What the host must remember of a container's mounts, as JSON.
+pub const MOUNTS: &str = "portolan.mounts";
+/// The interval of a health check that Portolan lets begin early, in milliseconds.
+pub const EARLY_CHECK: &str = "portolan.early-check";

@@ -1,0 +1,57 @@
+//! What the scheduler stores, and what its API exchanges. This crate has no I/O, and decides nothing.
+//!
+//! The parts of the scheduler never call each other. They meet in the store, where each record has one kind of writer:
+//!
+//! ```text
+//! an administrator     the leader           each host
+//! Project          →   Assignment       →   Status
+//! what is wanted       what a host does     what it has done
+//! ```
+//!
+//! An [`Assignment`] has an [`Instance`] for each container, and a [`Status`] answers it with a [`Report`].
+//! [`State`] is all records at one moment, decoded. Everything that a user sees follows from it: [`api`],
+//! [`overview`], [`Summary`].
+//!
+//! Start reading at `records`, which lists the keys with their writers and readers.
+//!
+//! # Invariants
+//!
+//! - **The names of fields are the stored format.** Two versions run side by side during an upgrade, so a field that is
+//!   renamed in the code keeps its old name in JSON, and a new field has a default.
+//! - **Only blobs have secrets**, such as a [`Template`](template::Template). A host reads only those of its own containers.
+
+pub mod api;
+mod cron;
+pub mod images;
+pub mod ingress;
+pub mod keys;
+pub mod labels;
+pub mod limits;
+mod load;
+pub mod overview;
+mod placeholders;
+mod records;
+mod sample;
+mod state;
+mod summary;
+pub mod template;
+mod usage;
+pub mod volumes;
+mod words;
+
+pub use cron::{CronError, Timetable};
+pub use load::{Demand, Occasion, Strain};
+pub use placeholders::Placeholders;
+pub use records::{
+    Assignment, Attribute, Autoscale, Bookmark, Condition, Constraint, Cron, Dependency, Entry,
+    Goal, Healing, Health, Host, HostSettings, Image, Instance, JobRun, Journal, Loss, Move,
+    Network, OnFailure, Options, Phase, Placement, Platform, Policy, Port, Presence, Progress,
+    Project, Reach, Report, Resources, Restart, RolloutCheck, RolloutStatus, Service, Setback,
+    Status, Upkeep, Version, Volume, VolumeHost, Wanted,
+};
+pub use sample::{
+    ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,
+};
+pub use state::{ByProject, Concerns, Standing, State};
+pub use summary::{PROBLEMS_MAX, Summary, Trouble};
+pub use usage::{HostFigures, ServiceUse, Usage};

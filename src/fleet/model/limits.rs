@@ -1,0 +1,33 @@
+//! The scheduler's times and sizes.
+
+use std::time::Duration;
+
+/// Half of the time for which the lease of a host or of the leader lasts without a renewal.
+pub const LEASE_TTL: Duration = Duration::from_secs(3);
+/// How long the leader waits after the end of a lease. It is longer than the time between two renewals,
+/// so all hosts that have vanished together are known to be gone before anything moves.
+pub const LOSS_DELAY: Duration = Duration::from_millis(2400);
+/// The same for a host whose containers may still run, because only its agent or its Engine has stopped.
+pub const ABSENCE_DELAY: Duration = Duration::from_mins(1);
+/// A host stops its singletons this long after its last renewal, or after the start of its agent.
+pub const SINGLETON_PATIENCE: Duration = Duration::from_secs(10);
+/// How long after the end of a lease a singleton is replaced, besides its grace period. This covers the
+/// host's patience twice and 5 s between, for an agent that has crashed and started again. The lease lasts
+/// for 6 s of these 25 s, and one more second is left for the Engine.
+pub const SINGLETON_DELAY: Duration = Duration::from_secs(20);
+/// The pause after the store has failed.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Maximum length of a template, in bytes. One command of the store has to hold it.
+pub const TEMPLATE_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Maximum length of a project's record, in bytes.
+pub const PROJECT_BYTES_MAX: usize = 1024 * 1024;
+/// Maximum number of containers of a project.
+pub const CONTAINERS_A_PROJECT_MAX: u64 = 100_000;
+/// Maximum number of containers on a host. A project's assignment and status have to fit into a command.
+pub const CONTAINERS_A_HOST_MAX: u32 = 2_000;
+/// Maximum number of labels of a host.
+pub const LABELS_MAX: usize = 64;
+/// Maximum length of the name of a project or a service, and of a label's name or value, in bytes.
+pub const NAME_BYTES_MAX: usize = 255;
+/// Maximum length of an error in a report, in characters.
+pub const ERROR_CHARS_MAX: usize = 600;

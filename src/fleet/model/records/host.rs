@@ -1,0 +1,107 @@
+//! What is known of a host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::placement::Port;
+
+/// What a host reports of itself. The record stays while the host is down.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Host {
+    /// The node's id.
+    pub id: String,
+    /// The address at which other hosts reach it.
+    pub address: String,
+    /// The platform of its Engine.
+    pub platform: Platform,
+    /// Its processors and its memory.
+    pub capacity: Resources,
+    /// Roughly how much of them is in use.
+    pub used: Resources,
+    /// The named volumes of its Engine, each with the Compose project that has created it.
+    pub volumes: BTreeMap<String, Option<String>>,
+    /// The networks that only its Engine has.
+    pub local_networks: BTreeSet<String>,
+    /// The fixed ports of running containers that Portolan did not start, each with its container.
+    pub foreign_ports: BTreeMap<String, Vec<Port>>,
+    /// The projects that Docker Compose runs here, each with the services of its containers by name.
+    pub foreign_projects: BTreeMap<String, BTreeMap<String, String>>,
+    /// Why it doesn't forward the published ports of services, by `PROJECT:SERVICE`.
+    pub closed_ports: netspec::PortProblems,
+    /// Why it can't run containers, such as an Engine that doesn't answer.
+    pub problem: Option<String>,
+    /// Whether its agent was stopped while the containers went on, as for an upgrade.
+    pub is_away: bool,
+}
+
+/// What an administrator has said of a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostSettings {
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// Whether its containers leave it, and it gets no new ones.
+    pub is_drained: bool,
+    /// What containers may reserve. Where this has 0, the host's own figure counts.
+    pub capacity: Resources,
+}
+
+/// The leader's finding that a host is gone, so that its containers run elsewhere.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Loss {
+    /// The version of the host's record. The host writes a new one when it comes back.
+    pub version: u64,
+}
+
+/// The host that has the data of a named volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeHost {
+    /// Its name.
+    pub host: String,
+    /// Its node id. A later host with the same name doesn't have the data.
+    pub id: String,
+    /// The project whose `down -v` deletes it; empty for an external volume.
+    pub project: String,
+}
+
+/// Processor time and memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Resources {
+    /// Thousandths of a processor.
+    pub millicpus: u64,
+    /// Bytes of memory.
+    pub memory: u64,
+}
+
+/// An operating system and an architecture, in Go's spelling: `linux`, `amd64`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Platform {
+    /// The operating system.
+    pub os: String,
+    /// The architecture, without a variant.
+    pub architecture: String,
+}
+
+impl std::fmt::Display for Platform {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.os, self.architecture)
+    }
+}
+
+impl Host {
+    /// Says why ports are not open on this host, whose name is `name`. Each sentence comes with its project.
+    pub fn port_problems(&self, name: &str) -> impl Iterator<Item = (&str, String)> {
+        self.closed_ports.iter().flat_map(move |(id, all)| {
+            let (project, service) = netspec::split_service_id(id);
+            let say =
+                move |why| format!("{service} of {project} is not published on {name}: {why}");
+            all.iter().map(move |why| (project, say(why)))
+        })
+    }
+}

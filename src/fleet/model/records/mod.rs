@@ -1,0 +1,40 @@
+//! What the scheduler keeps in the store. The names of the fields are the stored format.
+//!
+//! | key below `sched/` | record | writer | readers besides the servers |
+//! |---|---|---|---|
+//! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates | |
+//! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
+//! | `images/PROJECT` | [`KeptImages`](crate::images::KeptImages) | an administrator, together with the project | all hosts |
+//! | `settings/HOST` | [`HostSettings`] | an administrator | |
+//! | `options/fleet` | [`Options`] | an administrator | |
+//! | `host/HOST` | [`Host`] | the host | the host |
+//! | `live/HOST` | nothing, under the host's lease | the host | the host |
+//! | `status/HOST/PROJECT` | [`Status`] | the host | the host |
+//! | `assign/HOST/PROJECT` | [`Assignment`] | the leader | the host |
+//! | `progress/PROJECT` | [`Progress`] | the leader | |
+//! | `journal/PROJECT` | [`Journal`] | the leader | |
+//! | `volume/NAME` | [`VolumeHost`] | the leader | |
+//! | `transfer/all` | [`Transfers`](crate::volumes::Transfers) | an administrator, and the leader | |
+//! | `lost/HOST` | [`Loss`] | the leader | |
+//! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
+//! | `leader` | the leader's name, under its lease | the leader | |
+//! | `ingress/`, `entry/`, `served/` | see [`ingress`](crate::ingress) | | |
+//! | `alert/` | see `controller::alerts` | | |
+
+mod assignment;
+mod host;
+mod placement;
+mod project;
+mod reach;
+mod update;
+mod upkeep;
+
+pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
+pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
+pub use placement::{Attribute, Constraint, Placement, Port};
+pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
+pub use reach::{Presence, Reach};
+pub use update::{OnFailure, Policy, RolloutCheck, RolloutStatus, Setback, Version};
+pub use upkeep::{
+    Autoscale, Bookmark, Cron, Entry, Healing, JobRun, Journal, Move, Options, Upkeep,
+};

@@ -1,0 +1,301 @@
+//! A project as its administrator wants it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::{Ipv4Net, Ipv6Net};
+use netspec::NetworkOptions;
+use serde::{Deserialize, Serialize};
+
+use super::host::Platform;
+use super::placement::Placement;
+use super::reach::Reach;
+use super::update::{Policy, Setback, Version};
+use super::upkeep::{Cron, Upkeep};
+use crate::ingress::Route;
+
+/// A Compose project. It has none of the secrets of its files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Project {
+    /// Grows with each command that changes the project.
+    pub revision: u64,
+    /// The server on which `up` first ran. Services that need a host's files or addresses stay there.
+    pub home: String,
+    /// The Compose files of the last `up`.
+    pub config_files: Vec<String>,
+    /// The services, by name.
+    pub services: BTreeMap<String, Service>,
+    /// The Portolan networks of the services, by their full names.
+    pub networks: BTreeMap<String, Network>,
+    /// The external networks that only some Engines have.
+    pub local_networks: BTreeSet<String>,
+    /// The named volumes of the services, by their full names.
+    pub volumes: BTreeMap<String, Volume>,
+    /// The host on which Docker Compose ran the project before. Its containers there are replaced.
+    pub taken_over: Option<String>,
+    /// Whether `down` removes the project.
+    pub is_ending: bool,
+    /// Whether `down` also deletes the volumes.
+    pub deletes_volumes: bool,
+    /// The grace period that the last command has given all containers (`--timeout`), in seconds.
+    pub timeout: Option<u32>,
+    /// The removed services whose anonymous volumes are deleted.
+    pub purged: BTreeSet<String>,
+    /// A random text that goes into the ids of templates, so that no host can guess one.
+    pub salt: String,
+    /// The last versions, the oldest first.
+    pub history: Vec<Version>,
+    /// The blobs that those versions need. The leader keeps them without reading the versions.
+    pub kept_blobs: BTreeSet<String>,
+}
+
+impl Project {
+    /// Whether another service waits for the end of this one.
+    pub fn is_job(&self, service: &str) -> bool {
+        self.services.values().any(|it| it.awaits_end_of(service))
+    }
+}
+
+/// What the planner knows of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
+pub struct Service {
+    /// The number of copies. It has no effect on a global service.
+    pub replicas: u32,
+    /// Whether each host that fits runs one copy (`mode: global`).
+    pub is_global: bool,
+    /// The name of the only container, if the file or `run` chooses it.
+    pub container_name: Option<String>,
+    /// The image.
+    pub image: Image,
+    /// Where the copies may run.
+    pub placement: Placement,
+    /// How clients reach it.
+    pub reach: Reach,
+    /// The services that start first.
+    pub depends_on: BTreeMap<String, Dependency>,
+    /// What happens when a container exits.
+    pub restart: Restart,
+    /// Whether two copies must never run at the same time (`x-singleton`).
+    pub is_singleton: bool,
+    /// The host names and paths under which the entry hosts serve it (`x-ingress`).
+    pub routes: Vec<Route>,
+    /// How long a container may take to stop, in seconds.
+    pub stop_seconds: u32,
+    /// For the container of `run`: the service that it was made from.
+    pub one_off_of: Option<String>,
+    /// Why a copy must not run beside its replacement, in a few words for the user.
+    pub exclusive: Option<String>,
+    /// How its copies are replaced, moved and restarted.
+    pub update: Policy,
+    /// How they go back to an earlier version.
+    pub rollback: Policy,
+    /// What the fleet does for it without a command.
+    pub upkeep: Upkeep,
+    /// When it runs, if it is a job on a schedule. It has no `replicas` then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cron: Option<Cron>,
+
+    /// The id of the template. The server sets this field and all that follow.
+    pub template: String,
+    /// The id of the registry's credentials.
+    pub credentials: Option<String>,
+    /// What the last command has asked for.
+    pub goal: Goal,
+    /// The dependencies that the last command doesn't wait for, as with `--no-deps`.
+    pub skipped: BTreeSet<String>,
+    /// The revision of the last command that starts stopped containers.
+    pub started: u64,
+    /// The revision of the last command that restarts all containers.
+    pub restarted: u64,
+    /// The revision of the last command that replaces all containers, even unchanged ones.
+    pub recreated: u64,
+    /// While an update is under way: the service as it has last worked.
+    pub previous: Option<Box<Service>>,
+    /// Whether a copy of that update has worked. This is only noted if the update changes routes.
+    pub has_worked: bool,
+    /// Whether its copies are going back to an earlier version.
+    pub is_restoring: bool,
+    /// Why the last update has failed.
+    pub setback: Option<Setback>,
+}
+
+impl Service {
+    /// The name of the container with this number.
+    pub fn container(&self, project: &str, service: &str, number: u32) -> String {
+        self.container_name.clone().unwrap_or_else(|| format!("{project}-{service}-{number}"))
+    }
+
+    /// The ids of the blobs that it needs, also for a rollback.
+    pub fn blobs(&self) -> impl Iterator<Item = &str> {
+        let both = [self].into_iter().chain(self.previous.as_deref());
+        let certificates = both.clone().flat_map(|it| &it.routes).map(Route::blob);
+        let own = both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
+        own.chain(certificates).flatten()
+    }
+
+    /// Whether it starts only after another service has ended.
+    pub fn awaits_end_of(&self, other: &str) -> bool {
+        self.depends_on.get(other).is_some_and(|it| it.condition == Condition::Completed)
+    }
+
+    /// Takes a number of copies from `scale`, unless it can have only one.
+    pub fn follow_scale(&mut self, replicas: u32) {
+        if self.container_name.is_none() && !self.is_singleton && self.cron.is_none() {
+            self.replicas = self.upkeep.autoscale.map_or(replicas, |it| it.bound(replicas));
+        }
+    }
+
+    /// Sets the number of copies, also for a rollback.
+    pub fn scale(&mut self, replicas: u32) {
+        self.replicas = replicas;
+        if let Some(previous) = &mut self.previous {
+            previous.follow_scale(replicas);
+        }
+    }
+
+    /// With `x-autoscale`, takes the number of copies of the service that it replaces.
+    pub fn keep_count(&mut self, old: &Self) {
+        if let Some(autoscale) = self.upkeep.autoscale {
+            self.replicas = autoscale.bound(old.replicas);
+        }
+    }
+
+    /// Whether an update or a rollback is under way.
+    pub fn is_changing(&self) -> bool {
+        self.previous.is_some() || self.is_restoring
+    }
+
+    /// The rules for the copies that change now.
+    pub fn policy(&self) -> &Policy {
+        if self.is_restoring { &self.rollback } else { &self.update }
+    }
+
+    /// Why a copy must not run beside its replacement, even on another host.
+    pub fn why_exclusive(&self) -> Option<&str> {
+        let placement = &self.placement;
+        let own = [
+            (self.is_singleton, "it is a singleton"),
+            (self.container_name.is_some(), "it has a container_name"),
+            (!placement.volumes.is_empty() || placement.stays.is_some(), "it has storage"),
+        ];
+        own.into_iter().find_map(|(holds, why)| holds.then_some(why)).or(self.exclusive.as_deref())
+    }
+}
+
+/// What a command asks of the containers of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Goal {
+    /// They run.
+    #[default]
+    Running,
+    /// They are stopped.
+    Stopped,
+    /// They exist, and the command line starts them, as for `run`.
+    Created,
+}
+
+/// What happens when a container exits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restart {
+    /// It stays down.
+    #[default]
+    Never,
+    /// It starts again unless its exit code is 0.
+    OnFailure,
+    /// It starts again.
+    Always,
+}
+
+/// An entry of `depends_on`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dependency {
+    /// What the dependent waits for.
+    pub condition: Condition,
+    /// Whether the dependent starts even if the condition can't be met (`required: false`).
+    pub is_optional: bool,
+    /// Whether the dependent restarts when the dependency is replaced or restarted.
+    pub restarts: bool,
+    /// Whether the dependent is replaced with the dependency, because it uses that one's namespaces or
+    /// mounts.
+    pub is_attached: bool,
+}
+
+/// What a dependent waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    /// All copies were started.
+    #[default]
+    Started,
+    /// All copies are healthy.
+    Healthy,
+    /// All copies have exited with 0.
+    Completed,
+}
+
+/// An image whose bytes are fixed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Image {
+    /// The name in the Compose file.
+    pub name: String,
+    /// The id that it has on `source`.
+    pub id: String,
+    /// `REPOSITORY@sha256:…`, if a registry has the image.
+    pub digest: Option<String>,
+    /// The platforms that can run it. Empty if they are unknown.
+    pub platforms: BTreeSet<Platform>,
+    /// The paths that the image declares as volumes.
+    pub volumes: BTreeSet<String>,
+    /// The TCP ports that the image exposes.
+    pub ports: BTreeSet<u16>,
+    /// The host on which `up` found, pulled or built it.
+    pub source: String,
+    /// When it was pulled, in seconds since 1970; 0 if it was not.
+    pub pulled_at: u64,
+    /// When the name was first resolved to these bytes, in seconds since 1970.
+    pub resolved_at: u64,
+    /// The id at which the name pointed during the last `up`, on each Engine that it has asked. With it,
+    /// the next `up` tells a tag that a user has moved from one that is merely stale.
+    pub tags_seen: BTreeMap<String, String>,
+}
+
+impl Image {
+    /// The image without what may differ although the bytes are the same. A template has this form.
+    #[must_use]
+    pub fn pinned(&self) -> Self {
+        let Self { name, id, digest, .. } = self.clone();
+        Self { name, id, digest, ..Self::default() }
+    }
+}
+
+/// A network of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Network {
+    /// Whether it must exist already, and is never removed.
+    pub is_external: bool,
+    /// Without a subnet, the network gets a free one.
+    pub subnet: Option<Ipv4Net>,
+    /// Whether it has IPv6 addresses.
+    pub has_ipv6: bool,
+    /// Their prefix. Without one, the network gets a free one.
+    pub ipv6: Option<Ipv6Net>,
+    /// Its other options, with the labels of Compose.
+    pub options: NetworkOptions,
+}
+
+/// A named volume of a project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    /// Whether it must exist already, and is never deleted.
+    pub is_external: bool,
+    /// Whether its data is on a file server, so that every host can mount it.
+    pub is_remote: bool,
+}

@@ -1,0 +1,167 @@
+//! What a host needs to create the containers of a service. It has secrets, so only the hosts that run
+//! these containers can read it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::records::Image;
+
+/// The description of a service's containers. Any change to it replaces them, so it has nothing of
+/// their number, their placement or their dependencies.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Template {
+    /// The image.
+    pub image: Image,
+    /// The body of the Engine's request `POST /containers/create`. The host adds the image, the
+    /// networks, the deliveries and the labels that differ between copies.
+    pub request: Map<String, Value>,
+    /// The networks, the main one first.
+    pub endpoints: Vec<Endpoint>,
+    /// The named volumes, by their full names.
+    pub volumes: BTreeMap<String, NamedVolume>,
+    /// The travelling files, the secrets and the configs.
+    pub deliveries: Vec<Delivery>,
+    /// The commands that run in the container after its start, as the Engine's requests for an exec.
+    pub post_start: Vec<Map<String, Value>>,
+    /// The same before it is stopped.
+    pub pre_stop: Vec<Map<String, Value>>,
+    /// Whether the host fills in Swarm's placeholders, such as `{{.Node.ID}}`.
+    pub has_placeholders: bool,
+}
+
+impl std::fmt::Debug for Template {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Template").field("image", &self.image).finish_non_exhaustive()
+    }
+}
+
+/// How a container joins a network.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Endpoint {
+    /// The network's full name.
+    pub network: String,
+    /// Whether it may be a network that only this Engine has.
+    pub is_external: bool,
+    /// The Engine's `EndpointSettings`. The host adds the container's name to the aliases.
+    pub settings: Map<String, Value>,
+}
+
+/// How a named volume is created on a host that lacks it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedVolume {
+    /// Whether it must exist already.
+    pub is_external: bool,
+    /// The volume driver.
+    pub driver: String,
+    /// The driver's options.
+    pub options: BTreeMap<String, String>,
+    /// The volume's labels.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// A file or a folder that the host writes to its disk and mounts into the container.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Delivery {
+    /// What the user calls it, such as `./nginx.conf`. It is never used as a path.
+    pub name: String,
+    /// The path in the container.
+    pub target: String,
+    /// How the host keeps it.
+    pub kind: DeliveryKind,
+    /// The SELinux option of the mount, if it has one.
+    pub selinux: String,
+    /// The original, which its host mounts in place of a copy.
+    pub original: Option<Original>,
+    /// The file or folder itself, and then all that is in it. A folder comes before its content.
+    pub entries: Vec<Entry>,
+}
+
+/// How a host keeps a [`Delivery`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeliveryKind {
+    /// It is on the disk as long as the container exists.
+    #[default]
+    ReadOnly,
+    /// It is one file. Once a container has changed it, it stays.
+    Writable,
+    /// It is read-only, and only in memory.
+    Secret,
+}
+
+/// A path on the home host.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Original {
+    /// The home host.
+    pub host: String,
+    /// The absolute path there.
+    pub path: String,
+}
+
+/// A file, a folder or a symbolic link of a [`Delivery`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The path below the first entry, whose own path is empty.
+    pub path: String,
+    /// The permissions.
+    pub mode: u32,
+    /// The owner.
+    pub uid: u32,
+    /// The group.
+    pub gid: u32,
+    /// Its kind, with its bytes or its target.
+    pub content: Content,
+}
+
+/// What an [`Entry`] is.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Content {
+    /// A folder.
+    Folder,
+    /// A file with these bytes.
+    File(#[serde(with = "in_base64")] Vec<u8>),
+    /// A symbolic link to this path.
+    Link(String),
+}
+
+mod in_base64 {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&STANDARD.encode(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        STANDARD.decode(String::deserialize(from)?).map_err(serde::de::Error::custom)
+    }
+}
+
+/// What `docker login` has stored for a registry.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Credentials {
+    /// The registry's address.
+    pub server: String,
+    /// The user's name.
+    pub username: String,
+    /// The password.
+    pub password: String,
+    /// A token that takes the place of name and password.
+    pub identity_token: String,
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").field("server", &self.server).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,26 @@
+//! The records with which the data of named volumes is backed up, restored and moved.
+//!
+//! What stops containers is a [`Transfer`] in the store. A server begins it, and the leader takes it through its
+//! steps (`planner::transfers`), so it outlives both the command and the leader. While it lasts, the planner keeps
+//! the volume's users stopped. The data itself travels between hosts (`engines::volumes`, `host::volumes`).
+//!
+//! # Invariants
+//!
+//! - **Data arrives under another name**, `NAME.incoming-ID`. One rename on the disk gives it the volume's
+//!   name when it is complete.
+//! - **The old data is the truth until one write**, which changes the volume's host and ends the transfer.
+//! - **No container starts on data that is out of date.** That write, and each one that gives a transfer up,
+//!   lists the host with the other copy among the leftovers. That host gets no user of the volume until it has
+//!   renamed its copy to `NAME.old-TIME`.
+//! - **Only unfinished copies are deleted.**
+
+mod change;
+mod records;
+pub mod view;
+
+pub use change::{Intent, VolumeChange};
+pub use records::{
+    KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,
+    old_name,
+};
+pub use view::{Role, VolumeView, volumes};

@@ -1,0 +1,82 @@
+//! The volumes of all hosts, for `volume ls` (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::records::{Transfer, incoming_for};
+use crate::state::{Standing, State};
+
+/// A named volume on one host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeView {
+    /// Its name.
+    pub name: String,
+    /// Its host.
+    pub host: String,
+    /// Whether that host is up. If not, this is what it has last reported.
+    pub is_host_up: bool,
+    /// What its data is good for.
+    pub role: Role,
+    /// The services that use it on this host, as `PROJECT/SERVICE`.
+    pub users: BTreeSet<String>,
+    /// The last transfer from or to this volume.
+    pub transfer: Option<Transfer>,
+}
+
+/// What the data of a volume on one host is good for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// The services that name the volume get this one.
+    Current,
+    /// No project has chosen it.
+    #[default]
+    Other,
+    /// A transfer has taken its place.
+    Old,
+    /// A transfer writes it, or has not finished that.
+    Incoming,
+}
+
+/// Lists the named volumes of all hosts.
+pub fn volumes(state: &State) -> Vec<VolumeView> {
+    // Each host has its own volume for a global service, and reaches that of a file server.
+    let mut users = BTreeMap::<&str, Vec<(String, bool)>>::new();
+    for (project, record) in &state.projects {
+        for (name, service) in &record.services {
+            for volume in &service.placement.volumes {
+                let is_remote = record.volumes.get(volume).is_some_and(|it| it.is_remote);
+                let user = (format!("{project}/{name}"), service.is_global || is_remote);
+                users.entry(volume).or_default().push(user);
+            }
+        }
+    }
+    let listed =
+        state.hosts.iter().flat_map(|(host, it)| it.volumes.keys().map(move |it| (it, host)));
+    let awaited = state.volumes.iter().map(|(name, it)| (name, &it.host)).filter(|(name, host)| {
+        state.standing(host) != Standing::Up || users.contains_key(name.as_str())
+    });
+    let view = |(name, host): (&String, &String)| {
+        let users = users.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+        let is_recorded = state.volumes.get(name).is_some_and(|it| it.host == *host);
+        let users = users.iter().filter(|(_, is_spread)| is_recorded || *is_spread);
+        let users: BTreeSet<_> = users.map(|(user, _)| user.clone()).collect();
+        let transfer = state.transfers.list.iter().rfind(|it| {
+            it.volumes.contains(name) && (it.to == *host || it.from.as_ref() == Some(host))
+        });
+        let role = if is_recorded || !users.is_empty() {
+            Role::Current
+        } else if incoming_for(name).is_some() {
+            Role::Incoming
+        } else if state.transfers.is_leftover(host, name) || name.contains(".old-") {
+            Role::Old
+        } else {
+            Role::Other
+        };
+        let (is_host_up, transfer) = (state.standing(host) == Standing::Up, transfer.cloned());
+        VolumeView { name: name.clone(), host: host.clone(), is_host_up, role, users, transfer }
+    };
+    listed.chain(awaited).collect::<BTreeSet<_>>().into_iter().map(view).collect()
+}

@@ -1,0 +1,107 @@
+//! The words in which the command line and the web interface describe containers and versions.
+
+use netspec::HostPort;
+
+use crate::api::{ContainerView, ProjectView};
+use crate::records::{Health, Phase, RolloutStatus, Version, Wanted};
+
+impl ContainerView {
+    /// The state of a container in a word or two.
+    pub fn state(&self) -> String {
+        let Self { instance, report, is_host_up, .. } = self;
+        let is_done = report.order == instance.order;
+        let word = match (instance.wanted, report.phase, report.health) {
+            (Wanted::Keep, phase, _) if !phase.is_alive() => {
+                return format!("exited ({})", instance.ended.unwrap_or(report.exit_code));
+            }
+            _ if !is_host_up => "host is down",
+            _ if report.lacks_image => "getting the image",
+            _ if report.error.is_some() => "failing",
+            (Wanted::Remove | Wanted::Purge, ..) => "removing",
+            (Wanted::Retire, ..) => "moving away",
+            (Wanted::Stop, ..) if !is_done => "stopping",
+            (Wanted::Stop, ..) => "stopped",
+            (_, Phase::Pulling, _) => "pulling",
+            (Wanted::Run, ..)
+                if !is_done
+                    && instance.rollout_status(report).is_some_and(RolloutStatus::works) =>
+            {
+                "taking over"
+            }
+            (Wanted::Run, ..) if !is_done => "starting",
+            (_, Phase::Absent, _) => "creating",
+            (_, Phase::Created, _) => "created",
+            (_, Phase::Exited, _) => return format!("exited ({})", report.exit_code),
+            (_, Phase::Restarting, _) => "restarting",
+            (_, Phase::Paused, _) => "paused",
+            (_, Phase::Running, None) => "running",
+            (_, Phase::Running, Some(Health::Starting)) => "health: starting",
+            (_, Phase::Running, Some(Health::Healthy)) => "healthy",
+            (_, Phase::Running, Some(Health::Unhealthy)) => "unhealthy",
+        };
+        word.to_owned()
+    }
+}
+
+impl ProjectView {
+    /// What keeps a container from running or moving, or else why it is on its host.
+    pub fn reason(&self, container: &ContainerView) -> String {
+        let (progress, instance) = (&self.progress, &container.instance);
+        let waiting = || {
+            let what =
+                progress.waiting.get(&instance.service).map(|what| format!("waits for {what}"));
+            what.or_else(|| progress.blocked.get(&instance.service).cloned())
+        };
+        let why =
+            container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
+        why.or_else(waiting).unwrap_or_else(|| instance.reason.clone())
+    }
+
+    /// The published ports, with a host's address in place of "all addresses": that of the home host for the
+    /// ports that stay there, and else that of the container's host.
+    pub fn ports(&self, container: &ContainerView) -> String {
+        let service = &container.instance.service;
+        let stays = |rest: &str| {
+            let (number, inside) = rest.strip_prefix(':')?.split_once("->")?;
+            let port = HostPort::of_binding("", number, inside.split_once('/')?.1)?;
+            let is_forwarded = self.project.services.get(service)?.reach.ports.contains(&port);
+            self.entrances.get(service).filter(|_| is_forwarded)
+        };
+        let ports = container
+            .report
+            .ports
+            .iter()
+            .filter(|port| !port.starts_with("[::]") && !port.starts_with(":::"));
+        let at_host = |port: &String| {
+            port.strip_prefix("0.0.0.0").map_or_else(
+                || port.clone(),
+                |rest| format!("{}{rest}", stays(rest).unwrap_or(&container.address)),
+            )
+        };
+        ports.map(at_host).collect::<Vec<_>>().join(", ")
+    }
+
+    /// What has become of a version, in a word or two.
+    pub fn fate(&self, version: &Version) -> &'static str {
+        let changing = || self.project.services.iter().filter(|(_, it)| it.is_changing());
+        let is_last = self.project.history.last() == Some(version);
+        if is_last && changing().any(|(name, _)| self.progress.blocked.contains_key(name)) {
+            "paused"
+        } else if version.failure.is_some() {
+            "failed"
+        } else if !is_last && !self.is_back(version) {
+            "replaced"
+        } else if changing().next().is_some() {
+            "under way"
+        } else {
+            "current"
+        }
+    }
+
+    /// Whether the leader has rolled all later versions back.
+    fn is_back(&self, version: &Version) -> bool {
+        let mut setbacks = self.project.services.values().filter_map(|it| it.setback.as_ref());
+        self.project.history.iter().rfind(|it| it.failure.is_none()) == Some(version)
+            && setbacks.any(|it| !it.has_gone_on)
+    }
+}

@@ -1,0 +1,194 @@
+//! Checks a plan before it is carried out. It shares no code with the planner, and knows only what must
+//! never happen. The leader drops a plan that fails here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::limits::SINGLETON_DELAY;
+use model::{Assignment, Instance, Project, Report, Service, Standing, State, Wanted};
+
+use crate::plan::Plan;
+
+/// A rule that a plan breaks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the plan for {container} on {host} is wrong: {rule}")]
+pub struct Violation {
+    /// The container, or the volume.
+    pub container: String,
+    /// Its host.
+    pub host: String,
+    /// What would happen.
+    pub rule: &'static str,
+}
+
+/// Returns the rules that a plan breaks in this state.
+pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
+    let Some(project) = state.projects.get(&plan.project).filter(|_| !plan.assignments.is_empty())
+    else {
+        return Vec::new();
+    };
+    let (none, no_assignment) = (BTreeMap::new(), Assignment::default());
+    let before = state.assignments.get(&plan.project).unwrap_or(&none);
+    let checker = Checker { state, plan, project };
+    let mut violations = Vec::new();
+    let mut report = |container: &str, host: &str, rule| {
+        violations.push(Violation { container: container.to_owned(), host: host.to_owned(), rule });
+    };
+    for (host, after) in &plan.assignments {
+        let before = before.get(host).unwrap_or(&no_assignment);
+        for (name, old) in &before.instances {
+            let renamed =
+                || after.instances.values().find(|it| it.former_name.as_ref() == Some(name));
+            let new = after.instances.get(name).or_else(renamed);
+            checker.of_old(host, name, old, new).unwrap_or_else(|rule| report(name, host, rule));
+        }
+        for (name, new) in &after.instances {
+            let former = || before.instances.get(new.former_name.as_ref()?);
+            let old = before.instances.get(name).or_else(former);
+            checker.of_new(host, old, new).unwrap_or_else(|rule| report(name, host, rule));
+            if old.is_none_or(|old| old.wanted.is_leaving())
+                && checker.shares_port(after, name, new)
+            {
+                report(name, host, "another container has its port");
+            }
+        }
+        for volume in &after.delete_volumes {
+            let is_own = project.volumes.get(volume).is_some_and(|it| !it.is_external);
+            if !(is_own && project.deletes_volumes && project.is_ending) {
+                report(volume, host, "a volume would be deleted without down -v");
+            }
+        }
+    }
+    let unchanged = before.iter().filter(|(host, _)| !plan.assignments.contains_key(*host));
+    let (mut names, mut singletons, mut jobs) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for (host, assignment) in unchanged.chain(&plan.assignments) {
+        for (name, instance) in &assignment.instances {
+            let may_run = matches!(instance.wanted, Wanted::Run | Wanted::Retire);
+            if !instance.wanted.is_leaving() && !names.insert(name) {
+                report(name, host, "it would be on two hosts");
+            } else if instance.is_singleton && may_run && !singletons.insert(name) {
+                report(name, host, "a singleton could run twice");
+            } else if instance.run.is_some() && may_run && !jobs.insert(&instance.service) {
+                report(name, host, "two runs of a job could overlap");
+            }
+        }
+    }
+    violations
+}
+
+struct Checker<'a> {
+    state: &'a State,
+    plan: &'a Plan,
+    project: &'a Project,
+}
+
+type Rule = Result<(), &'static str>;
+
+fn require(holds: bool, rule: &'static str) -> Rule {
+    if holds { Ok(()) } else { Err(rule) }
+}
+
+impl Checker<'_> {
+    fn report(&self, host: &str, name: &str) -> Option<&Report> {
+        self.state.statuses.get(&self.plan.project)?.get(host)?.reports.get(name)
+    }
+
+    /// The rules for a container that a host had.
+    fn of_old(&self, host: &str, name: &str, old: &Instance, new: Option<&Instance>) -> Rule {
+        let (state, standing) = (self.state, self.state.standing(host));
+        let report = self.report(host, name);
+        let is_removed = matches!(old.wanted, Wanted::Remove | Wanted::Purge);
+        let is_gone = is_removed && report.is_some_and(|it| it.order == old.order);
+        if new.is_none() && !is_gone {
+            let is_lost = matches!(standing, Standing::Lost | Standing::Removed);
+            require(is_lost, "it would be forgotten while its host is not lost")?;
+            require(self.plan.abandoned.contains(host), "its host may be back by then")?;
+            let needed = SINGLETON_DELAY + Duration::from_secs(old.stop_seconds.into());
+            let has_stopped = state.down_for.get(host).is_some_and(|it| *it >= needed);
+            let may_run = old.is_singleton && (!has_stopped || state.is_unattended(host));
+            require(!may_run, "a singleton could run twice")?;
+        }
+        let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
+        let is_wanted = !self.project.is_ending
+            && old.run.is_none()
+            && (service.is_global || old.number <= service.replicas);
+        let leaves = !old.wanted.is_leaving() && new.is_none_or(|new| new.wanted.is_leaving());
+        let has_data = old.has_run
+            && (service.placement.stays.is_some()
+                || report.is_some_and(|it| it.keeps_data.is_some()));
+        let moves = is_wanted && leaves && !service.is_global && standing != Standing::Removed;
+        require(!(moves && has_data), "it would leave its data behind")
+    }
+
+    /// The rules for a container that a host is to create.
+    fn of_new(&self, host: &str, old: Option<&Instance>, new: &Instance) -> Rule {
+        let may_purge = self.project.deletes_volumes
+            || new.run.is_some()
+            || self.project.purged.contains(&new.service);
+        let purges = |instance: &Instance| instance.wanted == Wanted::Purge;
+        require(
+            !purges(new) || may_purge || old.is_some_and(purges),
+            "its volumes would be deleted",
+        )?;
+        let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
+        let service = self.project.services.get(&new.service).filter(|_| starts);
+        let mut volumes = service.into_iter().flat_map(|it| &it.placement.volumes);
+        let is_held = volumes.any(|name| self.state.transfers.holding(name).is_some());
+        require(!is_held, "it would start while its volume is transferred")?;
+        if old.is_some_and(|old| old.incarnation == new.incarnation) {
+            return Ok(());
+        }
+        let service = self.project.services.get(&new.service).ok_or("it has no service")?;
+        require(self.state.standing(host) == Standing::Up, "its host is not up")?;
+        let has_storage =
+            !service.placement.volumes.is_empty() || service.placement.stays.is_some();
+        let is_alone = has_storage || new.is_singleton || old.is_some_and(|it| it.is_singleton);
+        require(new.relieves.is_none() || !is_alone, "it would run beside its predecessor")?;
+        if !service.is_global {
+            self.has_its_data(host, service)?;
+        }
+        if old.is_some() {
+            return Ok(());
+        }
+        for constraint in &service.placement.constraints {
+            let value = self.state.attribute(host, &constraint.attribute);
+            let is_equal = value.map(str::to_lowercase) == Some(constraint.value.to_lowercase());
+            require(is_equal == constraint.is_equal, "its host doesn't meet a constraint")?;
+        }
+        let (platforms, record) = (&service.image.platforms, self.state.hosts.get(host));
+        let runs_it = record.is_some_and(|record| platforms.contains(&record.platform));
+        require(platforms.is_empty() || runs_it, "its host can't run the image")
+    }
+
+    fn has_its_data(&self, host: &str, service: &Service) -> Rule {
+        let is_home = host == self.project.home;
+        require(service.placement.home.is_none() || is_home, "it needs the home host")?;
+        for name in &service.placement.volumes {
+            if self.project.volumes.get(name).is_some_and(|volume| volume.is_remote) {
+                continue;
+            }
+            let stored = self.state.volumes.get(name);
+            let recorded = self.plan.volumes.get(name).map_or(stored, Option::as_ref);
+            require(recorded.is_some_and(|it| it.host == host), "its volume is on another host")?;
+            let is_old = self.state.transfers.is_leftover(host, name);
+            require(!is_old, "its host has old data of its volume")?;
+            let former =
+                stored.filter(|it| it.host != host).and_then(|it| self.state.hosts.get(&it.host));
+            let is_left = former.is_some_and(|record| record.volumes.contains_key(name));
+            require(!is_left, "its volume's data is on another host")?;
+        }
+        Ok(())
+    }
+
+    fn shares_port(&self, assignment: &Assignment, name: &str, new: &Instance) -> bool {
+        let ports = |instance: &Instance| {
+            let service = self.project.services.get(&instance.service);
+            let active = service.filter(|_| instance.wanted.is_active());
+            active.map_or(&[][..], |service| &service.placement.ports)
+        };
+        ports(new).iter().any(|port| {
+            let others = assignment.instances.iter().filter(|(other, _)| *other != name);
+            others.flat_map(|(_, other)| ports(other)).any(|other| other.collides_with(port))
+        })
+    }
+}

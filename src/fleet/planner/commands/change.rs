@@ -1,0 +1,351 @@
+//! Applies a command to a project (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::{Change, Definition, Deployment};
+use model::ingress::{Route, Tls, check_claims, inspect};
+use model::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
+use model::{Autoscale, Goal, Health, Phase, Project, Service, State};
+use record::{Raw, Record};
+use sha2::{Digest as _, Sha256};
+
+use super::history;
+use super::refusal::{Refusal, refuse};
+
+/// A project after a command.
+pub struct Changed {
+    /// Its new record.
+    pub project: Project,
+    /// The templates and credentials that the command brings, by id.
+    pub blobs: BTreeMap<String, Raw>,
+}
+
+/// What a command needs besides the state.
+pub struct Given<'a> {
+    /// The record of a new project before its first command.
+    pub first: Project,
+    /// The time, in seconds since 1970.
+    pub now: u64,
+    /// Returns a blob of the project.
+    pub blob: &'a dyn Fn(&str) -> Option<Raw>,
+}
+
+/// Applies a command to the project `name`.
+///
+/// # Errors
+///
+/// If there is no such project, or the result would be invalid.
+pub fn apply(
+    state: &State,
+    name: &str,
+    change: &Change,
+    given: &Given<'_>,
+) -> Result<Changed, Refusal> {
+    let owned = || state.volumes.iter().filter(|(_, it)| it.project == name).map(|(it, _)| it);
+    let mut project = match (state.projects.get(name), change) {
+        (Some(project), _) => project.clone(),
+        (None, Change::Up(_)) => given.first.clone(),
+        // The volumes outlive a project, and `down -v` still deletes them.
+        (None, Change::Down { volumes: true, .. }) if owned().next().is_some() => {
+            given.first.clone()
+        }
+        (None, _) => return Err(Refusal::NotFound(format!("there is no project {name}"))),
+    };
+    if project.is_ending && !matches!(change, Change::Down { .. }) {
+        return refuse(format!(
+            "project {name} is being removed; \"compose down\" shows what that waits for"
+        ));
+    }
+    project.revision += 1;
+    let (mut blobs, mut restores) = (BTreeMap::new(), None);
+    match change {
+        Change::Up(deployment) => blobs = up(&mut project, deployment, &working(state, name))?,
+        Change::Rollback(number) => {
+            restores = Some(history::restore(&mut project, *number, given)?);
+        }
+        Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Scale(_) => {
+            command(&mut project, change)?;
+        }
+        Change::Remove { services, volumes } => {
+            project.services.retain(|name, _| !services.contains(name));
+            project.purged.extend(services.iter().filter(|_| *volumes).cloned());
+        }
+        Change::Down { volumes, only } => {
+            (project.is_ending, project.deletes_volumes) = (true, *volumes);
+            for volume in owned() {
+                project.volumes.entry(volume.clone()).or_default();
+            }
+            project
+                .volumes
+                .retain(|volume, _| only.as_ref().is_none_or(|only| only.contains(volume)));
+        }
+    }
+    if !project.is_ending {
+        tidy(state, name, &mut project);
+    }
+    if matches!(change, Change::Up(_) | Change::Scale(_) | Change::Rollback(_)) {
+        validate(state, name, &project)?;
+    }
+    // `run` sends its dependencies too, and may come after `scale`.
+    let is_run = matches!(change, Change::Up(it) if it.services.values().any(|it| it.service.one_off_of.is_some()));
+    if matches!(change, Change::Up(_) | Change::Rollback(_)) && !is_run {
+        blobs.extend(history::record(&mut project, restores, given));
+    }
+    Ok(Changed { project, blobs })
+}
+
+/// Applies a command that changes no definition.
+fn command(project: &mut Project, change: &Change) -> Result<(), Refusal> {
+    let revision = project.revision;
+    // These commands wait for all conditions, so that none overtakes a migration.
+    let start = |service: &mut Service| {
+        (service.goal, service.started) = (Goal::Running, revision);
+        service.skipped.clear();
+    };
+    match change {
+        Change::Start(names) => for_each(project, &with_dependencies(project, names), start),
+        Change::Stop(names) => for_each(project, names, |it| it.goal = Goal::Stopped),
+        Change::Restart(names) => for_each(project, names, |service| {
+            start(service);
+            service.restarted = revision;
+        }),
+        Change::Scale(counts) => counts.iter().try_for_each(|(name, count)| {
+            project.services.get(name).map_or(Ok(()), |it| check_scale(name, it, *count))?;
+            for_each(project, &BTreeSet::from([name.clone()]), |service| {
+                start(service);
+                service.scale(*count);
+            })
+        }),
+        Change::Up(_) | Change::Rollback(_) | Change::Remove { .. } | Change::Down { .. } => Ok(()),
+    }
+}
+
+fn check_scale(name: &str, service: &Service, count: u32) -> Result<(), Refusal> {
+    match service.upkeep.autoscale {
+        _ if service.is_global => {
+            refuse(format!("{name} is global, and has one container on each host"))
+        }
+        _ if service.cron.is_some() => {
+            refuse(format!("{name} has x-cron, and runs one container at a time"))
+        }
+        Some(it @ Autoscale { min, max, .. }) if it.bound(count) != count => refuse(format!(
+            "x-autoscale keeps {name} between {min} and {max} copies; change that, or use \"compose stop\""
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The services of which a copy does its work, or as a job has done it. Only these are worth a rollback.
+fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
+    let mut services = BTreeSet::new();
+    for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
+        let status = state.statuses.get(name).and_then(|all| all.get(host));
+        for (container, instance) in &assignment.instances {
+            let Some(report) = status.and_then(|it| it.reports.get(container)) else { continue };
+            // One restart a moment ago says nothing against it.
+            let runs = report.phase == Phase::Running
+                && report.health.is_none_or(|it| it == Health::Healthy);
+            let is_job = || state.projects.get(name).is_some_and(|it| it.is_job(&instance.service));
+            if runs || instance.ended == Some(0) && (instance.run.is_some() || is_job()) {
+                services.insert(instance.service.as_str());
+            }
+        }
+    }
+    services
+}
+
+/// The version to which an update from `old` to `new` goes back if it fails.
+fn fallback(old: &Service, new: &Service, works: bool) -> Option<Box<Service>> {
+    let identity = |it: &Service| {
+        (it.template.clone(), it.recreated, it.is_singleton, it.container_name.clone())
+    };
+    let is_update = identity(old) != identity(new) && (works || old.is_restoring);
+    let settled =
+        || Service { is_restoring: false, has_worked: false, setback: None, ..old.clone() };
+    old.previous.clone().or_else(|| is_update.then(settled).map(Box::new))
+}
+
+fn up(
+    project: &mut Project,
+    deployment: &Deployment,
+    working: &BTreeSet<&str>,
+) -> Result<BTreeMap<String, Raw>, Refusal> {
+    let (revision, mut blobs) = (project.revision, BTreeMap::new());
+    project.services.retain(|name, _| !deployment.orphans.contains(name));
+    for (name, Definition { service, template, credentials }) in &deployment.services {
+        let old = project.services.remove(name);
+        let mut new = match &old {
+            Some(old) if deployment.keep.contains(name) => old.clone(),
+            _ => {
+                let mut store = |raw: Raw| {
+                    let id = blob_id(&project.salt, &raw);
+                    blobs.insert(id.clone(), raw);
+                    id
+                };
+                let raw = Raw::of(template);
+                if raw.0.len() > TEMPLATE_BYTES_MAX {
+                    return refuse(format!(
+                        "{name} may have {TEMPLATE_BYTES_MAX} bytes with its files and secrets"
+                    ));
+                }
+                let (template, credentials) =
+                    (store(raw), credentials.as_ref().map(Raw::of).map(store));
+                let (restarted, recreated) =
+                    old.as_ref().map_or((0, 0), |it| (it.restarted, it.recreated));
+                let routes = with_blobs(&service.routes, deployment, &project.salt, &mut blobs)?;
+                Service { routes, template, credentials, restarted, recreated, ..service.clone() }
+            }
+        };
+        if let Some(old) = &old {
+            new.keep_count(old);
+        }
+        if deployment.recreate.contains(name) {
+            new.recreated = revision;
+        }
+        new.previous =
+            old.as_ref().and_then(|old| fallback(old, &new, working.contains(name.as_str())));
+        (new.setback, new.is_restoring) = (None, false);
+        (new.goal, new.started) = match (deployment.create_only.contains(name), &old) {
+            (true, old) => (Goal::Created, old.as_ref().map_or(0, |old| old.started)),
+            (false, _) => (Goal::Running, revision),
+        };
+        let others = new.depends_on.keys().filter(|it| !deployment.services.contains_key(*it));
+        new.skipped = others.cloned().collect();
+        project.purged.remove(name);
+        project.services.insert(name.clone(), new);
+    }
+    project.config_files.clone_from(&deployment.config_files);
+    project.networks.extend(deployment.networks.clone());
+    project.volumes.extend(deployment.volumes.clone());
+    if let Some(host) = &deployment.take_over {
+        project.taken_over = Some(host.clone());
+    }
+    Ok(blobs)
+}
+
+/// Adds the own certificates of routes to the blobs, and returns the routes with their ids.
+fn with_blobs(
+    routes: &[Route],
+    deployment: &Deployment,
+    salt: &str,
+    blobs: &mut BTreeMap<String, Raw>,
+) -> Result<Vec<Route>, Refusal> {
+    let mut routes = routes.to_vec();
+    for Route { host, tls, .. } in &mut routes {
+        let Tls::Own { id, not_after } = tls else { continue };
+        let bundle = deployment.certificates.get(id).cloned().unwrap_or_default();
+        let facts = inspect(&bundle, host).or_else(|why| refuse(format!("{host}: {why}")))?;
+        let raw = Raw::of(&bundle);
+        (*id, *not_after) = (blob_id(salt, &raw), facts.not_after);
+        blobs.insert(id.clone(), raw);
+    }
+    Ok(routes)
+}
+
+/// The id is also the permission to read the blob, so it has 128 bits that no host can guess.
+pub(super) fn blob_id(salt: &str, blob: &Raw) -> String {
+    let hash = Sha256::new().chain_update(salt).chain_update(blob.encode(None)).finalize();
+    format!("{:032x}", hash.iter().take(16).fold(0_u128, |id, byte| id << 8 | u128::from(*byte)))
+}
+
+/// Forgets what no service and no container refers to. `down -v` must not delete a volume that the
+/// project has given up.
+fn tidy(state: &State, name: &str, project: &mut Project) {
+    let Project { services, volumes, purged, .. } = project;
+    let users = || services.values().flat_map(|it| [Some(it), it.previous.as_deref()]).flatten();
+    volumes.retain(|volume, _| users().any(|it| it.placement.volumes.contains(volume)));
+    let assignments = state.assignments.get(name).into_iter().flat_map(BTreeMap::values);
+    let instances = assignments.flat_map(|assignment| assignment.instances.values());
+    let with_containers: BTreeSet<_> = instances.map(|instance| &instance.service).collect();
+    purged.retain(|service| with_containers.contains(service));
+}
+
+/// Changes the named services, or all but those of `run`.
+fn for_each(
+    project: &mut Project,
+    names: &BTreeSet<String>,
+    change: impl Fn(&mut Service),
+) -> Result<(), Refusal> {
+    if let Some(unknown) = names.iter().find(|name| !project.services.contains_key(*name)) {
+        return refuse(format!("the project has no service {unknown}; \"compose up\" adds it"));
+    }
+    for (name, service) in &mut project.services {
+        if names.contains(name) || names.is_empty() && service.one_off_of.is_none() {
+            change(service);
+        }
+    }
+    Ok(())
+}
+
+fn with_dependencies(project: &Project, names: &BTreeSet<String>) -> BTreeSet<String> {
+    let (mut all, mut next) = (names.clone(), Vec::from_iter(names));
+    while let Some(name) = next.pop() {
+        let others = project.services.get(name).into_iter().flat_map(|it| it.depends_on.keys());
+        next.extend(
+            others.filter(|it| project.services.contains_key(*it) && all.insert((*it).clone())),
+        );
+    }
+    all
+}
+
+/// Whether a text may be a part of a key and of a container's name.
+pub fn is_name(text: &str) -> bool {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_valid)
+}
+
+fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal> {
+    let own_names = project.services.values().filter_map(|it| it.container_name.as_deref());
+    let names = project
+        .services
+        .keys()
+        .chain(project.volumes.keys())
+        .chain(project.networks.keys())
+        .map(String::as_str);
+    if let Some(bad) = names.chain(own_names).chain([name]).find(|name| !is_name(name)) {
+        return refuse(format!(
+            "{bad:?} is no valid name; use up to {NAME_BYTES_MAX} letters, digits and _.-"
+        ));
+    }
+    let most = |it: &Service| it.upkeep.autoscale.map_or(it.replicas, |autoscale| autoscale.max);
+    if project.services.values().map(|it| u64::from(most(it))).sum::<u64>()
+        > CONTAINERS_A_PROJECT_MAX
+    {
+        return refuse(format!("a project may have {CONTAINERS_A_PROJECT_MAX} containers"));
+    }
+    check_claims(state, name, project).or_else(refuse)?;
+    let others = state.projects.iter().filter(|(other, _)| *other != name);
+    let mut owners = BTreeMap::new();
+    for (of, record) in others.map(|(other, it)| (other.as_str(), it)).chain([(name, project)]) {
+        for (service_name, service) in &record.services {
+            let container = service.container(of, service_name, 1);
+            let has_several = service.is_global || service.replicas > 1;
+            if of == name && service.container_name.is_some() && has_several {
+                return refuse(format!(
+                    "{service_name} has a container_name, so it can have only one container"
+                ));
+            }
+            if let Some((other, its)) = owners.insert(container.clone(), (of, service_name))
+                && of == name
+            {
+                return refuse(format!(
+                    "service {its} of project {other} has a container {container} already; rename one, or \
+                     remove that service, for example with --remove-orphans"
+                ));
+            }
+        }
+    }
+    let mut done = BTreeSet::new();
+    while let Some((next, _)) = project.services.iter().find(|(name, service)| {
+        let is_met = |other| done.contains(other) || !project.services.contains_key(other);
+        !done.contains(name) && service.depends_on.keys().all(is_met)
+    }) {
+        done.insert(next);
+    }
+    match project.services.keys().find(|name| !done.contains(name)) {
+        Some(name) => refuse(format!(
+            "the dependencies of {name} are a cycle; run \"compose up\" for all services"
+        )),
+        None => Ok(()),
+    }
+}

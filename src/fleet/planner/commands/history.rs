@@ -1,0 +1,220 @@
+//! The versions of a project, and the way back to one (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::images::KeptImages;
+use model::{Goal, Image, Project, Service, Version, Volume};
+use record::{Raw, Record as _};
+use serde::{Deserialize, Serialize};
+
+use super::change::{Given, blob_id};
+use super::refusal::{Refusal, refuse};
+
+/// Maximum number of versions of a project.
+const VERSIONS_MAX: usize = 10;
+/// Maximum number of changed services that a version names.
+const CHANGES_MAX: usize = 20;
+
+/// The blob of a [`Version`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Edition {
+    /// The services, without what commands have asked of them.
+    pub services: BTreeMap<String, Service>,
+    volumes: BTreeMap<String, Volume>,
+}
+
+/// Decodes the blob of a version.
+pub fn edition(blob: &Raw) -> Option<Edition> {
+    Edition::decode(&blob.0).ok()
+}
+
+/// A service without what commands have asked of it.
+fn defined(service: &Service) -> Service {
+    Service {
+        replicas: service.upkeep.autoscale.map_or(service.replicas, |it| it.min),
+        goal: Goal::Running,
+        skipped: BTreeSet::new(),
+        started: 0,
+        restarted: 0,
+        recreated: 0,
+        previous: None,
+        has_worked: false,
+        is_restoring: false,
+        setback: None,
+        ..service.clone()
+    }
+}
+
+/// Whether two services come from the same lines of a file, and have the same image.
+fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
+    let essence =
+        |it: &Service| Service { image: Image::default(), credentials: None, ..defined(it) };
+    one.map(essence) == other.map(essence)
+}
+
+impl Edition {
+    fn of(project: &Project) -> Self {
+        let lasting = project.services.iter().filter(|(_, it)| it.one_off_of.is_none());
+        let services = lasting.map(|(name, it)| (name.clone(), defined(it))).collect();
+        Self { services, volumes: project.volumes.clone() }
+    }
+
+    fn read(version: &Version, given: &Given<'_>) -> Option<Self> {
+        Self::decode(&(given.blob)(&version.blob)?.0).ok()
+    }
+
+    fn is_job(&self, name: &str) -> bool {
+        self.services.values().any(|it| it.awaits_end_of(name))
+    }
+
+    /// Takes the numbers of copies that `scale` has changed since the `newest` version.
+    fn keep_scale(&mut self, newest: &Self, present: &Self) {
+        for (name, service) in &mut self.services {
+            let Some((written, now)) = newest.services.get(name).zip(present.services.get(name))
+            else {
+                continue;
+            };
+            if written.replicas != now.replicas {
+                service.follow_scale(now.replicas);
+            }
+        }
+    }
+
+    /// The services that differ from those of another edition.
+    fn changes<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
+        let names = self.services.keys().chain(other.services.keys());
+        names.filter(|name| !is_same(self.services.get(*name), other.services.get(*name))).collect()
+    }
+}
+
+/// Adds the project as it is to its history, unless that has it already. Returns the new blob with its id.
+pub(super) fn record(
+    project: &mut Project,
+    restores: Option<u64>,
+    given: &Given<'_>,
+) -> Option<(String, Raw)> {
+    let restored = project.history.iter().find(|it| Some(it.number) == restores);
+    let restored = restored.and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let written = restored.services.into_iter().map(|(name, it)| (name, it.replicas));
+    let (mut new, last) = (Edition::of(project), project.history.last_mut());
+    // What `scale` has set is no part of a version that `rollback` makes.
+    for (name, replicas) in written {
+        new.services.entry(name).and_modify(|service| service.replicas = replicas);
+    }
+    let old = last.as_deref().and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let (changed, number) = (new.changes(&old), last.as_deref().map_or(0, |it| it.number) + 1);
+    if changed.is_empty() {
+        // The same version gets another try.
+        let is_tried = project.services.values().all(|it| it.setback.is_none());
+        last?.failure.take_if(|_| is_tried);
+        return None;
+    }
+    let image =
+        |name: &&String| ((*name).clone(), new.services.get(*name).map(|it| it.image.name.clone()));
+    let raw = Raw::of(&new);
+    let blob = blob_id(&project.salt, &raw);
+    project.history.push(Version {
+        number,
+        at: given.now,
+        blob: blob.clone(),
+        changes: changed.iter().take(CHANGES_MAX).map(image).collect(),
+        change_count: changed.len(),
+        restores,
+        failure: None,
+    });
+    if project.history.len() > VERSIONS_MAX {
+        // Failed versions don't push out the last one that has worked.
+        let is_last_good = project.history[1..VERSIONS_MAX].iter().all(|it| it.failure.is_some());
+        project.history.remove(usize::from(is_last_good));
+    }
+    let earlier = project.history.iter().filter_map(|it| Edition::read(it, given));
+    let services = earlier.chain([new]).flat_map(|it| it.services.into_values());
+    project.kept_blobs = project.history.iter().map(|it| it.blob.clone()).collect();
+    for service in services {
+        project.kept_blobs.extend(service.blobs().map(str::to_owned));
+    }
+    Some((blob, raw))
+}
+
+/// The images of the project and of all its versions.
+pub fn kept_images<'a>(project: &Project, blob: impl Fn(&str) -> Option<&'a Raw>) -> KeptImages {
+    let mut kept = KeptImages::default();
+    for service in project.services.values() {
+        kept.add_name(&service.image.name);
+        [service].into_iter().chain(service.previous.as_deref()).for_each(|it| kept.add(&it.image));
+    }
+    for version in &project.history {
+        match blob(&version.blob).and_then(|raw| Edition::decode(&raw.0).ok()) {
+            Some(edition) => edition.services.values().for_each(|it| kept.add(&it.image)),
+            None => kept.is_incomplete = true,
+        }
+    }
+    kept
+}
+
+/// Gives the project the services of an earlier version, and returns its number. Jobs stay as they are,
+/// because an old migration can't undo a new one.
+pub(super) fn restore(
+    project: &mut Project,
+    number: Option<u64>,
+    given: &Given<'_>,
+) -> Result<u64, Refusal> {
+    let present = Edition::of(project);
+    let (number, wanted) = choose(project, &present, number, given)?;
+    let is_job = |name: &str| present.is_job(name) || wanted.is_job(name);
+    for name in wanted.changes(&present).into_iter().filter(|name| !is_job(name)) {
+        let old = project.services.remove(name).unwrap_or_default();
+        let Some(service) = wanted.services.get(name) else { continue };
+        let mut restored = Service {
+            skipped: service.depends_on.keys().filter(|it| is_job(it)).cloned().collect(),
+            started: project.revision,
+            restarted: old.restarted,
+            recreated: old.recreated,
+            is_restoring: true,
+            ..service.clone()
+        };
+        restored.keep_count(&old);
+        project.purged.remove(name);
+        project.services.insert(name.clone(), restored);
+    }
+    for service in project.services.values_mut() {
+        service.setback = None;
+    }
+    // A volume that the project has given up since must not become its own again.
+    for (name, volume) in wanted.volumes {
+        project.volumes.entry(name).or_insert(volume);
+    }
+    Ok(number)
+}
+
+fn choose(
+    project: &Project,
+    present: &Edition,
+    number: Option<u64>,
+    given: &Given<'_>,
+) -> Result<(u64, Edition), Refusal> {
+    let newest = project.history.last().and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let read = |version: &Version| {
+        let mut edition = Edition::read(version, given)?;
+        edition.keep_scale(&newest, present);
+        Some((version.number, edition))
+    };
+    if let Some(number) = number {
+        let found = project.history.iter().find(|it| it.number == number).and_then(read);
+        return found.map_or_else(
+            || {
+                refuse(format!(
+                    "the project has no version {number}; \"compose history\" lists them"
+                ))
+            },
+            Ok,
+        );
+    }
+    let differs = |(_, edition): &(u64, Edition)| {
+        edition.changes(present).into_iter().any(|it| !present.is_job(it) && !edition.is_job(it))
+    };
+    let good = project.history.iter().rev().filter(|it| it.failure.is_none());
+    let found = good.filter_map(read).find(differs);
+    found.map_or_else(|| refuse("the project has no other version that has worked".to_owned()), Ok)
+}

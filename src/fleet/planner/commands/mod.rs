@@ -1,0 +1,13 @@
+//! Turns a command into the project's next record.
+//!
+//! `change` applies and validates the command, and `history` keeps the earlier versions for a rollback. No container
+//! changes here: the next plan follows from the new record.
+
+mod change;
+mod history;
+mod refusal;
+
+pub use change::{Changed, Given, apply, is_name};
+pub use history::{Edition, edition, kept_images};
+pub use refusal::Refusal;
+pub(crate) use refusal::refuse;

@@ -1,0 +1,33 @@
+//! Decides what the scheduler does next. No function here reads a clock, the store or the network.
+//!
+//! Each decision is a function from the records ([`State`](model::State)) to new records, which the caller writes. So
+//! the same input gives the same result, a test needs no cluster, and `--dry-run` runs the real code.
+//!
+//! | input | function | result |
+//! |---|---|---|
+//! | a command for a project | [`commands::apply`] | the project's next record |
+//! | the projects and the hosts' reports | [`plan()`] | a [`Plan`]: the next assignments, each with its reason |
+//! | a plan | [`check()`] | the rules that it breaks; the leader drops such a plan |
+//! | the samples over time | [`usage_history`] | how many copies a load needs, and when copies may move |
+//! | a command for volumes, or time | [`transfers`] | the next step of a move, a restore or a backup |
+//!
+//! Start reading at `plan`. `check` shares no code with it, so that one mistake can't be in both.
+//!
+//! # Invariants
+//!
+//! - **All users of a volume are on the host that has it**, and wait for that host.
+//! - **A name has one container**, except on a host that is lost, and while a new one relieves an old one. A
+//!   singleton has one even then, and so has a service with storage.
+
+mod check;
+pub mod commands;
+mod plan;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+pub mod transfers;
+pub mod usage_history;
+
+pub use check::{Violation, check};
+pub use plan::{Plan, User, dry_run, find_losses, plan, tell, users};

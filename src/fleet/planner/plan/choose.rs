@@ -1,0 +1,153 @@
+//! Chooses the best hosts for the new containers of a service.
+//!
+//! The hosts wait in a heap, so a choice costs the logarithm of their number. Hosts with the same values
+//! for the attributes of `spread_over` share a heap.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use model::Service;
+
+use super::fit::{Loads, Unfit, admits, explain, has_room};
+use super::view::{Placed, PlanningView, mix};
+
+/// How good a host is. The lowest rank wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank<'a> {
+    copies: u32,
+    is_away_from_home: bool,
+    fullness: u64,
+    luck: u64,
+    host: &'a str,
+}
+
+/// The values of a host for the attributes of `spread_over`, or the first of them.
+type Values<'a> = Vec<Option<&'a str>>;
+
+/// The hosts that may still get a container of one service.
+pub(super) struct Chooser<'s, 'a> {
+    view: &'s PlanningView<'a>,
+    name: &'a str,
+    service: &'a Service,
+    seed: u64,
+    heaps: BTreeMap<Values<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
+    copies_by_host: BTreeMap<&'a str, u32>,
+    copies_by_values: BTreeMap<Values<'a>, u32>,
+    refusals: Vec<(&'a str, Unfit<'a>)>,
+}
+
+impl<'s, 'a> Chooser<'s, 'a> {
+    pub(super) fn new(
+        view: &'s PlanningView<'a>,
+        (name, service): (&'a str, &'a Service),
+        loads: &mut Loads<'a>,
+        seed: u64,
+    ) -> Self {
+        let mut chooser = Self {
+            view,
+            name,
+            service,
+            seed,
+            heaps: BTreeMap::new(),
+            copies_by_host: BTreeMap::new(),
+            copies_by_values: BTreeMap::new(),
+            refusals: Vec::new(),
+        };
+        let counts = |it: &&Placed<'_>| !view.may_abandon(it) && it.instance.run.is_none();
+        for placed in view.copies(name).iter().filter(counts) {
+            chooser.count(placed.host);
+        }
+        for host in view.state.hosts.keys() {
+            match admits(view, service, host) {
+                Ok(()) => chooser.offer(host, loads),
+                Err(unfit) => chooser.refusals.push((host, unfit)),
+            }
+        }
+        chooser
+    }
+
+    /// Whether [`Self::take`] would find a host.
+    pub(super) fn has_host(&self) -> bool {
+        !self.heaps.is_empty()
+    }
+
+    /// Why no host is left.
+    pub(super) fn why_none(&self) -> String {
+        explain(self.refusals.iter().copied())
+    }
+
+    /// Takes a place on the best host, and returns it with the reason.
+    pub(super) fn take(&mut self, loads: &mut Loads<'a>) -> Option<(&'a str, String)> {
+        let crowding = |values: &Values<'a>| -> Vec<u32> {
+            let of = |length| self.copies_by_values.get(&values[..length]).copied().unwrap_or(0);
+            (1..=values.len()).map(of).collect()
+        };
+        let best = self.heaps.iter().min_by_key(|(values, heap)| {
+            (crowding(values), heap.peek().map(|Reverse(rank)| *rank))
+        });
+        let values = best?.0.clone();
+        let heap = self.heaps.get_mut(&values)?;
+        let Reverse(rank) = heap.pop()?;
+        if heap.is_empty() {
+            self.heaps.remove(&values);
+        }
+        loads.of(rank.host).add(self.name, self.service);
+        self.count(rank.host);
+        self.offer(rank.host, loads);
+        Some((rank.host, self.reason(rank)))
+    }
+
+    fn reason(&self, rank: Rank<'_>) -> String {
+        let placement = &self.service.placement;
+        let why = if !placement.ports.is_empty() && !rank.is_away_from_home {
+            "its ports are expected at the home host".to_owned()
+        } else if let Some(attribute) = placement.spread_over.first() {
+            format!("spread over {attribute}")
+        } else if placement.packs {
+            "the fullest host that fits".to_owned()
+        } else if self.service.replicas > 1 {
+            "spread over the hosts".to_owned()
+        } else {
+            "the emptiest host".to_owned()
+        };
+        match placement.constraints.as_slice() {
+            [] => why,
+            [first, ..] => format!("{first}; {why}"),
+        }
+    }
+
+    fn values(&self, host: &'a str) -> Values<'a> {
+        let attributes = self.service.placement.spread_over.iter();
+        attributes.map(|attribute| self.view.state.attribute(host, attribute)).collect()
+    }
+
+    fn count(&mut self, host: &'a str) {
+        *self.copies_by_host.entry(host).or_default() += 1;
+        let values = self.values(host);
+        for length in 1..=values.len() {
+            *self.copies_by_values.entry(values[..length].to_vec()).or_default() += 1;
+        }
+    }
+
+    /// Puts a host into its heap if it has room.
+    fn offer(&mut self, host: &'a str, loads: &mut Loads<'a>) {
+        let (placement, load) = (&self.service.placement, loads.of(host));
+        let copies = self.copies_by_host.get(host).copied().unwrap_or(0);
+        let room = match placement.copies_a_host {
+            Some(most) if copies >= most => Err(Unfit::Copies(copies)),
+            _ => has_room(self.view, self.service, host, load),
+        };
+        if let Err(unfit) = room {
+            return self.refusals.push((host, unfit));
+        }
+        let fullness = load.fullness(self.view.state, host);
+        let rank = Rank {
+            copies: if placement.packs { 0 } else { copies },
+            is_away_from_home: !placement.ports.is_empty() && host != self.view.project.home,
+            fullness: if placement.packs { u64::MAX - fullness } else { fullness },
+            luck: mix(self.seed, host),
+            host,
+        };
+        self.heaps.entry(self.values(host)).or_default().push(Reverse(rank));
+    }
+}

@@ -1,0 +1,79 @@
+//! Plans all steps of a change, with hosts that succeed at once.
+
+use model::api::{Action, Decision};
+use model::{Health, Instance, Phase, Report, RolloutStatus, Standing, State, Status, Wanted};
+
+use super::draft::Plan;
+use super::planner::plan_all;
+
+/// Maximum number of steps. A project needs a few for each level of its dependencies.
+const STEPS_MAX: u64 = 500;
+
+/// Returns the decisions of all steps. `state` has the changed project, and is as after them afterwards.
+pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
+    let is_final =
+        |decision: &Decision| matches!(decision.action, Action::Unplaced | Action::Stuck);
+    let mut decisions = Vec::new();
+    for step in 0..STEPS_MAX {
+        let Some(plan) = plan_all(state, [project], seed.wrapping_add(step), true).pop() else {
+            break;
+        };
+        let is_last = plan.assignments.is_empty()
+            && plan.record.is_none()
+            && state.progress.get(project) == Some(&plan.progress);
+        plan.apply_to(state);
+        let has_carried_out = carry_out(state, &plan);
+        let is_last = is_last && !has_carried_out;
+        decisions.extend(plan.decisions.into_iter().filter(|it| is_last || !is_final(it)));
+        if is_last {
+            break;
+        }
+    }
+    decisions
+}
+
+/// Writes the reports of hosts that do all that they are asked. Returns whether there was anything.
+pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
+    let Some(project) = state.projects.get(&plan.project) else { return false };
+    let assignments = state.assignments.get(&plan.project).into_iter().flatten();
+    let up: Vec<_> = assignments.filter(|(host, _)| state.standing(host) == Standing::Up).collect();
+    let mut has_changed = false;
+    for (host, assignment) in up {
+        let statuses = state.statuses.entry(plan.project.clone()).or_default();
+        let Status { reports, deleted_volumes, .. } = statuses.entry(host.clone()).or_default();
+        deleted_volumes.clone_from(&assignment.delete_volumes);
+        reports.retain(|name, _| assignment.instances.contains_key(name));
+        for (name, instance) in &assignment.instances {
+            let report = reports.entry(name.clone()).or_default();
+            if instance.vacates && !report.id.is_empty() {
+                (*report, has_changed) = (Report::default(), true);
+            }
+            if report.order != instance.order && instance.wanted != Wanted::Keep {
+                *report = success(instance, report, project.is_job(&instance.service));
+                has_changed = true;
+            }
+        }
+    }
+    has_changed
+}
+
+fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {
+    let rollout_status =
+        instance.rollout_check.map(|rollout_check| (rollout_check.id, RolloutStatus::Passed));
+    let done = Report { order: instance.order, rollout_status, ..Report::default() };
+    let created =
+        Report { id: instance.incarnation.clone(), phase: Phase::Created, ..done.clone() };
+    let started = Report { started_at: instance.order.to_string(), ..created.clone() };
+    match instance.wanted {
+        Wanted::Pull | Wanted::Remove | Wanted::Purge => done,
+        Wanted::Prepare => created,
+        Wanted::Run if is_job => Report { phase: Phase::Exited, ..started },
+        Wanted::Run => Report { phase: Phase::Running, health: Some(Health::Healthy), ..started },
+        Wanted::Stop | Wanted::Keep if before.phase.is_alive() => {
+            Report { order: instance.order, phase: Phase::Exited, ..before.clone() }
+        }
+        Wanted::Stop | Wanted::Keep | Wanted::Retire => {
+            Report { order: instance.order, ..before.clone() }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Decides which container runs where. No function here reads a clock or the store, and the same state
+//! and seed give the same plan.
+//!
+//! A plan is one step. It changes the orders of containers, the hosts carry them out and report, and the
+//! next plan follows from the reports. So a new leader needs nothing but the records.
+//!
+//! | module | what it decides |
+//! |---|---|
+//! | `planner` | the entrance: [`plan`] |
+//! | `view`, `draft` | a project as it is; the plan that grows |
+//! | `pins` | which services stay together, and the host to which their data binds them |
+//! | `fit`, `choose` | whether a host fits a service; the best one |
+//! | `dependencies` | whether the dependencies of a service let it start |
+//! | `service`, `update` | the containers that a service gets and loses; the next order of each one |
+//! | `progress`, `update_outcome` | how many copies may change now; whether an update is complete or is rolled back |
+//! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
+//! | `removal` | containers that leave, and the end of a project |
+//! | `volumes` | which services stop while a volume is moved, restored or backed up |
+//! | `losses` | when a host counts as gone |
+//! | `dry_run` | all steps of a change, for `--dry-run` |
+
+mod choose;
+mod dependencies;
+mod draft;
+mod dry_run;
+mod fit;
+mod healing;
+mod jobs;
+mod losses;
+mod pins;
+mod planner;
+mod progress;
+mod rebalance;
+mod removal;
+mod scaling;
+mod service;
+mod update;
+mod update_outcome;
+mod view;
+mod volumes;
+
+pub use draft::Plan;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use dry_run::carry_out;
+pub use dry_run::dry_run;
+pub use losses::find_losses;
+pub use planner::plan;
+#[cfg(test)]
+pub(crate) use view::mix;
+pub use volumes::{User, tell, users};
+pub(crate) use volumes::{check_host, companions, have_stopped};

@@ -1,0 +1,250 @@
+//! Which services stay together, and on which host.
+//!
+//! Services that share a volume, or that name each other in `with`, are one group, and all their copies
+//! run on one host. Data fixes that host: a volume, a path on the home host, or a container's own data.
+//! A global service is in no group, because each host has its own volumes for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{Service, Standing, State, VolumeHost};
+
+use super::fit::{Loads, admits, explain, has_room, suits};
+use super::view::{PlanningView, mix};
+
+/// The one host of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Pin<'a> {
+    /// `None` if the group can have none.
+    pub host: Option<&'a str>,
+    /// Why it is this host, or none.
+    pub reason: String,
+    /// Whether data decides it. A container on any other host would work on other data.
+    pub is_fixed: bool,
+}
+
+/// The volumes that earlier plans of the same round have given a host.
+pub(super) type Claims<'a> = BTreeMap<&'a str, &'a str>;
+
+pub(super) type Group<'a> = Vec<(&'a str, &'a Service)>;
+/// The containers that the earlier groups will add to each host.
+type Added<'a> = BTreeMap<&'a str, Group<'a>>;
+/// A host that data demands, with the reason.
+type Demanded<'a> = (&'a str, String);
+
+/// The pins of all services that have one.
+pub(super) fn pins<'a>(
+    view: &PlanningView<'a>,
+    loads: &mut Loads<'a>,
+    claims: &Claims<'a>,
+    seed: u64,
+) -> BTreeMap<&'a str, Pin<'a>> {
+    let (mut pins, mut added) = (BTreeMap::new(), Added::new());
+    for group in groups(view) {
+        let is_together =
+            group.len() > 1 || group.iter().any(|(_, it)| volumes(view, it).next().is_some());
+        let pin = match demanded_host(view, &group, claims, is_together) {
+            Err(reason) => Pin { host: None, reason, is_fixed: true },
+            Ok(Some((host, reason))) => Pin { host: Some(host), reason, is_fixed: true },
+            Ok(None) if is_together => choose(view, &group, (loads, &added), seed),
+            Ok(None) => continue,
+        };
+        for &(name, service) in &group {
+            let new = (view.copies(name).len()..service.replicas as usize).map(|_| (name, service));
+            added.entry(pin.host.unwrap_or_default()).or_default().extend(new);
+        }
+        pins.extend(group.iter().map(|(name, _)| (*name, pin.clone())));
+    }
+    pins
+}
+
+/// The named volumes of a service whose data is on one host.
+pub(super) fn volumes<'a>(
+    view: &PlanningView<'a>,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let known = &view.project.volumes;
+    let is_local = |name: &&String| known.get(*name).is_none_or(|volume| !volume.is_remote);
+    service.placement.volumes.iter().filter(is_local).map(String::as_str)
+}
+
+pub(super) fn groups<'a>(view: &PlanningView<'a>) -> Vec<Group<'a>> {
+    let services = view.project.services.iter().filter(|(_, service)| !service.is_global);
+    let services: BTreeMap<_, _> = services.map(|(name, it)| (name.as_str(), it)).collect();
+    let (mut edges, mut first_users) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for (&name, &service) in &services {
+        let users = volumes(view, service).map(|it| *first_users.entry(it).or_insert(name));
+        for other in users.chain(service.placement.with.keys().map(String::as_str)) {
+            edges.entry(name).or_default().push(other);
+            edges.entry(other).or_default().push(name);
+        }
+    }
+    let (mut seen, mut groups) = (BTreeSet::new(), Vec::new());
+    for &first in services.keys() {
+        let (mut group, mut next) = (Vec::new(), vec![first]);
+        while let Some(name) = next.pop() {
+            if let Some(&service) = services.get(name).filter(|_| seen.insert(name)) {
+                group.push((name, service));
+                next.extend(edges.get(name).into_iter().flatten());
+            }
+        }
+        groups.extend((!group.is_empty()).then_some(group));
+    }
+    groups
+}
+
+/// The host that the data of a group demands. An error says why there is none.
+fn demanded_host<'a>(
+    view: &PlanningView<'a>,
+    group: &Group<'a>,
+    claims: &Claims<'a>,
+    is_together: bool,
+) -> Result<Option<Demanded<'a>>, String> {
+    let mut demands: Vec<Demanded<'a>> = Vec::new();
+    for &(name, service) in group {
+        let subject = if group.len() > 1 { name } else { "it" };
+        for volume in volumes(view, service) {
+            let host = match claims.get(volume) {
+                Some(host) => Some(*host),
+                None => volume_host(view, group, volume)?,
+            };
+            demands.extend(host.map(|host| (host, format!("volume {volume} is on {host}"))));
+        }
+        if let Some(why) = &service.placement.home {
+            let home = view.project.home.as_str();
+            demands.push((home, format!("{subject} needs the home host {home}: {why}")));
+        }
+        for placed in view.copies(name).iter().filter(|_| is_together) {
+            let Some(why) = view.own_data(service, placed) else { continue };
+            demands
+                .push((placed.host, format!("{} has data on {}: {why}", placed.name, placed.host)));
+        }
+        if let Some(host) = taken_over(view, name).filter(|_| is_together) {
+            demands.push((host, format!("Docker Compose has run {name} on {host}")));
+        }
+    }
+    let mut demands = demands.into_iter();
+    let Some(first) = demands.next() else { return Ok(None) };
+    match demands.find(|(host, _)| *host != first.0) {
+        Some((_, other)) => Err(format!("{}, but {other}", first.1)),
+        None => Ok(Some(first)),
+    }
+}
+
+/// The host on which Docker Compose still has containers of a service.
+fn taken_over<'a>(view: &PlanningView<'a>, service: &str) -> Option<&'a str> {
+    let host = view.project.taken_over.as_deref()?;
+    let containers = view.state.hosts.get(host)?.foreign_projects.get(view.name)?;
+    containers.values().any(|of| of == service).then_some(host)
+}
+
+/// The host that has a volume; `None` if the volume is new.
+fn volume_host<'a>(
+    view: &PlanningView<'a>,
+    group: &Group<'a>,
+    volume: &str,
+) -> Result<Option<&'a str>, String> {
+    let state = view.state;
+    let has_it = |host: &str| state.has_volume(host, volume);
+    let mut lost_with = None;
+    if let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) {
+        let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
+        // A user may have deleted it. Then the next one may be anywhere.
+        let is_deleted = || state.standing(host) == Standing::Up && !is_used(state, host, volume);
+        if has_it(host) || is_same && !is_deleted() {
+            return Ok(Some(host));
+        }
+        lost_with = Some(host).filter(|_| !is_same);
+    }
+    let mut found: Vec<_> =
+        state.hosts.keys().map(String::as_str).filter(|it| has_it(it)).collect();
+    let suit = |host: &&str| group.iter().all(|(_, it)| suits(view, it, host).is_ok());
+    if found.iter().any(suit) {
+        found.retain(suit);
+    }
+    let project = view.project;
+    let usual = project.taken_over.as_deref().unwrap_or(&project.home);
+    match (found.as_slice(), lost_with) {
+        ([only], _) => Ok(Some(only)),
+        (several, _) if several.contains(&usual) => Ok(Some(usual)),
+        ([one, other, ..], _) => Err(format!(
+            "both {one} and {other} have a volume {volume}; delete one, or choose with a constraint"
+        )),
+        ([], Some(host)) => Err(format!(
+            "volume {volume} was on {host}, which has left the fleet; \"portolan volume \
+             restore\" brings a backup, and \"portolan volume forget {volume}\" an empty one"
+        )),
+        ([], None) if project.volumes.get(volume).is_some_and(|it| it.is_external) => {
+            Err(format!("no host has the external volume {volume}"))
+        }
+        ([], None) => Ok(None),
+    }
+}
+
+/// Whether a container of any project on this host has the volume, or is about to create it.
+fn is_used(state: &State, host: &str, volume: &str) -> bool {
+    state.projects.iter().any(|(name, project)| {
+        let assignment = state.assignments.get(name).and_then(|all| all.get(host));
+        assignment.iter().flat_map(|it| it.instances.values()).any(|instance| {
+            let service = project.services.get(&instance.service);
+            service.is_some_and(|service| service.placement.volumes.contains(volume))
+        })
+    })
+}
+
+/// The host of a group that no data binds: the one where it is, or else the best one for all of it.
+fn choose<'a>(
+    view: &PlanningView<'a>,
+    group: &Group<'a>,
+    (loads, added): (&mut Loads<'a>, &Added<'a>),
+    seed: u64,
+) -> Pin<'a> {
+    let state = view.state;
+    let reason = reason_of(view, group);
+    let copies = || group.iter().flat_map(|(name, _)| view.copies(name));
+    let is_good = |host: &str| {
+        !state.is_drained(host) && group.iter().all(|(_, it)| suits(view, it, host).is_ok())
+    };
+    if let Some(placed) = copies().find(|it| !view.may_abandon(it) && is_good(it.host)) {
+        return Pin { host: Some(placed.host), reason, is_fixed: false };
+    }
+    let has_ports = group.iter().any(|(_, service)| !service.placement.ports.is_empty());
+    let packs = group.iter().any(|(_, service)| service.placement.packs);
+    let (mut ranks, mut refusals) = (Vec::new(), Vec::new());
+    for host in state.hosts.keys().map(String::as_str) {
+        let mut load = loads.of(host).clone();
+        for (name, service) in added.get(host).into_iter().flatten() {
+            load.add(name, service);
+        }
+        let fullness = load.fullness(state, host);
+        let fits = group.iter().try_for_each(|&(name, service)| {
+            admits(view, service, host)?;
+            (0..service.replicas).try_for_each(|_| {
+                has_room(view, service, host, &load).map(|()| load.add(name, service))
+            })
+        });
+        let is_away_from_home = has_ports && host != view.project.home;
+        let fullness = if packs { u64::MAX - fullness } else { fullness };
+        match fits {
+            Ok(()) => ranks.push((is_away_from_home, fullness, mix(seed, host), host)),
+            Err(unfit) => refusals.push((host, unfit)),
+        }
+    }
+    match ranks.into_iter().min() {
+        Some((.., host)) => Pin { host: Some(host), reason, is_fixed: false },
+        None => Pin { host: None, reason: explain(refusals), is_fixed: false },
+    }
+}
+
+fn reason_of(view: &PlanningView<'_>, group: &Group<'_>) -> String {
+    let volume = group.iter().find_map(|(_, service)| volumes(view, service).next());
+    let with = || {
+        group.iter().find_map(|(name, service)| {
+            let (other, why) = service.placement.with.first_key_value()?;
+            Some(format!("{name} stays with {other}: {why}"))
+        })
+    };
+    volume
+        .map(|volume| format!("volume {volume} is created here"))
+        .or_else(with)
+        .unwrap_or_default()
+}

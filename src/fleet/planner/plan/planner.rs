@@ -1,0 +1,156 @@
+//! Plans the next step of projects.
+
+use std::collections::BTreeMap;
+
+use model::{Goal, Project, Standing, State, VolumeHost, Wanted};
+
+use super::draft::{Draft, Plan};
+use super::fit::Loads;
+use super::jobs::forget_schedules;
+use super::pins::{Claims, Pin, pins, volumes};
+use super::rebalance::{Round, undo_failed_moves};
+use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
+use super::scaling::follow_demands;
+use super::service::ServicePlanner;
+use super::update_outcome::{complete, note_failures, roll_back};
+use super::view::PlanningView;
+use super::volumes::{delays_end, hold};
+
+/// Plans the next step of these projects. A later plan counts on the earlier ones. `seed` decides between
+/// equal hosts and gives the numbers of orders, so each call needs another one.
+pub fn plan<'a>(
+    state: &'a State,
+    projects: impl IntoIterator<Item = &'a str>,
+    seed: u64,
+) -> Vec<Plan> {
+    plan_all(state, projects, seed, false)
+}
+
+pub(super) fn plan_all<'a>(
+    state: &'a State,
+    projects: impl IntoIterator<Item = &'a str>,
+    seed: u64,
+    is_dry_run: bool,
+) -> Vec<Plan> {
+    let (mut loads, mut claims) = (Loads::new(state), Claims::new());
+    let mut round = Round::new(state);
+    let projects = projects.into_iter().filter_map(|name| state.projects.get_key_value(name));
+    let plan_one = |(name, project): (&'a String, &'a Project)| {
+        let view = PlanningView::new(state, name, project);
+        let mut draft = Draft::new(state, name, seed, is_dry_run);
+        plan_project(&view, &mut loads, &mut claims, &mut round, &mut draft);
+        let mut plan = draft.plan;
+        plan.progress.revision = project.revision;
+        plan
+    };
+    projects.map(plan_one).collect()
+}
+
+fn plan_project<'a>(
+    view: &PlanningView<'a>,
+    loads: &mut Loads<'a>,
+    claims: &mut Claims<'a>,
+    round: &mut Round<'a>,
+    draft: &mut Draft<'a>,
+) {
+    if !view.project.is_ending && (roll_back(view, draft) || undo_failed_moves(view, draft)) {
+        return;
+    }
+    let gone = finish_removals(view, draft);
+    let retired = finish_retirements(view, draft);
+    remove_unwanted(view, draft);
+    if view.project.is_ending {
+        draft.plan.progress.is_busy |= !gone.is_empty();
+        if view.staying.is_empty() && view.leaving.is_empty() && !delays_end(view, draft) {
+            end(view, draft);
+        }
+        return;
+    }
+    let pins = pins(view, loads, claims, draft.random());
+    let mut services: Vec<_> = view.project.services.iter().collect();
+    services.sort_by_key(|(name, it)| !it.is_global && !pins.contains_key(name.as_str()));
+    for (name, service) in services {
+        if hold(view, (name, service), draft) {
+            continue;
+        }
+        let pin = pins.get(name.as_str());
+        let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
+        ServicePlanner::new(view, (name, service), pin, loads, draft).plan(&gone, round);
+        let progress = &mut draft.plan.progress;
+        let leaving = view.leaving.iter().filter(|it| it.instance.wanted != Wanted::Retire);
+        let mut leaving = leaving.filter(|it| it.standing == Standing::Up);
+        if progress.is_busy
+            || retired.contains(name.as_str())
+            || leaving.any(|placed| placed.instance.service == *name)
+        {
+            progress.busy_services.insert(name.clone());
+        }
+        progress.is_busy |= was_busy;
+    }
+    claim_volumes(view, &pins, claims, draft);
+    note_failures(view, draft);
+    complete(view, draft);
+    follow_demands(view, draft);
+    forget_schedules(view, draft);
+    take_over(view, draft);
+    let mut placed = view.staying.values().flatten();
+    let is_working =
+        placed.any(|it| it.standing == Standing::Up && !it.is_done() && it.instance.run.is_none());
+    draft.plan.progress.is_busy |= is_working || !gone.is_empty();
+}
+
+/// Records the host of each volume whose users are there.
+fn claim_volumes<'a>(
+    view: &PlanningView<'a>,
+    pins: &BTreeMap<&'a str, Pin<'a>>,
+    claims: &mut Claims<'a>,
+    draft: &mut Draft<'a>,
+) {
+    for (name, service) in &view.project.services {
+        let Some(host) = pins.get(name.as_str()).and_then(|pin| pin.host) else {
+            continue;
+        };
+        let Some(record) = view.state.hosts.get(host) else { continue };
+        let planned = draft.plan.assignments.get(host);
+        let is_there = view.copies(name).iter().any(|placed| placed.host == host)
+            || planned.is_some_and(|it| it.instances.values().any(|it| it.service == *name));
+        // The end of a transfer may give the volume another host in this very round.
+        let is_free = |volume: &&str| view.state.transfers.holding(volume).is_none();
+        for volume in volumes(view, service).filter(|it| is_there && is_free(it)) {
+            let is_own = view.project.volumes.get(volume).is_some_and(|it| !it.is_external);
+            let stored = view.state.volumes.get(volume);
+            // A project gives a volume up by declaring it external. Of two others, the first one owns it.
+            let other = stored
+                .map(|it| it.project.as_str())
+                .filter(|it| !it.is_empty() && *it != view.name);
+            let project = other.unwrap_or(if is_own { view.name } else { "" }).to_owned();
+            let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
+            if stored != Some(&claim) {
+                claims.insert(volume, host);
+                draft.plan.volumes.insert(volume.to_owned(), Some(claim));
+            }
+        }
+    }
+}
+
+/// Lets a host replace the containers of Docker Compose for as long as it has some of the project's.
+fn take_over(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
+    let (state, project) = (view.state, view.project);
+    let Some((host, record)) =
+        project.taken_over.as_ref().and_then(|it| state.hosts.get_key_value(it))
+    else {
+        return;
+    };
+    let is_replaced = |service: &String| {
+        project.services.get(service).is_some_and(|service| service.goal != Goal::Stopped)
+    };
+    let stored = state.assignments.get(view.name).and_then(|all| all.get(host));
+    let assigned = draft.plan.assignments.get(host).or(stored);
+    let mut foreign = record.foreign_projects.get(view.name).into_iter().flatten();
+    let takes_over = foreign.any(|(name, service)| {
+        is_replaced(service) && assigned.is_some_and(|it| it.instances.contains_key(name))
+    });
+    if takes_over != stored.is_some_and(|assignment| assignment.takes_over) {
+        draft.assignment(host).takes_over = takes_over;
+    }
+}

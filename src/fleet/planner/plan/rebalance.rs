@@ -1,0 +1,377 @@
+//! Moves copies to hosts that have less than their share, and away from overloaded ones.
+//!
+//! A move for the shares makes the first of these more even that it changes at all: the copies of the service
+//! in each zone, those on each host, and all containers on each host. So no series of moves leads back to
+//! where it began. A move for the load and one for the shares can't undo each other either, because of the
+//! gaps between the thresholds. Shares of a host's capacity are in thousandths, and times in seconds.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
+
+use model::api::Action;
+use model::{Goal, Instance, Move, Resources, Restart, Standing, State, Strain, Wanted};
+
+use super::dependencies::Gate;
+use super::draft::Draft;
+use super::removal::{remove, why_not_ready};
+use super::service::{Missing, ServicePlanner};
+use super::update::Rollout;
+use super::view::{Placed, PlanningView};
+
+/// A host that uses this much gives copies.
+const OVERLOADED: u64 = 850;
+/// With such a copy, the other host must stay below this.
+const RELAXED: u64 = 650;
+/// A host gets its share unless that takes it above this, and [`MARGIN`] above the one that gives.
+const BUSY: u64 = 750;
+const MARGIN: u64 = 200;
+/// The margin for a host that would be overloaded.
+const SMALL_MARGIN: u64 = 50;
+/// A copy that uses less is no relief for its host.
+const NOTICEABLE: u64 = 20;
+/// How long a copy stays after a move, and how long a move may take.
+const REST: u64 = 600;
+/// How long no copy of a service moves after a move has failed.
+const REST_AFTER_FAILURE: u64 = 1800;
+/// Of so many copies, one moves at a time.
+const COPIES_A_MOVE: usize = 20;
+
+/// What the plans of one occasion share.
+pub(super) struct Round<'a> {
+    state: &'a State,
+    /// The hosts that have not yet given or got a copy, each with the number of containers that it runs.
+    free: BTreeMap<&'a str, u32>,
+}
+
+/// The processors and the memory, in this order.
+type Shares = [u64; 2];
+/// The values of a host for the attributes of `spread_over`, or the first of them.
+type Zone<'a> = Vec<Option<&'a str>>;
+
+impl<'a> Round<'a> {
+    pub(super) fn new(state: &'a State) -> Self {
+        let mut free: BTreeMap<_, _> =
+            state.occasion.hosts.keys().map(|host| (host.as_str(), 0)).collect();
+        let has_hosts = !free.is_empty();
+        for (host, assignment) in state.assignments.values().filter(|_| has_hosts).flatten() {
+            let running = assignment
+                .instances
+                .values()
+                .filter(|it| it.wanted == Wanted::Run && it.run.is_none());
+            let count = u32::try_from(running.count()).unwrap_or(0);
+            free.entry(host).and_modify(|all| *all += count);
+        }
+        Self { state, free }
+    }
+
+    fn strain(&self, host: &str) -> Strain {
+        self.state.occasion.hosts.get(host).copied().unwrap_or_default()
+    }
+
+    fn shares(&self, host: &str, used: Resources) -> Shares {
+        let whole = self.state.hosts.get(host).map(|it| it.capacity).unwrap_or_default();
+        [(used.millicpus, whole.millicpus), (used.memory, whole.memory)]
+            .map(|(part, whole)| part.saturating_mul(1000) / whole.max(1))
+    }
+
+    /// The larger share of a host, with a copy more or less.
+    fn fullest(&self, host: &str, copy: Resources, change: fn(u64, u64) -> u64) -> u64 {
+        let (own, copy) = (self.shares(host, self.strain(host).lasting), self.shares(host, copy));
+        change(own[0], copy[0]).max(change(own[1], copy[1]))
+    }
+
+    /// The index of the share that has been too large for a while, and still is.
+    fn overload(&self, host: &str) -> Option<usize> {
+        let Strain { present, lasting } = self.strain(host);
+        let (present, lasting) = (self.shares(host, present), self.shares(host, lasting));
+        (0..2).find(|at| present[*at].min(lasting[*at]) >= OVERLOADED)
+    }
+}
+
+/// Where the copies of one service are.
+struct Spread<'a> {
+    by_host: BTreeMap<&'a str, u32>,
+    /// The most on one host. A move from there may even out both the service and the hosts.
+    most: u32,
+    by_zone: BTreeMap<Zone<'a>, u32>,
+    /// The hosts that could get one, by zone, the emptiest first.
+    takers: BTreeMap<Zone<'a>, Vec<&'a str>>,
+}
+
+impl<'a> Spread<'a> {
+    fn copies(&self, host: &str) -> u32 {
+        self.by_host.get(host).copied().unwrap_or(0)
+    }
+
+    fn count(&mut self, host: &'a str, zone: &Zone<'a>, change: i32) {
+        let add = |count: &mut u32| *count = count.saturating_add_signed(change);
+        add(self.by_host.entry(host).or_default());
+        for length in 1..=zone.len() {
+            add(self.by_zone.entry(zone[..length].to_vec()).or_default());
+        }
+    }
+
+    /// Whether a move makes the zones more even (`Greater`) or less.
+    fn gain(&self, from: &Zone<'a>, to: &Zone<'a>) -> Ordering {
+        let copies = |zone: &[Option<&'a str>]| self.by_zone.get(zone).copied().unwrap_or(0);
+        let differing = (1..=from.len()).filter(|length| from[..*length] != to[..*length]);
+        let mut gains =
+            differing.map(|length| copies(&from[..length]).cmp(&(copies(&to[..length]) + 1)));
+        gains.find(|gain| gain.is_ne()).unwrap_or(Ordering::Equal)
+    }
+}
+
+impl<'a> ServicePlanner<'_, '_, 'a> {
+    pub(super) fn rebalance(&mut self, round: &mut Round<'a>) {
+        let Rollout { view, name, .. } = self.rollout;
+        if !view.state.occasion.projects.contains(view.name) || !self.is_calm() {
+            return;
+        }
+        let copies = view.copies(name);
+        let mut movable: Vec<_> = copies
+            .iter()
+            .filter(|it| round.free.contains_key(it.host) && self.may_move(it))
+            .collect();
+        if movable.is_empty() {
+            return;
+        }
+        let mut spread = self.spread(round);
+        movable.sort_by_cached_key(|it| {
+            let relief =
+                round.overload(it.host).map(|at| round.shares(it.host, self.use_of(it))[at]);
+            let (containers, is_displaced) =
+                (round.free.get(it.host).copied(), it.instance.moved == Some(Move::Displaced));
+            Reverse((relief, spread.copies(it.host), containers, is_displaced, it.instance.number))
+        });
+        let mut room = copies.len().div_ceil(COPIES_A_MOVE);
+        for placed in movable {
+            let found = self
+                .for_load(placed, &spread, round)
+                .or_else(|| self.for_shares(placed, &spread, round));
+            let Some((to, why)) = found else { continue };
+            round.free.remove(placed.host);
+            round.free.remove(to);
+            spread.count(placed.host, &self.zone(placed.host), -1);
+            spread.count(to, &self.zone(to), 1);
+            self.send(placed, to, why);
+            room -= 1;
+            if room == 0 {
+                return;
+            }
+        }
+    }
+
+    /// Whether the service can move a copy without a loss, and nothing else happens to it.
+    fn is_calm(&self) -> bool {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let (copies, now) = (view.copies(name), view.state.now);
+        // Clients may know the host or the address of such a copy.
+        let is_addressed = service.reach.is_dnsrr || !service.placement.ports.is_empty();
+        let is_steady = |it: &Placed<'_>| {
+            let has_failed = matches!(it.instance.moved, Some(Move::Failed(at)) if now < at + REST_AFTER_FAILURE);
+            it.standing == Standing::Up
+                && it.is_at_work()
+                && it.instance.rollout_check.is_none()
+                && !has_failed
+                && !self.draft.has_changed(it)
+        };
+        service.upkeep.rebalances.unwrap_or(!is_addressed && !service.placement.packs)
+            && service.goal == Goal::Running
+            && !(service.is_global || service.is_changing() || service.one_off_of.is_some())
+            && self.pin.is_none()
+            && self.rollout.gate == Gate::Open
+            && view.may_overlap(name, service)
+            && copies.len() == service.replicas as usize
+            && copies.iter().all(is_steady)
+            && view.leaving.iter().all(|it| it.instance.service != name)
+    }
+
+    fn may_move(&self, placed: &Placed<'a>) -> bool {
+        let Rollout { view, service, .. } = self.rollout;
+        let Instance { moved, restart, .. } = *placed.instance;
+        // The only copy may have data in its container. One that neither listens nor restarts is a task.
+        let is_replaceable = (service.replicas > 1 || moved == Some(Move::Displaced))
+            && (placed.report.is_serving || restart == Restart::Always);
+        service.upkeep.rebalances.unwrap_or(is_replaceable)
+            && view.own_data(service, placed).is_none()
+            && !matches!(moved, Some(Move::Arrived(at)) if view.state.now < at + REST)
+    }
+
+    fn zone(&self, host: &'a str) -> Zone<'a> {
+        let attributes = self.rollout.service.placement.spread_over.iter();
+        attributes.map(|attribute| self.rollout.view.state.attribute(host, attribute)).collect()
+    }
+
+    fn use_of(&self, placed: &Placed<'_>) -> Resources {
+        let view = self.rollout.view;
+        let sample = view.state.samples.get(placed.host);
+        let used = sample.and_then(|it| it.containers.get(view.name)?.get(placed.name));
+        used.map(|it| Resources { millicpus: it.millicpus, memory: it.memory }).unwrap_or_default()
+    }
+
+    fn spread(&mut self, round: &Round<'a>) -> Spread<'a> {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let mut spread = Spread {
+            by_host: BTreeMap::new(),
+            most: 0,
+            by_zone: BTreeMap::new(),
+            takers: BTreeMap::new(),
+        };
+        for placed in view.copies(name) {
+            spread.count(placed.host, &self.zone(placed.host), 1);
+        }
+        spread.most = spread.by_host.values().copied().max().unwrap_or(0);
+        let mut hosts: Vec<_> =
+            round.free.iter().map(|(host, all)| (spread.copies(host), *all, *host)).collect();
+        hosts.sort_unstable();
+        for (copies, _, host) in hosts {
+            if service.placement.copies_a_host.is_none_or(|most| copies < most)
+                && self.has_place(host)
+            {
+                spread.takers.entry(self.zone(host)).or_default().push(host);
+            }
+        }
+        spread
+    }
+
+    /// The host that relieves an overloaded one of this copy, with the reason.
+    fn for_load(
+        &self,
+        placed: &Placed<'a>,
+        spread: &Spread<'a>,
+        round: &Round<'a>,
+    ) -> Option<(&'a str, String)> {
+        let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
+        let at = round.overload(from).filter(|at| {
+            round.free.contains_key(from) && round.shares(from, used)[*at] >= NOTICEABLE
+        })?;
+        let zones = spread.takers.iter().filter(|(other, _)| spread.gain(&zone, other).is_ge());
+        let has_room = |host: &&str| {
+            let Strain { present, lasting } = round.strain(host);
+            let is_rising = round.shares(host, present).iter().any(|share| *share >= RELAXED);
+            let is_known = lasting != Resources::default();
+            round.free.contains_key(host)
+                && is_known
+                && !is_rising
+                && round.fullest(host, used, u64::saturating_add) < RELAXED
+        };
+        let to = zones.flat_map(|(_, hosts)| hosts.iter().copied()).find(has_room)?;
+        let percent = |host| round.shares(host, round.strain(host).lasting)[at] / 10;
+        let what = ["processors", "memory"][at];
+        Some((
+            to,
+            format!("{from} uses {} % of its {what}, and {to} {} %", percent(from), percent(to)),
+        ))
+    }
+
+    /// The host that has less than its share, with the reason.
+    fn for_shares(
+        &self,
+        placed: &Placed<'a>,
+        spread: &Spread<'a>,
+        round: &Round<'a>,
+    ) -> Option<(&'a str, String)> {
+        let Rollout { name, service, .. } = self.rollout;
+        let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
+        let (copies, all) = (spread.copies(from), *round.free.get(from)?);
+        let relieved = round.fullest(from, used, u64::saturating_sub);
+        for (other, hosts) in &spread.takers {
+            let of_zones = spread.gain(&zone, other);
+            for (to, its_all) in
+                hosts.iter().filter_map(|host| Some((*host, *round.free.get(host)?)))
+            {
+                let (its_copies, burdened) =
+                    (spread.copies(to), round.fullest(to, used, u64::saturating_add));
+                let why = match (of_zones, copies.cmp(&(its_copies + 1))) {
+                    (Ordering::Greater, _) => {
+                        let attributes =
+                            service.placement.spread_over.iter().map(ToString::to_string);
+                        format!(
+                            "its copies are not even over {}",
+                            attributes.collect::<Vec<_>>().join(" and ")
+                        )
+                    }
+                    (Ordering::Equal, Ordering::Greater) => {
+                        format!("{from} has {copies} copies of {name}, and {to} has {its_copies}")
+                    }
+                    (Ordering::Equal, Ordering::Equal)
+                        if copies >= spread.most && all > its_all + 1 + its_all / 10 =>
+                    {
+                        format!("{from} runs {all} containers, and {to} runs {its_all}")
+                    }
+                    _ => break,
+                };
+                // A new container goes to the host that is less used, whatever the number of all of them.
+                let is_for_service = of_zones.is_gt() || copies > its_copies + 1;
+                let margin = if burdened < OVERLOADED { MARGIN } else { SMALL_MARGIN };
+                if is_for_service && burdened < BUSY || burdened <= relieved + margin {
+                    return Some((to, why));
+                }
+            }
+        }
+        None
+    }
+
+    fn send(&mut self, placed: &Placed<'a>, to: &'a str, why: String) {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let now = view.state.now;
+        let reason = format!("it moves from {}: {why}", placed.host);
+        self.draft.tell(Action::Rebalance, name, (placed.name, to), &reason);
+        let leaving = Instance {
+            wanted: Wanted::Retire,
+            moved: Some(Move::Leaving(now)),
+            ..placed.instance.clone()
+        };
+        self.draft.order(placed.host, placed.name, leaving);
+        self.loads.of(to).add(name, service);
+        let container = Missing {
+            name: placed.name.to_owned(),
+            number: placed.instance.number,
+            instead_of: Some(*placed),
+        };
+        self.create(&container, to, why);
+        if let Some(instance) = self.draft.assignment(to).instances.get_mut(placed.name) {
+            instance.moved = Some(Move::Arrived(now));
+        }
+    }
+}
+
+/// Lets the copies stay whose successors don't work. Returns whether there is one.
+pub(super) fn undo_failed_moves(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
+    let (now, mut has_undone) = (view.state.now, false);
+    for placed in view.leaving.iter().filter(|it| it.instance.wanted == Wanted::Retire) {
+        let (Some(Move::Leaving(at)), Some(next)) = (placed.instance.moved, view.successor(placed))
+        else {
+            continue;
+        };
+        let service = view.project.services.get(&placed.instance.service);
+        // After a command, the successor has what is wanted.
+        let is_current = service
+            .is_some_and(|it| it.goal == Goal::Running && !view.is_outdated(placed.instance));
+        if !is_current
+            || placed.standing != Standing::Up
+            || !placed.report.phase.is_alive()
+            || next.is_ready()
+        {
+            continue;
+        }
+        draft.wake_at(at + REST);
+        let is_late = (now >= at + REST)
+            .then(|| format!("it is not ready on {} after {} minutes", next.host, REST / 60));
+        let is_lost = view.may_abandon(next).then(|| format!("{} is gone", next.host));
+        let Some(why) = why_not_ready(next).or(is_lost).or(is_late) else { continue };
+        draft.tell(Action::Stay, &placed.instance.service, (placed.name, placed.host), &why);
+        remove(view, next, &why, draft);
+        let staying = Instance {
+            wanted: Wanted::Run,
+            moved: Some(Move::Failed(now)),
+            ..placed.instance.clone()
+        };
+        draft.order(placed.host, placed.name, staying);
+        has_undone = true;
+    }
+    if has_undone {
+        draft.plan.progress.busy_services.extend(view.project.services.keys().cloned());
+    }
+    has_undone
+}

@@ -1,0 +1,214 @@
+//! Containers that leave, and the end of a project.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::Action;
+use model::{Goal, Instance, Standing, Trouble, Wanted};
+
+use super::dependencies::{Gate, gate, is_still_needed};
+use super::draft::Draft;
+use super::view::{Placed, PlanningView};
+
+/// Orders the removal of a container.
+pub(super) fn remove(
+    view: &PlanningView<'_>,
+    placed: &Placed<'_>,
+    why: &str,
+    draft: &mut Draft<'_>,
+) {
+    let project = view.project;
+    let purges = project.deletes_volumes
+        || placed.instance.run.is_some()
+        || project.purged.contains(&placed.instance.service);
+    let wanted = if purges { Wanted::Purge } else { Wanted::Remove };
+    draft.decide(Action::Remove, placed.name, placed.host, why);
+    draft.order(placed.host, placed.name, Instance { wanted, ..placed.instance.clone() });
+}
+
+/// Forgets the containers whose removal is over, and returns them by name.
+pub(super) fn finish_removals<'a>(
+    view: &PlanningView<'a>,
+    draft: &mut Draft<'_>,
+) -> BTreeMap<&'a str, Placed<'a>> {
+    let mut gone = BTreeMap::new();
+    for placed in &view.leaving {
+        if placed.instance.wanted == Wanted::Retire {
+            continue;
+        }
+        // A host removes by itself what it is not assigned, but it keeps the volumes then.
+        let may_wait = placed.instance.wanted == Wanted::Purge
+            && placed.standing == Standing::Lost
+            && placed.instance.run.is_none();
+        if placed.is_done() && placed.standing == Standing::Up
+            || view.may_abandon(placed) && !may_wait
+        {
+            draft.forget(placed);
+            gone.insert(placed.name, *placed);
+        } else if placed.standing == Standing::Up {
+            draft.plan.progress.is_busy = true;
+        } else {
+            draft.plan.waits_for_time |= placed.instance.is_singleton;
+            draft.stuck(placed, &format!("it is to be removed, but {} is down", placed.host));
+        }
+    }
+    gone
+}
+
+/// Removes the containers whose successors are ready. Returns their services.
+pub(super) fn finish_retirements<'a>(
+    view: &PlanningView<'a>,
+    draft: &mut Draft<'_>,
+) -> BTreeSet<&'a str> {
+    let mut services = BTreeSet::new();
+    for placed in view.leaving.iter().filter(|it| it.instance.wanted == Wanted::Retire) {
+        let name = placed.instance.service.as_str();
+        let service = view.project.services.get(name).filter(|it| {
+            it.goal == Goal::Running
+                && !it.is_global
+                && view.is_wanted(placed)
+                && !view.project.is_ending
+        });
+        let serves = placed.standing == Standing::Up && placed.report.phase.is_alive();
+        let successor = view.successor(placed);
+        let is_relieved = |service| {
+            successor.filter(|it| it.standing == Standing::Up).is_some_and(|next| {
+                match next.instance.wanted {
+                    // It may start only after this one has ended, and has its image by now.
+                    Wanted::Prepare => {
+                        let may_start = next.instance.has_run
+                            && view.is_current(service, next.instance)
+                            || gate(view, service) == Gate::Open;
+                        let waits = view.must_end_first(placed, service);
+                        next.is_done() && may_start && waits
+                    }
+                    _ => next.is_ready(),
+                }
+            })
+        };
+        if !serves || service.is_none_or(is_relieved) {
+            let why = successor.map_or_else(
+                || "it leaves its host".to_owned(),
+                |it| format!("it moves to {}", it.host),
+            );
+            remove(view, placed, &why, draft);
+            services.insert(name);
+        } else if let Some(why) = successor.and_then(why_not_ready) {
+            draft.plan.progress.stuck.insert(placed.name.to_owned(), why);
+            draft.plan.progress.held_back.insert(placed.name.to_owned());
+        }
+    }
+    services
+}
+
+pub(super) fn why_not_ready(successor: &Placed<'_>) -> Option<String> {
+    let Placed { name, host, instance, report, .. } = *successor;
+    let error = || Trouble::of(instance, report).filter(|it| matches!(it, Trouble::Error(_)));
+    successor.failure().or_else(|| Some(format!("{name} on {host} {}", error()?)))
+}
+
+/// Removes the containers that the project no longer has.
+pub(super) fn remove_unwanted(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
+    for (name, copies) in &view.staying {
+        let why = match view.project.services.get(*name) {
+            _ if view.project.is_ending => "the project is removed".to_owned(),
+            Some(service) => {
+                format!("{name} has {} containers now", service.replicas)
+            }
+            None => format!("the project no longer has {name}"),
+        };
+        if view.project.is_ending && is_still_needed(view, name) {
+            draft.plan.progress.is_busy = true;
+            continue;
+        }
+        let spared = stand_in(view, name, draft);
+        for placed in copies.iter().filter(|it| view.project.is_ending || !view.is_wanted(it)) {
+            if Some(placed.name) != spared {
+                remove(view, placed, &why, draft);
+            }
+        }
+    }
+}
+
+/// The copy that stays although it is one too many, because none of the others works.
+fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> Option<&'a str> {
+    let service = view.project.services.get(name).filter(|_| !view.project.is_ending)?;
+    // The others could not start beside it.
+    let shares = service.why_exclusive().is_some()
+        || !service.placement.ports.is_empty()
+        || service.placement.home.is_some();
+    let copies = view.copies(name);
+    let first = copies.iter().find(|it| it.standing == Standing::Up && it.is_at_work())?;
+    if view.is_wanted(first) || shares || service.replicas == 0 || service.goal != Goal::Running {
+        return None;
+    }
+    let is_coming = |it: &Placed<'_>| {
+        let is_starting =
+            it.instance.wanted == Wanted::Run && Trouble::of(it.instance, it.report).is_none();
+        view.is_wanted(it) && it.standing == Standing::Up && is_starting && it.failure().is_none()
+    };
+    let progress = &mut draft.plan.progress;
+    if copies.iter().any(is_coming) {
+        progress.is_busy = true;
+        progress.busy_services.insert(name.to_owned());
+    } else {
+        progress.stuck.insert(
+            first.name.to_owned(),
+            "it stays until one of the other copies works".to_owned(),
+        );
+        progress.held_back.insert(first.name.to_owned());
+    }
+    Some(first.name)
+}
+
+/// Deletes the volumes of a project without containers if `down` asks for that, and then ends it.
+pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
+    let (state, project) = (view.state, view.project);
+    let mut by_host = BTreeMap::<&str, BTreeSet<String>>::new();
+    let own = project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+    for (name, volume) in own {
+        // Global services and file servers give several hosts a volume. In all other cases, a volume
+        // with this name on another host is not ours.
+        let mut users = project.services.values().filter(|it| it.placement.volumes.contains(name));
+        let is_spread = volume.is_remote || users.any(|service| service.is_global);
+        let is_labelled = |of: &Option<String>| is_spread && of.as_deref() == Some(view.name);
+        let recorded = state.volumes.get(name);
+        let hosts = state.hosts.iter().filter(|(host, record)| {
+            recorded.is_some_and(|it| it.host == **host && it.id == record.id)
+                || record.volumes.get(name).is_some_and(is_labelled)
+        });
+        for (host, _) in hosts {
+            by_host.entry(host).or_default().insert(name.clone());
+        }
+    }
+    let assignments = state.assignments.get(view.name);
+    let mut is_done = true;
+    for (&host, names) in &by_host {
+        let asked = assignments.and_then(|all| all.get(host)).map(|it| &it.delete_volumes);
+        let status = state.statuses.get(view.name).and_then(|all| all.get(host));
+        if asked.is_none_or(|asked| !asked.is_superset(names)) {
+            draft.assignment(host).delete_volumes.extend(names.clone());
+            for name in names {
+                draft.decide(Action::DeleteVolume, name, host, "down deletes the volumes");
+            }
+        } else if status.is_some_and(|status| status.deleted_volumes.is_superset(names)) {
+            continue;
+        }
+        is_done = false;
+        if state.standing(host) == Standing::Up {
+            draft.plan.progress.is_busy = true;
+        } else {
+            let why = || format!("it is to be deleted, but {host} is down");
+            draft.plan.progress.stuck.extend(names.iter().map(|name| (name.clone(), why())));
+        }
+    }
+    if !is_done {
+        return;
+    }
+    for host in assignments.into_iter().flatten().map(|(host, _)| host) {
+        *draft.assignment(host) = model::Assignment::default();
+    }
+    let deleted =
+        project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+    draft.plan.volumes.extend(deleted.map(|(name, _)| (name.clone(), None)));
+    draft.plan.has_ended = true;
+}

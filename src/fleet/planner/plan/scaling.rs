@@ -1,0 +1,37 @@
+//! Gives services the numbers of copies that their load asks for. The next plan adds or removes them.
+
+use model::api::Action;
+use model::{Demand, Goal};
+
+use super::draft::Draft;
+use super::view::PlanningView;
+
+pub(super) fn follow_demands(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
+    for (name, demand) in view.state.demands.get(view.name).into_iter().flatten() {
+        // A command may have come since the leader has looked at the load.
+        let service = view.project.services.get(name).filter(|it| it.goal == Goal::Running);
+        let Some((rule, replicas)) =
+            service.and_then(|it| Some((it.upkeep.autoscale?, it.replicas)))
+        else {
+            continue;
+        };
+        match demand {
+            Demand::Copies { from, to, reason } if *from == replicas && rule.bound(*to) == *to => {
+                let record = draft.plan.record.get_or_insert_with(|| view.project.clone());
+                record.services.entry(name.clone()).and_modify(|service| service.scale(*to));
+                let action = if to > from { Action::ScaleUp } else { Action::ScaleDown };
+                let most = if *to == rule.max { ", the most" } else { "" };
+                draft.tell(
+                    action,
+                    name,
+                    (name, ""),
+                    &format!("from {from} to {to} copies{most}: {reason}"),
+                );
+            }
+            Demand::Copies { .. } => {}
+            Demand::Unknown(why) => {
+                draft.plan.progress.unmeasured.insert(name.clone(), why.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,450 @@
+//! The containers that a service gets, and those that leave their hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::api::Action;
+use model::{Goal, Instance, Move, Phase, Service, Standing, Wanted};
+
+use super::choose::Chooser;
+use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
+use super::draft::Draft;
+use super::fit::{Loads, Unfit, admits, has_room, suits};
+use super::healing::heal;
+use super::pins::Pin;
+use super::progress::RolloutProgress;
+use super::rebalance::Round;
+use super::removal::remove;
+use super::update::{Rollout, keep_if_ended};
+use super::view::{Placed, PlanningView};
+
+/// A container that needs a host.
+pub(super) struct Missing<'a> {
+    pub name: String,
+    pub number: u32,
+    /// The container whose place it takes.
+    pub instead_of: Option<Placed<'a>>,
+}
+
+/// Plans one service.
+pub(super) struct ServicePlanner<'p, 's, 'a> {
+    pub rollout: Rollout<'s, 'a>,
+    pub pin: Option<&'p Pin<'a>>,
+    pub loads: &'p mut Loads<'a>,
+    pub draft: &'p mut Draft<'a>,
+    /// Whether any host would take one more container; an error says why none does.
+    vacancy: Option<Result<(), String>>,
+}
+
+impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
+    pub(super) fn new(
+        view: &'s PlanningView<'a>,
+        (name, service): (&'a str, &'a Service),
+        pin: Option<&'p Pin<'a>>,
+        loads: &'p mut Loads<'a>,
+        draft: &'p mut Draft<'a>,
+    ) -> Self {
+        let leaving = view.leaving.iter().filter(|it| it.instance.service == name);
+        let resumes =
+            |it: &Placed<'_>| it.instance.resumes && view.is_current(service, it.instance);
+        let gate = if service.cron.is_some() {
+            gate_of_upkeep
+        } else if view.copies(name).iter().chain(leaving).any(resumes) {
+            gate_after_transfer
+        } else {
+            gate
+        };
+        let rollout = Rollout {
+            view,
+            name,
+            service,
+            gate: gate(view, service),
+            is_needed: service.goal == Goal::Stopped && is_still_needed(view, name),
+            progress: RolloutProgress::of(view, name, service),
+            is_gated: false,
+        };
+        Self { rollout, pin, loads, draft, vacancy: None }
+    }
+
+    /// `gone` has the containers that were removed in this plan, by name.
+    pub(super) fn plan(mut self, gone: &BTreeMap<&str, Placed<'a>>, round: &mut Round<'a>) {
+        let Rollout { view, name, service, .. } = self.rollout;
+        if let Some(cron) = &service.cron {
+            return self.plan_job(cron);
+        }
+        let (mut numbers, mut missing) = (BTreeSet::new(), Vec::new());
+        for placed in view.copies(name).iter().filter(|placed| view.is_wanted(placed)) {
+            numbers.insert(placed.instance.number);
+            if service.is_global {
+                self.review_global(placed);
+            } else if self.review(placed) {
+                let number = placed.instance.number;
+                let name = service.container(view.name, name, number);
+                missing.push(Missing { name, number, instead_of: Some(*placed) });
+            }
+        }
+        // A name is free when its last container is gone.
+        let mut taken = None;
+        let mut is_taken = |name: &str| {
+            let all = || view.names().filter(|it| !gone.contains_key(it)).collect::<BTreeSet<_>>();
+            taken.get_or_insert_with(all).contains(name)
+        };
+        let last = if service.is_global { u32::MAX } else { service.replicas };
+        let free = (1..=last).filter(|number| !numbers.contains(number)).filter_map(|number| {
+            let name = service.container(view.name, name, number);
+            let instead_of = gone.get(name.as_str()).copied();
+            (!is_taken(&name)).then_some(Missing { name, number, instead_of })
+        });
+        if service.goal == Goal::Stopped {
+            // A stopped service gets its missing containers when it starts.
+        } else if service.is_global {
+            self.add_global(free);
+        } else {
+            missing.extend(free);
+            self.add(&missing);
+        }
+        heal(&self.rollout, self.draft);
+        self.rebalance(round);
+        let progress = &mut self.draft.plan.progress;
+        match self.rollout.gate {
+            Gate::Waiting(what) if self.rollout.is_gated => {
+                progress.is_busy = true;
+                progress.waiting.insert(name.to_owned(), what);
+            }
+            Gate::Blocked(why) if self.rollout.is_gated => {
+                progress.blocked.insert(name.to_owned(), why);
+            }
+            _ => {}
+        }
+    }
+
+    /// Decides about a container that has a host. Returns whether it needs another one now.
+    fn review(&mut self, placed: &Placed<'a>) -> bool {
+        let Rollout { view, service, .. } = self.rollout;
+        let instance = placed.instance;
+        // The report may be the last one of a host that is down or drained by now.
+        let is_current = service.goal == Goal::Running && view.is_current(service, instance);
+        if is_current && keep_if_ended(placed, self.draft) {
+            return false;
+        }
+        let is_at_rest = instance.wanted == Wanted::Keep && view.is_current(service, instance);
+        let is_abandoned = view.may_abandon(placed);
+        let has_begun = service.one_off_of.is_some() && instance.wanted != Wanted::Pull;
+        if is_at_rest || service.goal == Goal::Stopped || has_begun {
+            self.rollout.update(placed, self.draft);
+            return false;
+        }
+        let Some(why) = self.why_leave(placed) else {
+            self.rollout.update(placed, self.draft);
+            return false;
+        };
+        let is_gone = matches!(placed.standing, Standing::Lost | Standing::Removed);
+        let obstacle = self.obstacle(placed).or_else(|| {
+            (is_gone && !is_abandoned).then(|| "this singleton may still run there".to_owned())
+        });
+        self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
+        if let Some(obstacle) = obstacle {
+            self.draft.stuck(placed, &format!("{why}, but {obstacle}"));
+            let is_with_its_data =
+                self.pin.is_none_or(|it| !it.is_fixed || it.host == Some(placed.host));
+            let is_unsuited =
+                placed.standing == Standing::Up && suits(view, service, placed.host).is_err();
+            let is_too_large = self.outgrows_host(placed);
+            if is_unsuited || is_too_large || !is_with_its_data {
+                self.draft.plan.progress.held_back.insert(placed.name.to_owned());
+            }
+            if is_with_its_data && !is_too_large {
+                self.rollout.update(placed, self.draft);
+            }
+        } else if is_abandoned {
+            self.draft.decide(Action::Remove, placed.name, placed.host, &why);
+            self.draft.forget(placed);
+            return true;
+        } else if placed.standing == Standing::Up && self.rollout.disturb(placed, self.draft) {
+            return self.send_away(placed, &why);
+        }
+        false
+    }
+
+    /// Whether an update of a container reserves more than its host has left.
+    fn outgrows_host(&mut self, placed: &Placed<'a>) -> bool {
+        let Rollout { view, service, .. } = self.rollout;
+        let has_grown = service
+            .previous
+            .as_ref()
+            .is_some_and(|it| it.placement.reserved != service.placement.reserved);
+        has_grown && placed.is_at_work() && view.is_outdated(placed.instance) && {
+            let others = self.loads.of(placed.host).without(service);
+            matches!(
+                has_room(view, service, placed.host, &others),
+                Err(Unfit::Processors | Unfit::Memory)
+            )
+        }
+    }
+
+    /// Takes a container from its host. Returns whether it runs on until its successor is ready.
+    fn send_away(&mut self, placed: &Placed<'a>, why: &str) -> bool {
+        let Rollout { view, service, .. } = self.rollout;
+        let serves = placed.is_at_work() || placed.instance.relieves.is_some();
+        let retires = serves && self.pin.is_none() && service.goal == Goal::Running;
+        if retires {
+            let instance = Instance { wanted: Wanted::Retire, ..placed.instance.clone() };
+            self.draft.order(placed.host, placed.name, instance);
+        } else {
+            remove(view, placed, why, self.draft);
+        }
+        retires
+    }
+
+    /// Why a container should not stay on its host.
+    fn why_leave(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { view, service, .. } = self.rollout;
+        let (host, instance) = (placed.host, placed.instance);
+        let unfit = match placed.standing {
+            Standing::Lost => Err(Unfit::Down),
+            Standing::Removed => Err(Unfit::Unknown),
+            Standing::Down => return None,
+            Standing::Up if view.state.is_drained(host) => Err(Unfit::Drained),
+            Standing::Up => suits(view, service, host),
+        };
+        // While it was stopped, or with its former settings, others may have taken the room.
+        let needs_room = view.is_outdated(instance) || !instance.wanted.is_active();
+        let unfit = unfit.and_then(|()| {
+            if !needs_room {
+                return Ok(());
+            }
+            let load = self.loads.of(host);
+            let others =
+                if instance.wanted.is_active() { load.without(service) } else { load.clone() };
+            has_room(view, service, host, &others)
+        });
+        if let Err(unfit) = unfit {
+            return Some(format!("{host} {unfit}"));
+        }
+        let elsewhere =
+            self.pin.filter(|it| it.host != Some(host) && (it.is_fixed || it.host.is_some()));
+        elsewhere.map(|pin| pin.reason.clone()).or_else(|| self.why_go_home(placed))
+    }
+
+    /// A command brings one copy with fixed ports back to the home host, where users expect them.
+    fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let (home, copies) = (view.project.home.as_str(), view.copies(name));
+        let may_go = !service.placement.ports.is_empty()
+            && self.pin.is_none()
+            // Its replacement would have to wait, perhaps for a migration that fails.
+            && self.rollout.gate == Gate::Open
+            && service.started > placed.instance.revision
+            && copies.first().is_some_and(|first| first.name == placed.name)
+            && copies.iter().all(|copy| copy.host != home)
+            && view.leaving.iter().all(|copy| copy.instance.service != name)
+            && view.own_data(service, placed).is_none()
+            && self.has_place(home);
+        may_go.then(|| format!("its ports are expected at the home host {home}"))
+    }
+
+    /// Why a container can't go to another host.
+    fn obstacle(&mut self, placed: &Placed<'a>) -> Option<String> {
+        let Rollout { view, name, service, .. } = self.rollout;
+        if placed.standing == Standing::Removed {
+            return None;
+        }
+        if let Some(why) = view.own_data(service, placed) {
+            return Some(format!("it has data on {}: {why}", placed.host));
+        }
+        let runs = placed.standing == Standing::Up && placed.report.phase == Phase::Running;
+        if runs && view.project.is_job(name) {
+            return Some("another service waits for its end, so it may finish".to_owned());
+        }
+        match self.pin {
+            Some(Pin { host: Some(host), reason, .. }) if *host != placed.host => {
+                let unfit = self.check_pinned_host(host).err()?;
+                Some(format!("{reason}, and {host} {unfit}"))
+            }
+            Some(pin) => Some(pin.reason.clone()),
+            None => {
+                let vacancy = self.vacancy.get_or_insert_with(|| {
+                    let chooser = Chooser::new(view, (name, service), self.loads, 0);
+                    if chooser.has_host() { Ok(()) } else { Err(chooser.why_none()) }
+                });
+                vacancy.clone().err()
+            }
+        }
+    }
+
+    /// Whether a host takes one more container.
+    pub(super) fn has_place(&mut self, host: &'a str) -> bool {
+        let Rollout { view, service, .. } = self.rollout;
+        admits(view, service, host).is_ok()
+            && has_room(view, service, host, self.loads.of(host)).is_ok()
+    }
+
+    /// Checks a host that is not a matter of choice. It may be drained, because there is no other one.
+    fn check_pinned_host(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
+        let Rollout { view, service, .. } = self.rollout;
+        match admits(view, service, host) {
+            Ok(()) | Err(Unfit::Drained) => has_room(view, service, host, self.loads.of(host)),
+            unfit => unfit,
+        }
+    }
+
+    pub(super) fn add(&mut self, missing: &[Missing<'a>]) {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let mut chooser = None;
+        let copies = view.copies(name).iter().filter(|it| it.instance.run.is_none()).count()
+            - missing.iter().filter(|it| it.is_lost()).count();
+        for (at, container) in missing.iter().enumerate() {
+            let found = if let Some((host, reason)) = self.fixed_host(container) {
+                let most =
+                    service.placement.copies_a_host.filter(|most| copies + at >= *most as usize);
+                let is_fit =
+                    most.map_or_else(|| self.check_pinned_host(host), |it| Err(Unfit::Copies(it)));
+                let is_fit = is_fit.map_err(|unfit| format!("{reason}, but {host} {unfit}"));
+                is_fit.map(|()| self.loads.of(host).add(name, service)).map(|()| (host, reason))
+            } else if let Some(pin) = self.pin {
+                Err(pin.reason.clone())
+            } else {
+                let seed = self.draft.random();
+                let chooser = chooser
+                    .get_or_insert_with(|| Chooser::new(view, (name, service), self.loads, seed));
+                chooser.take(self.loads).ok_or_else(|| chooser.why_none())
+            };
+            match found {
+                Ok((host, reason)) => self.create(container, host, reason),
+                Err(why) => {
+                    let names = missing[at..].iter().map(|it| it.name.as_str());
+                    return self.draft.unplaced(name, names, &why);
+                }
+            }
+        }
+    }
+
+    /// The host of a new container, if there is no choice.
+    fn fixed_host(&self, container: &Missing<'a>) -> Option<(&'a str, String)> {
+        if let Some(pin) = self.pin {
+            return pin.host.map(|host| (host, pin.reason.clone()));
+        }
+        let view = self.rollout.view;
+        let host = view.project.taken_over.as_deref()?;
+        let foreign = view.state.hosts.get(host)?.foreign_projects.get(view.name)?;
+        let was_there = foreign.contains_key(&container.name);
+        was_there.then(|| (host, "Docker Compose has run it here".to_owned()))
+    }
+
+    pub(super) fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
+        let Rollout { view, service, .. } = self.rollout;
+        let retiring = || {
+            view.leaving
+                .iter()
+                .find(|it| it.name == container.name && it.instance.wanted == Wanted::Retire)
+        };
+        let container = &Missing {
+            instead_of: container.instead_of.or_else(|| retiring().copied()),
+            name: container.name.clone(),
+            ..*container
+        };
+        let before = container.instead_of.filter(|placed| placed.host != host);
+        if let Some(before) = before {
+            reason = format!("was on {}; {reason}", before.host);
+        }
+        // Conditions hold for `up`. A container that has only lost its host doesn't wait for them again.
+        let goes_on = container.instead_of.is_some_and(|Placed { instance, .. }| {
+            instance.has_run && service.goal == Goal::Running && view.is_current(service, instance)
+        });
+        // Nor does a copy that the load asks for, beside others of its version that work.
+        let grows = || {
+            let works = |it: &Placed<'_>| it.is_at_work() && !view.is_outdated(it.instance);
+            service.goal == Goal::Running
+                && !service.is_changing()
+                && view.copies(self.rollout.name).iter().any(works)
+        };
+        let resumes = goes_on && container.instead_of.is_some_and(|it| it.instance.resumes);
+        let (goes_on, is_free) =
+            (goes_on || service.upkeep.autoscale.is_some() && grows(), self.pin.is_none());
+        let mut wanted =
+            if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
+        let serving = container.instead_of.filter(|it| {
+            it.standing == Standing::Up
+                && matches!(it.instance.wanted, Wanted::Run | Wanted::Retire)
+        });
+        let other = serving.or_else(|| retiring().copied());
+        let waits = other.is_some_and(|it| view.must_end_first(&it, service));
+        if wanted == Wanted::Run && waits {
+            wanted = Wanted::Prepare;
+        }
+        self.draft.decide(Action::Create, &container.name, host, &reason);
+        let fresh = self.rollout.fresh(container.number, reason, self.draft);
+        let is_tried = serving.is_some() || service.is_changing();
+        let rollout_check =
+            self.rollout.rollout_check(serving.as_ref(), self.draft).filter(|_| is_tried);
+        let has_run = goes_on && is_free;
+        let moved = before.map(|_| Move::Displaced);
+        self.draft.order(
+            host,
+            &container.name,
+            Instance { wanted, has_run, rollout_check, moved, resumes, ..fresh },
+        );
+    }
+
+    /// A container of a global service never moves, and waits for its host.
+    fn review_global(&mut self, placed: &Placed<'a>) {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let unfit = match suits(view, service, placed.host) {
+            Ok(()) if view.state.is_drained(placed.host) => Err(Unfit::Drained),
+            other => other,
+        };
+        // The service may have had several copies on a host before it was global.
+        let of_host = view.state.assignments.get(view.name).and_then(|it| it.get(placed.host));
+        let is_second = of_host.iter().flat_map(|it| it.instances.values()).any(|other| {
+            other.service == name
+                && other.number < placed.instance.number
+                && !other.wanted.is_leaving()
+        });
+        match (unfit.map_err(|it| format!("{} {it}", placed.host)), view.own_data(service, placed))
+        {
+            (Ok(()), _) if is_second => remove(view, placed, "each host runs one", self.draft),
+            (Ok(()), _) => self.rollout.update(placed, self.draft),
+            (Err(why), None) => remove(view, placed, &why, self.draft),
+            (Err(why), Some(data)) => {
+                self.draft.stuck(placed, &format!("{why}, but it has data there: {data}"));
+                self.rollout.update(placed, self.draft);
+            }
+        }
+    }
+
+    fn add_global(&mut self, mut free: impl Iterator<Item = Missing<'a>>) {
+        let Rollout { view, name, service, .. } = self.rollout;
+        let leaving = view.leaving.iter().filter(|placed| placed.instance.service == name);
+        let served: BTreeSet<_> =
+            view.copies(name).iter().chain(leaving).map(|it| it.host).collect();
+        let mut refusals = Vec::new();
+        for host in view.state.hosts.keys().filter(|host| !served.contains(host.as_str())) {
+            if let Err(unfit) = admits(view, service, host) {
+                refusals.push((host.as_str(), unfit));
+                continue;
+            }
+            let Some(container) = free.next() else { return };
+            if let Err(unfit) = has_room(view, service, host, self.loads.of(host)) {
+                self.draft.unplaced(
+                    name,
+                    [&*container.name].into_iter(),
+                    &format!("{host} {unfit}"),
+                );
+                continue;
+            }
+            self.loads.of(host).add(name, service);
+            let container = Missing { instead_of: None, ..container };
+            self.create(&container, host, "each host runs one".to_owned());
+        }
+        if refusals.len() == view.state.hosts.len() && served.is_empty() {
+            let first = service.container(view.name, name, 1);
+            self.draft.unplaced(name, [&*first].into_iter(), &super::fit::explain(refusals));
+        }
+    }
+}
+
+impl Missing<'_> {
+    /// Whether its predecessor still counts among the copies of the view.
+    fn is_lost(&self) -> bool {
+        self.instead_of.is_some_and(|placed| !placed.instance.wanted.is_leaving())
+    }
+}

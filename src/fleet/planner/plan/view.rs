@@ -1,0 +1,278 @@
+//! A project as it is, arranged for the planner's questions.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use model::limits::SINGLETON_DELAY;
+use model::{
+    Condition, Health, Instance, Phase, Project, Report, RolloutStatus, Service, Standing, State,
+    Wanted,
+};
+
+static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
+
+/// A container that has a host.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Placed<'a> {
+    pub name: &'a str,
+    pub host: &'a str,
+    pub standing: Standing,
+    pub instance: &'a Instance,
+    pub report: &'a Report,
+}
+
+impl Placed<'_> {
+    /// Whether the host has carried out the order.
+    pub(super) fn is_done(&self) -> bool {
+        self.instance.wanted == Wanted::Keep || self.report.order == self.instance.order
+    }
+
+    /// The exit code, if it was started as ordered and has ended.
+    pub(super) fn exit_code(&self) -> Option<i64> {
+        let has_run = self.instance.wanted == Wanted::Run && self.is_done();
+        let reported =
+            (has_run && self.report.phase == Phase::Exited).then_some(self.report.exit_code);
+        self.instance.ended.or(reported)
+    }
+
+    /// Whether it does its work, or has done it.
+    pub(super) fn is_ready(&self) -> bool {
+        if let Some(rollout_status) = self.rollout_status() {
+            return rollout_status.works();
+        }
+        let Report { phase, health, is_crashing, .. } = *self.report;
+        let runs = self.instance.wanted == Wanted::Run && self.is_done() && phase == Phase::Running;
+        runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
+            || self.exit_code() == Some(0)
+    }
+
+    /// Whether to stop it would take something from its users.
+    pub(super) fn is_at_work(&self) -> bool {
+        self.is_ready() && self.report.phase == Phase::Running
+    }
+
+    pub(super) fn rollout_status(&self) -> Option<&RolloutStatus> {
+        self.instance.rollout_status(self.report)
+    }
+
+    /// Why it has failed its rollout check, as a sentence.
+    pub(super) fn failure(&self) -> Option<String> {
+        let RolloutStatus::Failed(why) = self.rollout_status()? else { return None };
+        Some(format!("{} on {} {why}", self.name, self.host))
+    }
+
+    /// Whether it has failed in an update, so that only a command gives it another try.
+    pub(super) fn has_failed_update(&self) -> bool {
+        self.instance.rollout_check.is_some_and(|rollout_check| rollout_check.is_update)
+            && self.failure().is_some()
+    }
+}
+
+/// What all containers of a service should have.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Target {
+    /// The first part of [`Instance::incarnation`].
+    pub version: String,
+    /// See [`Instance::follows`].
+    pub follows: u64,
+    /// See [`Instance::attached_to`]. It is also 0 while one of those containers changes.
+    pub attached_to: u64,
+}
+
+impl Target {
+    /// Whether an incarnation is of this version.
+    pub(super) fn has(&self, incarnation: &str) -> bool {
+        incarnation.split('.').next() == Some(&self.version)
+    }
+}
+
+/// One project with its containers.
+pub(super) struct PlanningView<'a> {
+    pub state: &'a State,
+    pub name: &'a str,
+    pub project: &'a Project,
+    /// The containers that are being removed.
+    pub leaving: Vec<Placed<'a>>,
+    /// All others, by service, and then by number.
+    pub staying: BTreeMap<&'a str, Vec<Placed<'a>>>,
+    targets: BTreeMap<&'a str, Target>,
+}
+
+impl<'a> PlanningView<'a> {
+    pub(super) fn new(state: &'a State, name: &'a str, project: &'a Project) -> Self {
+        let (mut leaving, mut staying) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
+            let status = state.statuses.get(name).and_then(|statuses| statuses.get(host));
+            let standing = state.standing(host);
+            for (name, instance) in &assignment.instances {
+                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(&NO_REPORT);
+                let placed = Placed { name, host, standing, instance, report };
+                if instance.wanted.is_leaving() {
+                    leaving.push(placed);
+                } else {
+                    staying.entry(instance.service.as_str()).or_default().push(placed);
+                }
+            }
+        }
+        for copies in staying.values_mut() {
+            copies.sort_by_key(|placed| placed.instance.number);
+        }
+        let mut targets = BTreeMap::new();
+        for service in project.services.keys() {
+            add_target(project, service, &mut targets);
+        }
+        for (name, service) in &project.services {
+            if let Some(target) = targets.get_mut(name.as_str()) {
+                add_attachments(service, &staying, target);
+            }
+        }
+        Self { state, name, project, leaving, staying, targets }
+    }
+
+    /// The containers of a service that are not being removed.
+    pub(super) fn copies(&self, service: &str) -> &[Placed<'a>] {
+        self.staying.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn target(&self, service: &str) -> &Target {
+        static NONE: LazyLock<Target> = LazyLock::new(Target::default);
+        self.targets.get(service).unwrap_or(&NONE)
+    }
+
+    /// Whether the project has a service with such a container.
+    pub(super) fn is_wanted(&self, placed: &Placed<'_>) -> bool {
+        let Instance { service, number, run, .. } = placed.instance;
+        self.project.services.get(service).is_some_and(|it| match run {
+            Some(_) => it.cron.is_some(),
+            None => it.is_global || *number <= it.replicas,
+        })
+    }
+
+    /// The names of all containers, but for those that wait for a successor.
+    pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
+        let all = self.staying.values().flatten().chain(&self.leaving);
+        all.filter(|placed| placed.instance.wanted != Wanted::Retire).map(|placed| placed.name)
+    }
+
+    /// The container that takes the place of one that leaves.
+    pub(super) fn successor(&self, leaving: &Placed<'_>) -> Option<&Placed<'a>> {
+        let copies = self.copies(&leaving.instance.service);
+        let at = copies.binary_search_by_key(&leaving.instance.number, |it| it.instance.number);
+        copies.get(at.ok()?)
+    }
+
+    /// Whether a container that leaves has to end before its successor starts.
+    pub(super) fn must_end_first(&self, leaving: &Placed<'_>, service: &Service) -> bool {
+        leaving.instance.is_singleton || !self.may_overlap(&leaving.instance.service, service)
+    }
+
+    /// Whether a copy may run beside its replacement on another host.
+    pub(super) fn may_overlap(&self, name: &str, service: &Service) -> bool {
+        let mut dependencies =
+            self.project.services.values().filter_map(|it| it.depends_on.get(name));
+        !service.policy().stops_first
+            && service.why_exclusive().is_none()
+            && !service.depends_on.values().any(|it| it.is_attached)
+            && !dependencies.any(|it| it.is_attached || it.condition == Condition::Completed)
+    }
+
+    /// Whether a container has to be replaced.
+    pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
+        let target = self.target(&instance.service);
+        let are_known = instance.attached_to != 0 && target.attached_to != 0;
+        !target.has(&instance.incarnation)
+            || are_known && instance.attached_to != target.attached_to
+    }
+
+    /// Whether a container has to be restarted.
+    pub(super) fn needs_restart(&self, service: &Service, instance: &Instance) -> bool {
+        service.restarted > instance.revision
+            || instance.wanted == Wanted::Run
+                && instance.follows != self.target(&instance.service).follows
+    }
+
+    /// Whether the order of a container includes all commands for its service.
+    pub(super) fn is_current(&self, service: &Service, instance: &Instance) -> bool {
+        service.started <= instance.revision
+            && !self.is_outdated(instance)
+            && !self.needs_restart(service, instance)
+    }
+
+    /// Whether a container may be forgotten without a word from its host.
+    pub(super) fn may_abandon(&self, placed: &Placed<'_>) -> bool {
+        let Placed { host, instance, standing, .. } = *placed;
+        let grace = std::time::Duration::from_secs(instance.stop_seconds.into());
+        let has_stopped = || {
+            let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
+            !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
+        };
+        matches!(standing, Standing::Lost | Standing::Removed)
+            && (!instance.is_singleton || has_stopped())
+    }
+
+    /// Why a container can't be created anew on another host.
+    pub(super) fn own_data(&self, service: &'a Service, placed: &Placed<'a>) -> Option<&'a str> {
+        // One that was never ordered to start has no data, unless it has replaced another one.
+        let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
+        let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
+        let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
+        let lasts = placed.standing != Standing::Removed && placed.instance.run.is_none();
+        reason.filter(|_| lasts && (!is_new || is_taken_over))
+    }
+}
+
+/// Adds the target of a service after those of its dependencies.
+fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'a str, Target>) {
+    let Some(service) = project.services.get(name).filter(|_| !targets.contains_key(name)) else {
+        return;
+    };
+    // Two files can give a cycle together. It ends at this entry.
+    targets.insert(name, Target::default());
+    let own = service.recreated << 1 | u64::from(service.is_singleton);
+    let own = mix(own, service.container_name.as_deref().unwrap_or_default());
+    let (mut version, mut follows) = (mix(own, &service.template), 0);
+    for (other, dependency) in &service.depends_on {
+        add_target(project, other, targets);
+        let Some((target, other)) = targets.get(&**other).zip(project.services.get(other)) else {
+            continue;
+        };
+        if dependency.is_attached {
+            version = mix(version, &target.version);
+        }
+        if dependency.restarts {
+            follows = mix(follows ^ other.restarted, &target.version);
+        }
+    }
+    targets.insert(name, Target { version: format!("{version:016x}"), follows, attached_to: 0 });
+}
+
+/// A container keeps the namespaces of another one's present run. The Engine may restart that one, and a
+/// user may remove it, without any change of its service.
+fn add_attachments(
+    service: &Service,
+    staying: &BTreeMap<&str, Vec<Placed<'_>>>,
+    target: &mut Target,
+) {
+    let (mut ids, mut are_running) = (0, true);
+    for (name, dependency) in service.depends_on.iter().filter(|(_, it)| it.is_attached) {
+        let Some(other) = staying.get(name.as_str()).and_then(|copies| copies.first()) else {
+            continue;
+        };
+        are_running &= other.is_done() && !other.report.id.is_empty();
+        ids = mix(ids, &other.report.id);
+        if dependency.restarts {
+            target.follows = mix(target.follows, &other.report.started_at);
+        }
+    }
+    target.attached_to = if are_running { ids } else { 0 };
+}
+
+/// A hash that is the same in every release: FNV-1a, and then the last step of SplitMix64.
+pub(crate) fn mix(seed: u64, text: &str) -> u64 {
+    let bytes = seed.to_le_bytes().into_iter().chain(text.bytes());
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
+    let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
+}

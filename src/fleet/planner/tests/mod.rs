@@ -1,0 +1,9 @@
+//! Scenarios of the planner.
+
+mod healing;
+mod jobs;
+mod placing;
+mod rebalancing;
+mod scaling;
+mod updates;
+mod volumes;

@@ -1,0 +1,235 @@
+//! Applies a command for volumes to the records (pure).
+
+use std::collections::BTreeSet;
+
+use model::volumes::{
+    Intent, Kind, Step, Transfer, Update, VolumeChange, incoming_for, is_volume_name,
+};
+use model::{Standing, State, VolumeHost};
+
+use crate::commands::{Refusal, refuse};
+use crate::plan::{check_host, companions, users};
+
+/// Maximum number of transfers under way, of the volumes of one, and of leftovers.
+const OPEN_MAX: usize = 8;
+const VOLUMES_MAX: usize = 32;
+const LEFTOVERS_MAX: usize = 1000;
+/// Maximum length of a volume's name, in bytes. With what is added to it, it must be a folder's name.
+const NAME_BYTES_MAX: usize = 220;
+
+type Result<T = ()> = std::result::Result<T, Refusal>;
+
+/// Returns the new records, and the transfer that the command is about. A new one gets `id` and `now`.
+///
+/// # Errors
+///
+/// If the records don't allow the command now.
+pub fn apply(
+    state: &State,
+    change: &VolumeChange,
+    (id, now): (u64, u64),
+) -> Result<(Update, Option<Transfer>)> {
+    let mut update = Update { transfers: state.transfers.clone(), ..Update::default() };
+    let id = match change {
+        VolumeChange::Try(intent) | VolumeChange::Begin(intent) => {
+            let transfer = Transfer { id, began: now, ..begin(state, intent)? };
+            // From now on two hosts may list the volume, so the record has to say which one counts.
+            if let Some(from) = transfer.from.as_ref().filter(|_| transfer.kind == Kind::Move) {
+                let hosts = transfer.volumes.iter().map(|it| (it.clone(), placed(state, it, from)));
+                update.hosts.extend(hosts);
+            }
+            update.transfers.add(transfer.clone());
+            return Ok((update, Some(transfer)));
+        }
+        VolumeChange::Forget(volume) => return forget(state, volume, update).map(|it| (it, None)),
+        VolumeChange::Renew(id)
+        | VolumeChange::Install(id, _)
+        | VolumeChange::Finish(id)
+        | VolumeChange::Cancel(id) => *id,
+    };
+    let Some(transfer) = update.transfers.list.iter_mut().find(|it| it.id == id) else {
+        return Err(Refusal::NotFound("the servers no longer know this transfer".to_owned()));
+    };
+    match (change, &transfer.step, transfer.kind) {
+        (_, Step::Failed(why), kind) => return refuse(format!("the {kind} was given up: {why}")),
+        (_, Step::Done, kind) => return refuse(format!("the {kind} is complete")),
+        (VolumeChange::Renew(_), ..) => transfer.renewals += 1,
+        (VolumeChange::Cancel(_), ..) => transfer.is_cancelled = true,
+        (VolumeChange::Install(_, inode), Step::Receiving, _) => {
+            // The archive may have taken long.
+            check_users(state, transfer)?;
+            (transfer.step, transfer.inode) = (Step::Stopping, *inode);
+        }
+        (VolumeChange::Finish(_), Step::Working, Kind::Backup) => transfer.step = Step::Done,
+        (_, _, kind) => return refuse(format!("the {kind} is at another step")),
+    }
+    let transfer = transfer.clone();
+    Ok((update, Some(transfer)))
+}
+
+/// The record of a volume on this host. It keeps its project.
+pub(super) fn placed(state: &State, volume: &str, host: &str) -> Option<VolumeHost> {
+    let project = state.volumes.get(volume).map(|it| it.project.clone()).unwrap_or_default();
+    Some(VolumeHost { host: host.to_owned(), id: state.hosts.get(host)?.id.clone(), project })
+}
+
+/// The host with the present data of a volume. `None` if no host has it.
+fn locate(state: &State, volume: &str) -> Result<Option<String>> {
+    let is_there = |host: &&String| state.has_volume(host, volume);
+    let recorded = state.volumes.get(volume).map(|it| &it.host);
+    if let Some(host) = recorded.filter(|it| is_there(it) || state.standing(it) != Standing::Up) {
+        return Ok(Some(host.clone()));
+    }
+    let mut hosts = state.hosts.keys().filter(is_there);
+    match (hosts.next(), hosts.next()) {
+        (Some(one), Some(other)) => refuse(format!(
+            "both {one} and {other} have a volume {volume}; choose with -host, or for a move remove one"
+        )),
+        (only, _) => Ok(only.cloned()),
+    }
+}
+
+/// Checks that a command may work on this volume.
+fn check_volume(state: &State, name: &str) -> Result {
+    let is_name = is_volume_name(name) && (2..=NAME_BYTES_MAX).contains(&name.len());
+    let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+    if !is_name || is_anonymous || incoming_for(name).is_some() {
+        return refuse(format!("{name:?} can't be the name of a named volume"));
+    }
+    if let Some(other) = state.transfers.open().find(|it| it.volumes.contains(name)) {
+        let kind = other.kind;
+        return refuse(format!("a {kind} of {name} is under way; \"volume cancel\" gives it up"));
+    }
+    if state.transfers.leftovers.values().map(BTreeSet::len).sum::<usize>() >= LEFTOVERS_MAX {
+        return refuse(format!("{LEFTOVERS_MAX} volumes wait for their hosts to rename them"));
+    }
+    for (project, record) in &state.projects {
+        match record.volumes.get(name) {
+            Some(volume) if volume.is_remote => {
+                return refuse(format!("{name} is on a file server, and not on a host"));
+            }
+            Some(_) if record.is_ending => return refuse(format!("{project} is being removed")),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
+    let Intent { kind, volumes, host, replaces } = intent.clone();
+    let most = if kind == Kind::Move { VOLUMES_MAX } else { 1 };
+    let Some(first) = volumes.first().filter(|_| volumes.len() <= most).cloned() else {
+        return refuse(format!("a {kind} takes at least one volume, and at most {most}"));
+    };
+    if state.transfers.open().count() >= OPEN_MAX {
+        return refuse(format!("{OPEN_MAX} transfers are under way; wait for one"));
+    }
+    volumes.iter().try_for_each(|name| check_volume(state, name))?;
+    let step = if kind == Kind::Restore { Step::Receiving } else { Step::Stopping };
+    let mut transfer = Transfer { kind, volumes, step, replaces, ..Transfer::default() };
+    let global = users(state, &transfer).into_iter().find(|it| it.is_global);
+    transfer.from = match (&global, &host) {
+        (Some(user), _) if kind == Kind::Move || host.is_none() => {
+            let (name, advice) =
+                (user.service, if host.is_none() { "; choose with -host" } else { "" });
+            return refuse(format!("{name} is global, so each host has its own {first}{advice}"));
+        }
+        (Some(_), _) => host.clone(),
+        (None, Some(host)) if kind != Kind::Move && !state.volumes.contains_key(&first) => {
+            Some(host.clone()).filter(|host| state.has_volume(host, &first))
+        }
+        (None, _) => locate(state, &first)?,
+    };
+    let only = state.hosts.keys().next().filter(|_| state.hosts.len() == 1);
+    transfer.to = match (host.or_else(|| transfer.from.clone()).or(only.cloned()), &transfer.from) {
+        (_, None) if kind != Kind::Restore => {
+            return Err(Refusal::NotFound(format!("no host has a volume {first}")));
+        }
+        (None, _) => return refuse(format!("no host has a volume {first}; choose one with -host")),
+        (Some(to), _) => to,
+    };
+    check_hosts(state, &transfer)?;
+    check_users(state, &transfer)?;
+    Ok(transfer)
+}
+
+fn check_hosts(state: &State, transfer: &Transfer) -> Result {
+    let (to, names) = (&transfer.to, transfer.names());
+    let from = transfer.from.as_ref().unwrap_or(to);
+    match state.standing(to) {
+        Standing::Up => {}
+        Standing::Removed if from != to || transfer.from.is_none() => {
+            return refuse(format!("there is no host {to:?} with a Docker Engine"));
+        }
+        _ => return refuse(format!("{to} is down")),
+    }
+    if let Some(name) = transfer.volumes.iter().find(|it| state.transfers.is_leftover(to, it)) {
+        return refuse(format!(
+            "{to} has not yet renamed its old {name}; remove the containers that use it there"
+        ));
+    }
+    match transfer.kind {
+        Kind::Backup if from != to => refuse(format!("the users of {names} have it on {from}")),
+        Kind::Restore if from != to && !transfer.replaces => {
+            refuse(format!("{names} is on {from}; -replace takes the restored one in its place"))
+        }
+        Kind::Move if from == to => refuse(format!("{names} is on {to} already")),
+        Kind::Move if state.standing(from) != Standing::Up => refuse(format!(
+            "{names} is on {from}, which is down; \"volume restore -host {to} -replace\" brings a backup there"
+        )),
+        Kind::Move => transfer.volumes.iter().try_for_each(|name| {
+            if locate(state, name)?.as_ref() != Some(from) {
+                refuse(format!(
+                    "{from} has no volume {name}; move the volumes of one host at a time"
+                ))
+            } else if state.has_volume(to, name) {
+                refuse(format!(
+                    "{to} has another {name}; \"volume rm -host {to} {name}\" deletes it"
+                ))
+            } else {
+                Ok(())
+            }
+        }),
+        Kind::Backup | Kind::Restore => Ok(()),
+    }
+}
+
+fn check_users(state: &State, transfer: &Transfer) -> Result {
+    for user in users(state, transfer) {
+        let (service, names) = (user.service, transfer.names());
+        if let Some(why) = user.why_wait {
+            return refuse(format!("{service} of {} uses {names}, and {why}", user.project));
+        }
+        if transfer.kind == Kind::Restore && user.runs && !transfer.replaces {
+            return refuse(format!(
+                "{service} runs with {names}; -replace stops it for the restore"
+            ));
+        }
+    }
+    if !transfer.relocates() {
+        return Ok(());
+    }
+    check_host(state, transfer).map_err(Refusal::Invalid)?;
+    let together = companions(state, &transfer.volumes);
+    if transfer.kind == Kind::Move && together != transfer.volumes {
+        let (all, to) = (Vec::from_iter(together).join(" "), &transfer.to);
+        return refuse(format!(
+            "the users need other volumes on their host too; run \"portolan volume move {all} {to}\""
+        ));
+    }
+    Ok(())
+}
+
+fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
+    check_volume(state, volume)?;
+    let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) else {
+        return Err(Refusal::NotFound(format!("no service waits for a volume {volume}")));
+    };
+    let is_same = state.hosts.get(host).is_some_and(|it| it.id == *id);
+    if state.standing(host) == Standing::Up && (is_same || state.has_volume(host, volume)) {
+        return refuse(format!("{host} is up; \"volume move\" takes {volume} to another host"));
+    }
+    update.transfers.leave(host, [volume.to_owned()]);
+    update.hosts.insert(volume.to_owned(), None);
+    Ok(update)
+}

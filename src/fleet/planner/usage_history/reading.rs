@@ -1,0 +1,108 @@
+//! How many copies the load of a service needs at one moment.
+//!
+//! The load is the sum over all copies. Unlike their average, it doesn't change when copies come or go, or
+//! when old connections keep the load on a few of them.
+
+use std::time::Duration;
+
+use model::{Autoscale, ContainerUse};
+
+/// By how many percent the load must exceed the target before copies are added.
+const TOLERANCE_PERCENT: u64 = 10;
+/// The share of their limit at which copies count as throttled, in percent.
+const THROTTLED_PERCENT: u64 = 95;
+/// For how long a new copy counts at most as much as the older ones. A start takes processor time.
+const WARM_UP: Duration = Duration::from_mins(1);
+/// Copies whose ages differ by less than this have started together.
+const TOGETHER: Duration = Duration::from_secs(3);
+
+/// A copy with a sample.
+pub(super) struct Measured<'a> {
+    pub used: &'a ContainerUse,
+    /// For how long it has worked.
+    pub age: Duration,
+}
+
+/// What the load asks for.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    /// The number of copies that meets all targets.
+    pub enough: u32,
+    /// The same if the present copies are clearly too few, and else 0.
+    pub urgent: u32,
+    /// The load that decides, in words.
+    pub text: String,
+}
+
+/// One thing to measure.
+struct Gauge {
+    target: Option<u64>,
+    limit: Option<u64>,
+    of: fn(&ContainerUse) -> u64,
+    show: fn(u64) -> String,
+}
+
+pub(super) fn read(rule: &Autoscale, replicas: u32, copies: &[Measured<'_>]) -> Reading {
+    let gauges = [
+        Gauge {
+            target: rule.millicpus,
+            limit: rule.millicpus_max,
+            of: |it| it.millicpus,
+            show: |it| format!("{}.{:02} processors", it / 1000, it % 1000 / 10),
+        },
+        Gauge {
+            target: rule.memory,
+            limit: None,
+            of: |it| it.memory,
+            show: |it| format!("{} MiB", it >> 20),
+        },
+        Gauge {
+            target: rule.connections,
+            limit: None,
+            of: |it| it.connections.unwrap_or(0).into(),
+            show: |it| format!("{it} connections"),
+        },
+    ];
+    let readings = gauges.iter().filter_map(|gauge| gauge.read(replicas, copies));
+    readings.max_by_key(|it| (it.urgent, it.enough)).unwrap_or_default()
+}
+
+impl Gauge {
+    fn read(&self, replicas: u32, copies: &[Measured<'_>]) -> Option<Reading> {
+        let (target, count) = (self.target?.max(1), copies.len() as u64);
+        let total = self.total(copies)?;
+        let mut enough = total.div_ceil(target);
+        let mut text = format!(
+            "{count} {} {}, and each should use {}",
+            if count == 1 { "copy uses" } else { "copies use" },
+            (self.show)(total),
+            (self.show)(target)
+        );
+        let scaled = |one: u64, copies: u64, percent: u64| {
+            u128::from(one) * u128::from(copies) * u128::from(percent) / 100
+        };
+        let is_throttled = self
+            .limit
+            .is_some_and(|limit| u128::from(total) >= scaled(limit, count, THROTTLED_PERCENT));
+        if is_throttled {
+            // The limit hides how large the load is.
+            enough = enough.max(count * 2).max(count + 4);
+            text.push_str("; they are at their limit");
+        }
+        let is_over = u128::from(total) > scaled(target, replicas.into(), 100 + TOLERANCE_PERCENT);
+        let enough = u32::try_from(enough).unwrap_or(u32::MAX);
+        Some(Reading { enough, urgent: if is_over || is_throttled { enough } else { 0 }, text })
+    }
+
+    /// `None` without a copy.
+    fn total(&self, copies: &[Measured<'_>]) -> Option<u64> {
+        let oldest = copies.iter().map(|it| it.age).max()?;
+        let is_settled =
+            |it: &&Measured<'_>| it.age >= WARM_UP.min(oldest.saturating_sub(TOGETHER));
+        let settled = || copies.iter().filter(is_settled).map(|it| (self.of)(it.used));
+        let sum = settled().fold(0, u64::saturating_add);
+        let usual = sum / settled().count().max(1) as u64;
+        let young = copies.iter().filter(|it| !is_settled(it));
+        Some(young.map(|it| (self.of)(it.used).min(usual)).fold(sum, u64::saturating_add))
+    }
+}
