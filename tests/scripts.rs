@@ -47,6 +47,7 @@ scenarios! {
     restart: [],
     services: [],
     tunnel: [],
+    tutorial: [],
 }
 
 #[test]
