@@ -45,7 +45,7 @@ impl Engine {
 
     /// The named volumes.
     pub fn volumes(&self) -> BTreeSet<String> {
-        self.settled().volumes.keys().cloned().collect()
+        self.settled().volumes.by_name.keys().cloned().collect()
     }
 
     /// Ends all containers at once. The engine doesn't answer until [`Self::boot`].
@@ -96,7 +96,10 @@ impl Engine {
     }
 
     /// The change happens in the middle of the call, so a caller that is dropped may or may not cause it.
-    async fn call<T>(&self, change: impl FnOnce(&mut Machine, Instant) -> Result<T>) -> Result<T> {
+    pub(super) async fn call<T>(
+        &self,
+        change: impl FnOnce(&mut Machine, Instant) -> Result<T>,
+    ) -> Result<T> {
         sleep(self.latency / 2).await;
         self.read(|_| ())?;
         let result = self.change(change);
@@ -108,11 +111,13 @@ impl Engine {
 impl Runtime for Engine {
     async fn inventory(&self) -> Result<Inventory> {
         self.read(|machine| {
-            let volumes = machine.volumes.iter();
+            let volumes = machine.volumes.by_name.iter();
             Inventory {
                 platform: Platform { os: "linux".to_owned(), architecture: "amd64".to_owned() },
                 capacity: Resources { millicpus: 8_000, memory: 32 << 30 },
-                volumes: volumes.map(|(name, (of, _))| (name.clone(), Some(of.clone()))).collect(),
+                volumes: volumes
+                    .map(|(name, volume)| (name.clone(), volume.project.clone()))
+                    .collect(),
                 ..Inventory::default()
             }
         })

@@ -6,6 +6,7 @@ use model::{ContainerUse, Health, HostUse, Phase, Report, Restart};
 use tokio::time::Instant;
 
 use super::program::Program;
+use super::volumes::{Volumes, Write};
 use crate::runtime::{Container, Creation, RuntimeError};
 
 /// The exit code of a container that a power cut has ended.
@@ -16,6 +17,8 @@ const TERMINATED: i64 = 143;
 /// The time from one start of a container to its end.
 #[derive(Clone, Debug)]
 pub struct Run {
+    /// A text that no other run on any host has.
+    pub id: String,
     /// The host.
     pub host: String,
     /// The name of the container's instance.
@@ -24,8 +27,10 @@ pub struct Run {
     pub incarnation: String,
     /// What ran.
     pub program: Program,
-    /// Each volume by name or path, with a text that no other volume on any host has.
+    /// Each volume by name or path, with a text that only its copies share.
     pub data: BTreeMap<String, String>,
+    /// What each named volume contained at the start.
+    pub found: BTreeMap<String, BTreeSet<Write>>,
     /// When it started.
     pub started: Instant,
     /// When it became healthy.
@@ -37,6 +42,7 @@ pub struct Run {
 struct Held {
     container: Container,
     program: Program,
+    /// Its anonymous volumes, as in [`Run::data`].
     data: BTreeMap<String, String>,
     /// The place of its present run in [`Machine::runs`].
     run: Option<usize>,
@@ -51,8 +57,7 @@ pub(super) struct Machine {
     pub host: String,
     pub is_off: bool,
     pub images: BTreeSet<String>,
-    /// Each named volume with its project and the text of [`Run::data`].
-    pub volumes: BTreeMap<String, (String, String)>,
+    pub volumes: Volumes,
     pub runs: Vec<Run>,
     /// What each container of a program uses, and what the host uses besides.
     pub uses: BTreeMap<String, ContainerUse>,
@@ -67,11 +72,17 @@ fn refusal<T>(why: &str) -> Result<T, RuntimeError> {
 
 impl Machine {
     pub(super) fn new(host: &str) -> Self {
-        Self { host: host.to_owned(), ..Self::default() }
+        Self { host: host.to_owned(), volumes: Volumes::new(host), ..Self::default() }
     }
 
     pub(super) fn containers(&self) -> impl Iterator<Item = (&Container, &Program)> {
         self.held.values().map(|held| (&held.container, &held.program))
+    }
+
+    /// The containers that have this volume, whether they run or not.
+    pub(super) fn users(&self, volume: &str) -> impl Iterator<Item = &Container> {
+        let all = self.containers();
+        all.filter_map(|(container, program)| program.volumes.contains(volume).then_some(container))
     }
 
     /// When something next happens by itself.
@@ -92,7 +103,7 @@ impl Machine {
                 self.runs[run].healthy = works.then_some(at);
             }
             if let Some(end) = held.ends.filter(|(at, _)| *at <= now) {
-                held.end(&mut self.runs, end);
+                held.end(&mut self.runs, &mut self.volumes, end);
             }
         }
         has_news
@@ -126,8 +137,7 @@ impl Machine {
             );
         }
         for name in &program.volumes {
-            let new = (creation.project.to_owned(), self.new_id());
-            data.insert(name.clone(), self.volumes.entry(name.clone()).or_insert(new).1.clone());
+            self.volumes.create(name, Some(creation.project));
         }
         let (id, keeps_data) = (self.new_id(), program.keeps_data());
         let container = Container {
@@ -162,7 +172,7 @@ impl Machine {
     pub(super) fn start(&mut self, id: &str, now: Instant) -> Result<(), RuntimeError> {
         let Some(held) = self.held.get_mut(id) else { return refusal("no such container") };
         if held.run.is_none() {
-            held.begin(&self.host, &mut self.runs, now);
+            held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
         }
         Ok(())
     }
@@ -188,14 +198,14 @@ impl Machine {
         if self.containers().any(|(_, program)| !program.volumes.is_disjoint(names)) {
             return refusal("the volume is in use");
         }
-        self.volumes.retain(|name, _| !names.contains(name));
+        self.volumes.by_name.retain(|name, _| !names.contains(name));
         Ok(())
     }
 
     pub(super) fn cut_power(&mut self, now: Instant) {
         self.is_off = true;
         for held in self.held.values_mut().filter(|held| held.run.is_some()) {
-            held.end(&mut self.runs, (now, FOUND_DEAD));
+            held.end(&mut self.runs, &mut self.volumes, (now, FOUND_DEAD));
             held.container.was_interrupted = true;
         }
     }
@@ -204,7 +214,7 @@ impl Machine {
         self.is_off = false;
         for held in self.held.values_mut() {
             if held.container.was_interrupted && held.is_restarted_by_engine() {
-                held.begin(&self.host, &mut self.runs, now);
+                held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
             }
         }
     }
@@ -213,9 +223,9 @@ impl Machine {
     pub(super) fn crash(&mut self, program: &str, now: Instant) {
         for held in self.held.values_mut().filter(|it| it.run.is_some() && it.ends.is_none()) {
             if held.program.name == program {
-                held.end(&mut self.runs, (now, 1));
+                held.end(&mut self.runs, &mut self.volumes, (now, 1));
                 if held.is_restarted_by_engine() {
-                    held.begin(&self.host, &mut self.runs, now);
+                    held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
                 }
             }
         }
@@ -227,7 +237,7 @@ impl Held {
         self.program.restart != Restart::Never && !self.container.is_singleton
     }
 
-    fn begin(&mut self, host: &str, runs: &mut Vec<Run>, now: Instant) {
+    fn begin(&mut self, host: &str, runs: &mut Vec<Run>, volumes: &mut Volumes, now: Instant) {
         let (Container { instance, incarnation, report, was_interrupted, .. }, program) =
             (&mut self.container, &self.program);
         tracing::debug!(host, instance, program.version, "a simulated container starts");
@@ -239,22 +249,35 @@ impl Held {
         self.recovers = program.healthy_after.map(|after| now + after);
         self.ends = program.exits_after.map(|after| (now + after, 0));
         self.run = Some(runs.len());
+        let id = format!("run {} on {host}", runs.len());
+        let (mut data, mut found) = (self.data.clone(), BTreeMap::new());
+        for name in &program.volumes {
+            let files = &mut volumes.create(name, None).data;
+            data.insert(name.clone(), files.origin.clone());
+            found.insert(name.clone(), files.writes.clone());
+            files.writes.insert(Write::First(id.clone()));
+        }
         runs.push(Run {
+            id,
             host: host.to_owned(),
             instance: instance.clone(),
             incarnation: incarnation.clone(),
             program: program.clone(),
-            data: self.data.clone(),
+            data,
+            found,
             started: now,
             healthy: None,
             ended: None,
         });
     }
 
-    fn end(&mut self, runs: &mut [Run], (at, code): (Instant, i64)) {
+    fn end(&mut self, runs: &mut [Run], volumes: &mut Volumes, (at, code): (Instant, i64)) {
         let Some(run) = self.run.take().map(|run| &mut runs[run]) else { return };
         tracing::debug!(run.host, run.instance, code, "a simulated container has ended");
         run.ended = Some((at, code));
+        for name in &self.program.volumes {
+            volumes.create(name, None).data.writes.insert(Write::Last(run.id.clone()));
+        }
         (self.ends, self.recovers) = (None, None);
         let report = &mut self.container.report;
         (report.phase, report.exit_code) = (Phase::Exited, code);

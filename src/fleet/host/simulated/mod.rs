@@ -2,12 +2,17 @@
 //!
 //! A [`Program`] says how a container behaves, and travels in its template. The [`Engine`] has no task of
 //! its own: each call first carries out what has become due. It notes each [`Run`] of a container, so a test
-//! can tell what ran where and when without asking the scheduler.
+//! can tell what ran where and when without asking the scheduler. Each run leaves [`Write`]s in its volumes, and the
+//! [`Keeper`] copies them in a move, so a test can also tell whether data was lost.
 
 mod engine;
+mod keeper;
 mod machine;
 mod program;
+mod volumes;
 
 pub use engine::Engine;
+pub use keeper::Keeper;
 pub use machine::Run;
 pub use program::Program;
+pub use volumes::Write;

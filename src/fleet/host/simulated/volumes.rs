@@ -1,0 +1,71 @@
+//! The named volumes of one simulated host, and what its containers have written to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+/// Each run of a container writes twice to each of its named volumes. The text is the id of the run.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Write {
+    /// The write at the start of a run.
+    First(String),
+    /// The write at its end. A copy of a volume that was still in use lacks it.
+    Last(String),
+}
+
+/// The files of a volume. A move copies them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Data {
+    /// Names the empty volume from which this data has grown. No other has the same text.
+    pub origin: String,
+    pub writes: BTreeSet<Write>,
+}
+
+pub(super) struct Volume {
+    pub project: Option<String>,
+    /// The inode of its folder, which stays with the data when that gets another name.
+    pub inode: u64,
+    pub data: Data,
+}
+
+#[derive(Default)]
+pub(super) struct Volumes {
+    pub by_name: BTreeMap<String, Volume>,
+    host: String,
+    last_inode: u64,
+}
+
+impl Volumes {
+    pub(super) fn new(host: &str) -> Self {
+        Self { host: host.to_owned(), ..Self::default() }
+    }
+
+    /// A volume that exists stays as it is.
+    pub(super) fn create(&mut self, name: &str, project: Option<&str>) -> &mut Volume {
+        self.last_inode += 1;
+        let (inode, project) = (self.last_inode, project.map(str::to_owned));
+        let data = Data { origin: format!("{}@{inode}", self.host), writes: BTreeSet::new() };
+        self.by_name.entry(name.to_owned()).or_insert(Volume { project, inode, data })
+    }
+
+    pub(super) fn has_data(&self, name: &str) -> bool {
+        self.by_name.get(name).is_some_and(|volume| !volume.data.writes.is_empty())
+    }
+
+    pub(super) fn inode(&self, name: &str) -> Option<u64> {
+        self.by_name.get(name).map(|volume| volume.inode)
+    }
+
+    /// Exchanges the folders of two volumes. One that doesn't exist is created first.
+    pub(super) fn exchange(&mut self, one: &str, other: &str) {
+        let first = self.create(one, None);
+        let folder = (first.inode, first.data.clone());
+        let second = self.create(other, None);
+        let folder = (
+            std::mem::replace(&mut second.inode, folder.0),
+            std::mem::replace(&mut second.data, folder.1),
+        );
+        let first = self.create(one, None);
+        (first.inode, first.data) = folder;
+    }
+}
