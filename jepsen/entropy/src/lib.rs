@@ -1,4 +1,5 @@
-//! Replaces the operating system's randomness with a seeded sequence.
+//! Replaces the operating system's randomness with a seeded sequence, and its wall clock with a
+//! simulated one ([`set_wall_clock`]).
 //!
 //! A program that links this crate and calls [`seed`] gets its own `getrandom`. Hash map keys, the
 //! runtime's choices, ids and shuffles in every library then derive from the seed, so a run can be
@@ -8,7 +9,11 @@
 //! different ways, and all of them end up calling it. A linker flag (see `sim/build.rs`) exports
 //! the symbol for the crates that look it up at run time.
 
+mod wall_clock;
+
 use std::sync::atomic::{AtomicU64, Ordering};
+
+pub use wall_clock::set_wall_clock;
 
 /// The generator's state. Its initial value is arbitrary but fixed, because requests before
 /// [`seed`] must be deterministic too.

@@ -10,8 +10,9 @@ use tokio::task::JoinSet;
 
 use crate::run::Outcome;
 
-/// A seed that takes longer than this in real time is considered hung.
-const SEED_TIMEOUT: Duration = Duration::from_mins(2);
+/// A seed that takes longer than this in real time is considered hung. Most take a few seconds, but other
+/// tests may leave them little of the processors.
+const SEED_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The totals of many seeds.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub(crate) struct Totals {
     pub(crate) done: u64,
     pub(crate) applied: u64,
     pub(crate) faults: BTreeMap<String, u64>,
+    /// For each optional feature of the scheduler, the number of seeds in which it has acted.
+    pub(crate) seeds_with: BTreeMap<String, u64>,
 }
 
 impl Totals {
@@ -36,6 +39,9 @@ impl Totals {
                 self.applied += outcome.applied;
                 for (fault, count) in outcome.faults {
                     *self.faults.entry(fault).or_default() += count;
+                }
+                for feature in outcome.exercised.into_keys() {
+                    *self.seeds_with.entry(feature).or_default() += 1;
                 }
                 if let Some(first) = outcome.violations.first() {
                     self.failed.push((seed, first.clone()));

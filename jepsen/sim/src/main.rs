@@ -3,7 +3,7 @@
 //!
 //! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
 //! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
-//! the real code. One seed in ten runs the scheduler on these servers (`fleet`).
+//! the real code. One seed in five runs the scheduler on these servers (`fleet`).
 //!
 //! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
 
@@ -159,13 +159,14 @@ fn run(
     let (real, simulated) = (started.elapsed().as_secs_f64(), totals.virtual_ms / 1000);
     println!(
         "{} seeds, {} failed; {simulated} s simulated in {real:.1} s; {} operations, {} of them \
-         done; {} entries applied; faults {:?}",
+         done; {} entries applied; faults {:?}; seeds with {:?}",
         totals.seeds,
         totals.failed.len(),
         totals.operations,
         totals.done,
         totals.applied,
         totals.faults,
+        totals.seeds_with,
     );
     Ok(if totals.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -33,6 +33,8 @@ pub(crate) struct Outcome {
     pub(crate) terms: u64,
     /// How often each fault was injected.
     pub(crate) faults: std::collections::BTreeMap<String, u64>,
+    /// How often each optional feature of the scheduler has acted.
+    pub(crate) exercised: std::collections::BTreeMap<String, u64>,
     /// A checksum of the history and of the servers' progress. The same seed gives the same trace.
     pub(crate) trace: String,
 }
@@ -79,7 +81,7 @@ async fn simulate(
     } else {
         findings.violations.extend(run_scenario(world, plan, &shared, &mut nemesis).await.err());
     }
-    let fleet::Findings { mut violations, history: runs, commands } = findings;
+    let fleet::Findings { mut violations, history: runs, commands, exercised } = findings;
     nemesis.stop_all().await;
     let history = shared.history();
     violations.extend(PANICS.lock().iter().cloned());
@@ -105,6 +107,7 @@ async fn simulate(
         applied: world.witness.entries(),
         terms: terms as u64,
         faults: nemesis.counts,
+        exercised,
         trace: format!("{checksum:08x}-{}-{term}", world.witness.entries()),
     }
 }

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use model::Phase;
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::features::Features;
 use super::link::{Delay, Link};
 use super::processes::Host;
-use super::project::{DATABASE, MIGRATION, SERVICES, SINGLETON};
+use super::project::{DATABASE, JOB, MIGRATION, SINGLETON, VOLUME, services};
 use super::record::SharedRecord;
 
 /// An agent that has ended runs again within this time.
@@ -31,9 +33,9 @@ enum Fault {
     /// An agent shuts down and starts again.
     AgentRestart,
     ContainerCrash,
-    /// The next write of a host reaches the store late.
+    /// The next write of a host reaches the store late, and the next request for a volume reaches the host late.
     HostDelay,
-    /// The same for the leader, which may stand still meanwhile.
+    /// The next write of the leader is late. The leader may stand still meanwhile.
     LeaderDelay,
     LeaderPause,
 }
@@ -62,6 +64,7 @@ pub(super) struct Faults {
     /// How often each kind of fault was injected.
     pub counts: BTreeMap<String, u64>,
     leaders: Vec<Link>,
+    features: Features,
     record: SharedRecord,
     rng: StdRng,
     later: Vec<(Instant, usize, Later)>,
@@ -71,10 +74,11 @@ impl Faults {
     pub(super) fn new(
         hosts: Vec<Host>,
         leaders: Vec<Link>,
+        features: Features,
         record: SharedRecord,
         rng: StdRng,
     ) -> Self {
-        Self { hosts, counts: BTreeMap::new(), leaders, record, rng, later: Vec::new() }
+        Self { hosts, counts: BTreeMap::new(), leaders, features, record, rng, later: Vec::new() }
     }
 
     /// Injects a random subset of the faults until `end`, heals all, and waits for the late writes.
@@ -101,7 +105,7 @@ impl Faults {
         }
         for link in self.leaders.iter().chain(self.hosts.iter().map(|host| &host.link)) {
             let mut state = link.state.lock();
-            (state.cut_until, state.delay) = (None, None);
+            (state.cut_until, state.delay, state.stream_delay) = (None, None, None);
         }
         self.hosts.iter_mut().for_each(Host::start);
         let last_late_write = self.record.lock().last_late_write;
@@ -111,13 +115,12 @@ impl Faults {
     async fn inject(&mut self, fault: Fault) {
         let (now, at) = (time::now(), self.choose_host(fault));
         let (outage, lateness) = (self.seconds(2, 45), self.seconds(3, 12));
-        let leading = self.record.lock().takeovers.values().next_back().cloned();
-        let leader = self.leaders.iter().find(|link| Some(&link.name) == leading.as_ref());
+        let leader = self.leader();
         let host = &mut self.hosts[at];
         tracing::info!(
             ?fault,
             host = host.link.name,
-            leading,
+            leading = leader.as_ref().map(|link| &link.name),
             ?outage,
             ?lateness,
             "injecting a fault"
@@ -138,10 +141,13 @@ impl Faults {
             (Fault::AgentCrash, _) => self.end_agent(at, false).await,
             (Fault::AgentRestart, _) => self.end_agent(at, true).await,
             (Fault::ContainerCrash, _) => {
-                host.engine.crash(SERVICES[self.rng.random_range(0..SERVICES.len())]);
+                let services = services(self.features);
+                host.engine.crash(services[self.rng.random_range(0..services.len())]);
             }
             (Fault::HostDelay, _) => {
-                host.link.state.lock().delay = Some(Delay { by: lateness, pauses: false });
+                let mut state = host.link.state.lock();
+                state.delay = Some(Delay { by: lateness, pauses: false });
+                state.stream_delay = Some(lateness);
             }
             (Fault::LeaderDelay, Some(link)) => {
                 link.state.lock().delay = Some(Delay { by: lateness, pauses: self.rng.random() });
@@ -151,6 +157,25 @@ impl Faults {
             }
             (Fault::LeaderDelay | Fault::LeaderPause, None) => {}
         }
+    }
+
+    /// The link of the server that has last taken over.
+    fn leader(&self) -> Option<Link> {
+        let leading = self.record.lock().takeovers.values().next_back().cloned()?;
+        self.leaders.iter().find(|link| link.name == leading).cloned()
+    }
+
+    /// Makes the leader stand still until its lease has ended, so that a new term begins.
+    pub(super) fn depose_leader(&self) {
+        if let Some(link) = self.leader() {
+            link.state.lock().paused_until = Some(time::now() + Duration::from_secs(10));
+        }
+    }
+
+    /// Waits until no leader stands still.
+    pub(super) async fn wait_for_leaders(&self) {
+        let pauses = self.leaders.iter().filter_map(|link| link.state.lock().paused_until);
+        sleep_until(pauses.max().unwrap_or_else(time::now)).await;
     }
 
     async fn end_agent(&mut self, at: usize, is_orderly: bool) {
@@ -170,6 +195,10 @@ impl Faults {
 
     /// Prefers the hosts on which a fault can do the most harm.
     fn choose_host(&mut self, fault: Fault) -> usize {
+        let busy: Vec<_> = (0..self.hosts.len()).filter(|at| is_busy(&self.hosts[*at])).collect();
+        if !busy.is_empty() && self.rng.random() {
+            return busy[self.rng.random_range(0..busy.len())];
+        }
         let victims = [SINGLETON, DATABASE, MIGRATION, ""];
         let victim = if fault == Fault::CutAndCrash { 0 } else { self.rng.random_range(0..4) };
         let has_it =
@@ -181,4 +210,12 @@ impl Faults {
     fn seconds(&mut self, least: u32, most: u32) -> Duration {
         Duration::from_secs_f64(self.rng.random_range(f64::from(least)..f64::from(most)))
     }
+}
+
+/// Whether a job runs on this host, or a volume arrives there.
+fn is_busy(host: &Host) -> bool {
+    let mut containers = host.engine.contents().into_iter();
+    containers
+        .any(|(container, program)| program.name == JOB && container.report.phase == Phase::Running)
+        || host.engine.volumes().iter().any(|name| name.starts_with(&format!("{VOLUME}.incoming-")))
 }

@@ -16,13 +16,14 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::record::SharedRecord;
+use super::tunnels::Tunnels;
 use crate::shared::SharedState;
 
 /// How long a caller waits for an answer that is lost or late.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 type Answer = Result<Response, Unavailable>;
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What all links of a run share.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ pub(super) struct Store {
     pub record: SharedRecord,
     /// Carries the writes that outlive their senders.
     pub tasks: Tasks,
+    pub tunnels: Tunnels,
 }
 
 /// A fault that waits for the next transaction.
@@ -49,6 +51,8 @@ pub(super) struct LinkState {
     /// Until then, the owner of the link stands still.
     pub paused_until: Option<Instant>,
     pub delay: Option<Delay>,
+    /// How late the next request for a volume reaches the owner.
+    pub stream_delay: Option<Duration>,
     /// The server in use.
     server: Option<u64>,
     /// The index at which the owner last took over as the leader.
@@ -74,7 +78,7 @@ impl Link {
         Client::local(self.clone()).with_identity(Arc::new(AtomicBool::new(true)))
     }
 
-    fn is_cut(&self) -> bool {
+    pub(super) fn is_cut(&self) -> bool {
         self.state.lock().cut_until.is_some_and(|until| time::now() < until)
     }
 

@@ -4,14 +4,25 @@
 //! commands, while the servers suffer the faults of all seeds, and the leaders and hosts those of `faults`.
 //! The `oracle` shares no code with the scheduler. It judges what the Engines have run, and which writes the
 //! store has applied. Start reading at `scenario`.
+//!
+//! Some seeds have further `features`. Each of `autoscaling`, `jobs` and `moves` has what drives its feature,
+//! and the oracle's rules for it. After the faults, such a seed fails unless its features work.
 
+mod autoscaling;
 mod faults;
+mod features;
+mod goal;
+mod jobs;
 mod link;
+mod moves;
 mod operator;
 mod oracle;
 mod processes;
 mod project;
 mod record;
 mod scenario;
+mod tunnels;
+mod wall_clock;
 
-pub(crate) use scenario::{Findings, is_scheduler_seed, run, shape};
+pub(crate) use features::is_scheduler_seed;
+pub(crate) use scenario::{Findings, run, shape};

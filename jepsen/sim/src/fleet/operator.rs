@@ -11,7 +11,8 @@ use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep};
 
-use super::project::{MIGRATION, PROJECT, Release, SERVICES, WEB};
+use super::features::Features;
+use super::project::{MIGRATION, PROJECT, Release, WEB, services};
 use super::record::{Rerun, SharedRecord};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -22,6 +23,7 @@ pub(super) struct Operator {
     pub wanted: Release,
     pub drained: Option<String>,
     hosts: Vec<String>,
+    services: Vec<&'static str>,
     record: SharedRecord,
     rng: StdRng,
 }
@@ -30,16 +32,18 @@ impl Operator {
     pub(super) fn new(
         admin: Admin,
         hosts: Vec<String>,
+        features: Features,
         record: SharedRecord,
         mut rng: StdRng,
     ) -> Self {
-        Self { admin, wanted: Release::first(&mut rng), drained: None, hosts, record, rng }
+        let (wanted, services) = (Release::first(features, &mut rng), services(features));
+        Self { admin, wanted, drained: None, hosts, services, record, rng }
     }
 
     /// Deploys the project, and changes it until `end`. It is meant to run then.
     pub(super) async fn run(&mut self, end: Instant) {
         let pause = Duration::from_secs(self.rng.random_range(3..20));
-        self.up(&SERVICES).await;
+        self.up(&self.services.clone()).await;
         loop {
             let next = time::now() + pause.mul_f64(self.rng.random());
             if next > end {
@@ -51,7 +55,7 @@ impl Operator {
     }
 
     async fn give_command(&mut self) {
-        let some: Vec<_> = SERVICES.into_iter().filter(|_| self.rng.random()).collect();
+        let some: Vec<_> = self.services.iter().copied().filter(|_| self.rng.random()).collect();
         match self.rng.random_range(0..14) {
             0 => self.up(&[]).await,
             1..4 => self.up(&some).await,
@@ -73,7 +77,7 @@ impl Operator {
                 self.send(Change::Down { volumes, only: None }).await;
                 self.wanted.downs += 1;
                 self.wanted.purges += u32::from(volumes);
-                self.up(&SERVICES).await;
+                self.up(&self.services.clone()).await;
             }
         }
     }

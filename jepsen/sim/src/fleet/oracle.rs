@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use host::simulated::{Engine, Run};
-use model::{Condition, Health, Phase};
+use host::simulated::Run;
+use model::Condition;
 use tokio::time::Instant;
 
-use super::project::{DATABASE, DEPENDENCIES, MIGRATION, PROJECT, Release, SINGLETON, VOLUME};
+use super::project::{DATABASE, DEPENDENCIES, JOB, MIGRATION, Release, SINGLETON, VOLUME};
 use super::record::Record;
 
 pub(super) struct Oracle<'a> {
@@ -25,6 +25,12 @@ impl Oracle<'_> {
             self.overlap(DATABASE),
             self.repeated_migration(),
             self.early_start(),
+            self.copy_beyond_max(),
+            self.repeated_run(),
+            self.overlap(JOB),
+            self.unscheduled_run(),
+            self.users_on_two_hosts(),
+            self.lost_write(),
         ];
         rules.into_iter().flatten().collect()
     }
@@ -35,12 +41,12 @@ impl Oracle<'_> {
         format!("{instance} (version {}) on {host} from {from:?} to {to:?}", program.version)
     }
 
-    fn of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Run> {
+    pub(super) fn of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Run> {
         self.runs.iter().filter(move |run| run.program.name == service)
     }
 
     /// The release that has brought the version of a run. `down` changes all versions.
-    fn release(&self, run: &Run) -> &Release {
+    pub(super) fn release(&self, run: &Run) -> &Release {
         &self.record.releases[run.program.version as usize]
     }
 
@@ -110,44 +116,4 @@ impl Oracle<'_> {
             Some(format!("{} did not wait for {dependency}: {condition:?}", self.describe(early)))
         })
     }
-}
-
-/// How the Engines differ from the project. Without one, they must be empty.
-pub(super) fn difference(
-    engines: &BTreeMap<String, Engine>,
-    wanted: Option<&Release>,
-    drained: Option<&str>,
-) -> Option<String> {
-    let mut missing = BTreeMap::new();
-    if let Some(release) = wanted {
-        for (service, program) in &release.programs {
-            let names = (1..=release.copies(service)).map(|it| format!("{PROJECT}-{service}-{it}"));
-            missing.extend(names.map(|name| (name, program)));
-        }
-    }
-    for (host, engine) in engines {
-        for (container, program) in engine.contents() {
-            let (report, is_job) = (&container.report, program.exits_after.is_some());
-            let works = if is_job {
-                (report.phase, report.exit_code) == (Phase::Exited, 0)
-            } else {
-                report.phase == Phase::Running
-                    && report.health.is_none_or(|it| it == Health::Healthy)
-            };
-            let may_stay = is_job || !program.volumes.is_empty() || !program.anonymous.is_empty();
-            let problem = match missing.remove(&container.instance) {
-                None => "is left over",
-                Some(wanted) if *wanted != program || container.has_temporary_name => "is outdated",
-                Some(_) if !works => "doesn't work",
-                Some(_) if drained == Some(host.as_str()) && !may_stay => "is on a drained host",
-                Some(_) => continue,
-            };
-            return Some(format!("{} on {host} {problem}: {report:?}", container.instance));
-        }
-    }
-    let volumes: usize = engines.values().map(|engine| engine.volumes().len()).sum();
-    let missing = missing.keys().next().map(|name| format!("{name} is missing"));
-    missing.or_else(|| {
-        (volumes != usize::from(wanted.is_some())).then(|| format!("{volumes} hosts have {VOLUME}"))
-    })
 }

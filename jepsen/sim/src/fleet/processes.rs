@@ -1,6 +1,6 @@
 //! Runs the scheduler's real parts: a leader on each server, and an agent on each host.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,14 +9,18 @@ use std::time::Duration;
 
 use controller::{Admin, Leader};
 use host::HostAgent;
-use host::simulated::Engine;
+use host::simulated::{Engine, Keeper};
 use portolan::lifecycle::Tasks;
 use portolan::time;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::link::{Link, Store};
+use super::tunnels::Tunnels;
 use crate::server;
+
+/// The Engine of each host.
+pub(super) type Engines = BTreeMap<String, Engine>;
 
 pub(super) fn admin(link: &Link) -> Admin {
     let servers = Arc::new(BTreeSet::<String>::new);
@@ -27,12 +31,14 @@ pub(super) fn admin(link: &Link) -> Admin {
 pub(super) fn start_leader(store: &Store, number: u64) -> Link {
     let link = Link::new(store, &server::name(number), Some(number));
     let (own, shared, never) = (link.clone(), store.shared.clone(), Tasks::new());
+    let tunnels = store.tunnels.clone();
     store.tasks.spawn_until_shutdown(async move {
         loop {
             let running = shared.running_servers().into_iter().find(|(it, _)| *it == number);
             if let Some((_, (_, mut incarnation))) = running {
                 let summary = watch::Sender::new(None);
-                let leader = Leader { admin: admin(&own), engines: None, summary };
+                let engines = Some(Arc::new(tunnels.clone()) as _);
+                let leader = Leader { admin: admin(&own), engines, summary };
                 tokio::select! {
                     biased;
                     _ = incarnation.changed() => {}
@@ -65,12 +71,13 @@ pub(super) struct Host {
     /// When its agent was last stopped.
     pub stopped_at: Option<Instant>,
     agent: Option<Tasks>,
+    tunnels: Tunnels,
 }
 
 impl Host {
     pub(super) fn new(store: &Store, name: &str, latency: Duration) -> Self {
         let (link, engine) = (Link::new(store, name, None), Engine::new(name, latency));
-        Self { link, engine, stopped_at: None, agent: None }
+        Self { link, engine, stopped_at: None, agent: None, tunnels: store.tunnels.clone() }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -88,6 +95,7 @@ impl Host {
         let (client, id, address) = (self.link.client(), format!("id of {name}"), name.clone());
         let agent = HostAgent { client, name: name.clone(), id, address };
         tasks.spawn(Box::pin(agent.run(self.engine.clone(), tasks.shutdown())));
+        self.tunnels.listen(&self.link, Keeper::new(self.engine.clone()), &tasks);
         self.agent = Some(tasks);
     }
 

@@ -1,4 +1,5 @@
-//! One seed of the scheduler: commands under faults, then the wanted state, then `down -v`.
+//! One seed of the scheduler: commands under faults, then the wanted state, then a last test of each of the
+//! seed's features, then `down -v`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +13,19 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{sleep, timeout};
 
+use super::autoscaling::Load;
 use super::faults::Faults;
+use super::features::Features;
+use super::goal::Goal;
 use super::link::{Link, Store};
+use super::moves::Mover;
 use super::operator::Operator;
-use super::oracle::{Oracle, difference};
-use super::processes::{self, Host};
-use super::project::{MIGRATION, PROJECT, Release};
+use super::oracle::Oracle;
+use super::processes::{self, Engines, Host};
+use super::project::{JOB, MIGRATION, PROJECT};
 use super::record::{SharedRecord, note_stored_ends};
+use super::tunnels::Tunnels;
+use super::{jobs, wall_clock};
 use crate::check;
 use crate::nemesis::Nemesis;
 use crate::plan::{Fault, Plan};
@@ -35,11 +42,8 @@ pub(crate) struct Findings {
     /// One line for each run of a container.
     pub(crate) history: Vec<String>,
     pub(crate) commands: u64,
-}
-
-/// One seed in ten tests the scheduler.
-pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
-    seed % 10 == 9
+    /// How often each feature of the seed has acted.
+    pub(crate) exercised: BTreeMap<String, u64>,
 }
 
 /// Gives a seed of the scheduler more time, and its servers fewer faults. Without a quorum nothing moves.
@@ -55,22 +59,12 @@ pub(crate) fn shape(plan: &mut Plan) {
 
 /// Runs a seed on servers that have not started yet.
 pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis) -> Findings {
-    let (began, mut rng) = (time::now(), StdRng::seed_from_u64(plan.seed ^ 0xf1ee7));
-    let record = SharedRecord::default();
-    let store = Store { shared: shared.clone(), record: Arc::clone(&record), tasks: Tasks::new() };
-    let latency = Duration::from_millis([2, 40, 300][rng.random_range(0..3)]);
-    let names: Vec<_> = (1..=rng.random_range(3..=5)).map(|it| format!("h{it}")).collect();
-    let hosts: Vec<_> = names.iter().map(|name| Host::new(&store, name, latency)).collect();
-    let engines = hosts.iter().map(|it| (it.link.name.clone(), it.engine.clone())).collect();
-    let leaders = (1..=plan.servers).map(|it| processes::start_leader(&store, it)).collect();
-    let observer = Link::new(&store, "observer", None).client();
-    store.tasks.spawn_until_shutdown(note_stored_ends(observer, Arc::clone(&record)));
-    let admin = processes::admin(&Link::new(&store, "h1", None));
-    let mut scenario = Scenario {
-        operator: Operator::new(admin, names, Arc::clone(&record), StdRng::from_rng(&mut rng)),
-        faults: Faults::new(hosts, leaders, Arc::clone(&record), rng),
-        engines,
-    };
+    wall_clock::start();
+    let (began, record) = (time::now(), SharedRecord::default());
+    let (shared_state, tunnels) = (shared.clone(), Tunnels::default());
+    let store =
+        Store { shared: shared_state, record: Arc::clone(&record), tasks: Tasks::new(), tunnels };
+    let mut scenario = Scenario::new(plan, &store);
     let result = Box::pin(scenario.play(plan, shared, nemesis)).await;
     store.tasks.stop_tasks().await;
     nemesis.counts.append(&mut scenario.faults.counts);
@@ -78,20 +72,62 @@ pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis
     runs.sort_by_key(|run| run.started);
     let record = record.lock();
     let oracle = Oracle { runs: &runs, record: &record, began };
+    let exercised = [
+        ("copies_scaled_down", u64::from(scenario.copies_scaled_down)),
+        ("job_runs", oracle.of(JOB).count() as u64),
+        ("volume_moves", oracle.moves() as u64),
+    ];
+    let exercised = exercised.into_iter().filter(|(_, count)| *count > 0);
     Findings {
         violations: oracle.violations().into_iter().chain(result.err()).collect(),
         history: runs.iter().map(|run| oracle.describe(run)).collect(),
         commands: record.commands,
+        exercised: exercised.map(|(name, count)| (name.to_owned(), count)).collect(),
     }
 }
 
 struct Scenario {
     operator: Operator,
     faults: Faults,
-    engines: BTreeMap<String, Engine>,
+    engines: Engines,
+    /// Only a seed with autoscaling has a load, and only one with moves has a mover.
+    load: Option<Load>,
+    mover: Option<Mover>,
+    has_job: bool,
+    copies_scaled_down: u32,
 }
 
 impl Scenario {
+    fn new(plan: &Plan, store: &Store) -> Self {
+        let features = Features::of(plan.seed).unwrap_or_default();
+        let mut rng = StdRng::seed_from_u64(plan.seed ^ 0xf1ee7);
+        let latency = Duration::from_millis([2, 40, 300][rng.random_range(0..3)]);
+        let names: Vec<_> = (1..=rng.random_range(3..=5)).map(|n| format!("h{n}")).collect();
+        let hosts: Vec<_> = names.iter().map(|name| Host::new(store, name, latency)).collect();
+        let engines: Engines =
+            hosts.iter().map(|host| (host.link.name.clone(), host.engine.clone())).collect();
+        let leaders = (1..=plan.servers).map(|n| processes::start_leader(store, n)).collect();
+        let (observer, record) = (Link::new(store, "observer", None).client(), &store.record);
+        store.tasks.spawn_until_shutdown(note_stored_ends(observer, Arc::clone(record)));
+        let admin = || processes::admin(&Link::new(store, "h1", None));
+        let mut new_rng = || StdRng::from_rng(&mut rng);
+        let operator = Operator::new(admin(), names, features, Arc::clone(record), new_rng());
+        let rule = operator.wanted.autoscale;
+        Self {
+            operator,
+            load: rule.map(|rule| Load::start(rule, &engines, &store.tasks, new_rng())),
+            mover: features.moves.then(|| Mover {
+                admin: admin(),
+                engines: engines.clone(),
+                rng: new_rng(),
+            }),
+            faults: Faults::new(hosts, leaders, features, Arc::clone(record), rng),
+            engines,
+            has_job: features.jobs,
+            copies_scaled_down: 0,
+        }
+    }
+
     async fn play(
         &mut self,
         plan: &Plan,
@@ -102,34 +138,81 @@ impl Scenario {
         check::wait_until_available(shared, Duration::from_secs(20)).await?;
         self.faults.hosts.iter_mut().for_each(Host::start);
         sleep(Duration::from_secs(1)).await;
+        Box::pin(self.work_under_faults(plan, nemesis)).await?;
+        self.converge(&self.goal()).await?;
+        self.test_features().await?;
+        let down = timeout(
+            CONVERGENCE_MAX,
+            self.operator.send(Change::Down { volumes: true, only: None }),
+        );
+        down.await.map_err(|_elapsed| "down is never accepted")?;
+        self.converge(&Goal::default()).await
+    }
+
+    async fn work_under_faults(
+        &mut self,
+        plan: &Plan,
+        nemesis: &mut Nemesis,
+    ) -> Result<(), String> {
         let end = time::now() + plan.fault_duration;
         let of_servers = async {
             nemesis.inject_faults().await?;
             nemesis.heal_all().await
         };
         let commands = timeout(plan.fault_duration + CONVERGENCE_MAX, self.operator.run(end));
-        let (of_servers, (), commands) = tokio::join!(of_servers, self.faults.run(end), commands);
+        let load = async {
+            if let Some(load) = &mut self.load {
+                load.vary(end).await;
+            }
+        };
+        let moves = async {
+            if let Some(mover) = &mut self.mover {
+                mover.run(end).await;
+            }
+        };
+        let (of_servers, (), commands, (), ()) =
+            tokio::join!(of_servers, self.faults.run(end), commands, load, moves);
         of_servers?;
         if commands.is_err() {
             return Err(self.explain("a command is never accepted").await);
         }
-        self.converge(Some(&self.operator.wanted)).await?;
-        let down = timeout(
-            CONVERGENCE_MAX,
-            self.operator.send(Change::Down { volumes: true, only: None }),
-        );
-        down.await.map_err(|_elapsed| "down is never accepted")?;
-        self.converge(None).await
+        Ok(())
+    }
+
+    /// Faults may have kept a feature from ever acting. Without them, each has to.
+    async fn test_features(&mut self) -> Result<(), String> {
+        self.faults.wait_for_leaders().await;
+        if let Some(mover) = &mut self.mover {
+            let host = mover.begin_last(self.operator.drained.as_deref()).await?;
+            self.converge(&Goal { volume_host: Some(&host), ..self.goal() }).await?;
+        }
+        if self.has_job {
+            jobs::check_punctuality(&self.engines).await?;
+        }
+        if let Some(load) = &mut self.load {
+            self.faults.depose_leader();
+            self.copies_scaled_down = load.fall(&self.engines).await?;
+        }
+        Ok(())
+    }
+
+    /// What the commands and the load want when the faults end.
+    fn goal(&self) -> Goal<'_> {
+        Goal {
+            release: Some(&self.operator.wanted),
+            drained: self.operator.drained.as_deref(),
+            autoscaled: self.load.as_ref().map(Load::copies_at_peak),
+            volume_host: None,
+        }
     }
 
     /// Waits until the Engines have exactly what is wanted, and the store says so.
-    async fn converge(&self, wanted: Option<&Release>) -> Result<(), String> {
+    async fn converge(&self, goal: &Goal<'_>) -> Result<(), String> {
         let deadline = time::now() + CONVERGENCE_MAX;
         loop {
-            let drained = self.operator.drained.as_deref();
-            let why = match difference(&self.engines, wanted, drained) {
+            let why = match goal.difference(&self.engines) {
                 Some(why) => why,
-                None if self.is_at_rest(wanted.is_some()).await => return Ok(()),
+                None if self.is_at_rest(goal.release.is_some()).await => return Ok(()),
                 None => "the scheduler is not done".to_owned(),
             };
             if time::now() > deadline {

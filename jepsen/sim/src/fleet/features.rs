@@ -1,0 +1,36 @@
+//! Which seeds run the scheduler, and with which of its features.
+
+/// What a seed has besides the basic project. A feature that is always on can hide bugs, so seeds differ.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Features {
+    /// A service with `x-autoscale`, under a load that changes.
+    pub autoscaling: bool,
+    /// A service with `x-cron`.
+    pub jobs: bool,
+    /// The database's volume moves between hosts.
+    pub moves: bool,
+}
+
+/// The seeds that end in 4 take turns with these. Autoscaling is the rarest, because it takes the longest.
+const COMBINATIONS: [Features; 4] = [
+    Features { autoscaling: false, jobs: true, moves: true },
+    Features { autoscaling: true, jobs: true, moves: false },
+    Features { autoscaling: false, jobs: false, moves: true },
+    Features { autoscaling: true, jobs: true, moves: true },
+];
+
+impl Features {
+    /// `None` if the seed doesn't run the scheduler.
+    pub(super) fn of(seed: u64) -> Option<Self> {
+        match seed % 10 {
+            4 => Some(COMBINATIONS[(seed / 10 % 4) as usize]),
+            9 => Some(Self::default()),
+            _ => None,
+        }
+    }
+}
+
+/// One seed in five tests the scheduler.
+pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
+    Features::of(seed).is_some()
+}
