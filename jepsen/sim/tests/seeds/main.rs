@@ -1,21 +1,59 @@
-//! Tests that the simulation is deterministic, so that a seed can be replayed.
+//! Runs the first 40 seeds, and tests that a seed can be replayed.
 
-use std::process::Command;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::process::{Command, Output};
+
+fn simulate(arguments: &[&str]) -> Output {
+    let output = Command::new(env!("CARGO_BIN_EXE_portolan-sim")).args(arguments).output();
+    output.expect("the simulation runs")
+}
 
 /// Runs a seed and returns its outcome as one line of JSON.
 fn run_seed(seed: u64) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_portolan-sim"));
-    let output = command.args(["one", "--json", "--seed", &seed.to_string()]).output();
-    let output = output.expect("the simulation runs");
+    let output = simulate(&["one", "--json", "--seed", &seed.to_string()]);
     let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     assert!(text.contains("\"trace\""), "seed {seed}: {text}");
     text
 }
 
+/// Checks that these seeds pass, and that each of these features of the scheduler has acted in them.
+fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
+    let (from, count) = (seeds.start().to_string(), seeds.count().to_string());
+    let output = simulate(&["run", "--from", &from, "--seeds", &count, "--jobs", "1"]);
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    let (_, counts) = text.rsplit_once("seeds with ").expect("the last line has the totals");
+    let counts: BTreeMap<&str, u64> = serde_json::from_str(counts).expect("the counts are a map");
+    for feature in features {
+        assert!(counts.contains_key(feature), "no seed has {feature}: {text}");
+    }
+}
+
+#[test]
+fn seeds_1_to_10_pass_with_jobs_and_moves() {
+    check_seeds(1..=10, &["job_runs", "volume_moves"]);
+}
+
+#[test]
+fn seeds_11_to_20_pass_with_autoscaling_and_jobs() {
+    check_seeds(11..=20, &["copies_scaled_down", "job_runs"]);
+}
+
+#[test]
+fn seeds_21_to_30_pass_with_moves() {
+    check_seeds(21..=30, &["volume_moves"]);
+}
+
+#[test]
+fn seeds_31_to_40_pass_with_autoscaling_jobs_and_moves() {
+    check_seeds(31..=40, &["copies_scaled_down", "job_runs", "volume_moves"]);
+}
+
 /// The trace, operations, faults and verdict must be byte-identical in every run.
 #[test]
 fn a_seed_replays_to_the_same_trace() {
-    for seed in [3, 7, 9] {
+    for seed in [3, 4, 7] {
         assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }
