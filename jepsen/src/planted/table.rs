@@ -219,6 +219,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "a database starts on another host with an empty volume",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B29",
+        description: "a new leader removes copies before it has watched the load for the quiet time",
+        files: "src/fleet/planner/usage_history/demand.rs",
+        symptom: "a service loses its copies seconds after a peak",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B31",
+        description: "a move that is given up forgets that the new host may have a copy of the volume",
+        files: "src/fleet/planner/transfers/steps.rs",
+        symptom: "two hosts have the volume, and one of them with old data",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]
