@@ -1,6 +1,8 @@
 //! `status`: says on one screen whether the cluster is well, and if not, what is wrong.
 
 use anyhow::Result;
+use model::Summary;
+use reqwest::Method;
 use serde::de::DeserializeOwned;
 use status::{Problem, Report, Source, Urgency};
 
@@ -65,6 +67,7 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
+            print_failed_deployments(&report, console)?;
             if report.has_critical_checks() {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \
@@ -108,13 +111,27 @@ impl Source for Api {
         self.get_json(route, query).await
     }
 
-    fn is_missing(error: &anyhow::Error) -> bool {
-        error.downcast_ref().is_some_and(|error: &StatusError| error.status == 404)
+    fn status_of(error: &anyhow::Error) -> Option<u16> {
+        error.downcast_ref().map(|error: &StatusError| error.status)
     }
 
-    async fn problems_of_projects(&self) -> Option<Vec<String>> {
-        super::compose::problems(self).await
+    async fn projects(&self) -> Result<Option<Summary>> {
+        let answer = self.send(Method::GET, "internal/compose/summary", &[], Vec::new()).await?;
+        Ok(match answer.status {
+            403 => None,
+            // This version or this cluster has no scheduler.
+            404 | 409 => Some(Summary::default()),
+            _ => Some(answer.expect_ok()?.json()?),
+        })
     }
+}
+
+fn print_failed_deployments(report: &Report, console: &mut Console<'_>) -> Result<()> {
+    for failure in report.failed_deployments().iter().take(SHOWN_MAX) {
+        let text: String = printable(failure).take(PROBLEM_CHARS_MAX).collect();
+        console.print(format_args!("NOTE      {text}"))?;
+    }
+    Ok(())
 }
 
 fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()> {
@@ -123,7 +140,7 @@ fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()>
     }
     for problem in problems.iter().take(SHOWN_MAX) {
         let mark = if problem.urgency == Urgency::Critical { "CRITICAL" } else { "WARNING " };
-        let what: String = printable(&problem.what).take(PROBLEM_CHARS_MAX).collect();
+        let what: String = printable(&problem.cause.to_string()).take(PROBLEM_CHARS_MAX).collect();
         console.print(format_args!("{mark}  {what}"))?;
     }
     let more = problems.len().saturating_sub(SHOWN_MAX);
@@ -159,9 +176,9 @@ mod tests {
     }
 
     #[test]
-    fn only_an_earlier_version_may_fail_to_report_the_networks() {
+    fn only_an_earlier_version_or_a_refusal_excuses_the_networks() {
         let (members, leader) = (members(1, "0.2.0"), (200, "\"10.0.0.1:8300\""));
-        for (answer, expected) in [(404, 0), (500, 2)] {
+        for (answer, expected) in [(404, 0), (403, 0), (500, 2)] {
             let none = (200, "[]");
             let answers = [AGENT, (200, &*members), leader, SERVICES, none, none, (answer, "no")];
             let (code, out, _, _) = run_with(&["status"], &answers);

@@ -15,6 +15,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method, Request, Response};
 use bollard::Docker;
+use deploy::Fleet;
 use engines::Engines as _;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -28,7 +29,6 @@ use ui::{Answer, ApiError, Question, Ui};
 
 use super::api::Api;
 use super::child::interrupted;
-use super::compose::Fleet;
 use super::console::{Console, DONE};
 use super::path::ApiPath;
 use super::target::Target;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::model::split_host_port;
 use serde::Deserialize;
 
+use super::cause::Cause;
 use super::identity::OwnIdentity;
 
 #[derive(Debug, Deserialize)]
@@ -106,22 +107,18 @@ impl Member {
 }
 
 impl Check {
-    pub(crate) fn describe(&self) -> String {
+    pub(crate) fn cause(&self) -> Cause {
         let Self { node, id, name, status, output, notes, service_name } = self;
-        let name = if name.is_empty() { id } else { name };
-        let of = match service_name.as_str() {
-            "" => format!("host {node}"),
-            service => format!("service {service} on {node}"),
-        };
         // The notes have the reason of a maintenance.
-        let said = if id.contains("_maintenance") { notes } else { output };
-        let first = said.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-        let why = if first.is_empty() {
-            ", which has reported no output yet".to_owned()
-        } else {
-            format!(": {}", first.trim())
-        };
-        format!("{of} is {status}, check \"{name}\"{why}")
+        let text = if id.contains("_maintenance") { notes } else { output };
+        let first = text.lines().map(str::trim).find(|line| !line.is_empty());
+        Cause::Check {
+            host: node.clone(),
+            service: service_name.clone(),
+            name: if name.is_empty() { id } else { name }.clone(),
+            status: status.clone(),
+            output: first.unwrap_or_default().to_owned(),
+        }
     }
 }
 

@@ -43,6 +43,12 @@ impl Report {
         self.of_projects.is_some()
     }
 
+    /// A sentence for each project whose last deployment has failed. These are no problems, because an earlier
+    /// version may run well. What is wrong with the containers is among the problems.
+    pub fn failed_deployments(&self) -> Vec<String> {
+        self.deployments.iter().filter_map(|(project, last)| last.failure(project)).collect()
+    }
+
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.is_server() && member.is_alive())
     }
@@ -78,12 +84,15 @@ impl Report {
             .map(|problem| {
                 let is_critical = problem.urgency == Urgency::Critical;
                 let urgency = if is_critical { "critical" } else { "warning" };
-                json!({"Urgency": urgency, "Problem": problem.what})
+                json!({"Urgency": urgency, "Problem": problem.cause.to_string()})
             })
             .collect();
         let names = |members: Vec<&Member>| -> Vec<String> {
             members.into_iter().map(|member| member.name.clone()).collect()
         };
+        let deployments = self.deployments.iter().map(|(project, last)| {
+            json!({"Project": project, "Version": last.version, "State": last.state, "Reason": last.reason})
+        });
         let value = json!({
             "Datacenter": self.datacenter,
             "Leader": self.leader_name(),
@@ -91,6 +100,7 @@ impl Report {
             "Hosts": names(self.members.iter().filter(|member| member.is_alive()).collect()),
             "Services": self.services,
             "Problems": problems,
+            "Deployments": deployments.collect::<Vec<_>>(),
         });
         format!("{value:#}")
     }

@@ -1,13 +1,17 @@
 //! Whether a cluster is well, and if not, what is wrong. `portolan status` and the web interface both show this.
 //!
-//! [`Report::read`] asks one agent through a [`Source`], and [`Report::problems`] judges its answers.
+//! [`Report::read`] asks one agent through a [`Source`], and [`Report::problems`] finds the problems in
+//! its answers. Each has a [`Cause`], and only that type makes sentences.
 
+mod agent_texts;
 mod answers;
+mod cause;
 mod facts;
 mod identity;
 mod problems;
 mod report;
 
+pub use cause::Cause;
 pub use identity::{IdentityProblem, OwnIdentity};
 pub use problems::{Problem, Subject, Urgency};
 pub use report::{Report, Source};

@@ -1,12 +1,15 @@
-//! Asks an agent for all that the judgement needs.
+//! Asks an agent for all that a report needs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use model::Summary;
+use model::outcome::LastDeployment;
 use serde::de::DeserializeOwned;
 
 use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
+use super::cause::Cause;
 use super::identity::OwnIdentity;
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
@@ -24,11 +27,11 @@ pub trait Source: Sync {
         query: &[(&str, &str)],
     ) -> impl Future<Output = Result<T>> + Send;
 
-    /// Whether an error of [`Self::json`] is the status 404.
-    fn is_missing(error: &anyhow::Error) -> bool;
+    /// The HTTP status in an error of [`Self::json`], if the agent has answered.
+    fn status_of(error: &anyhow::Error) -> Option<u16>;
 
-    /// What is wrong in Compose projects; `None` if this client may not know.
-    fn problems_of_projects(&self) -> impl Future<Output = Option<Vec<String>>> + Send;
+    /// The summary of Compose projects; `None` if this client may not know.
+    fn projects(&self) -> impl Future<Output = Result<Option<Summary>>> + Send;
 }
 
 /// What the agents of the cluster report.
@@ -54,9 +57,11 @@ pub struct Report {
     /// The agent's certificates that expire soon, or can't be read.
     pub(crate) of_certificates: Vec<String>,
     /// What hosts report to be wrong with the networks, each with its cure.
-    pub(crate) of_networks: Vec<String>,
+    pub(crate) of_networks: Vec<Cause>,
     /// What is wrong in Compose projects. `None` if this caller may not know.
-    pub(crate) of_projects: Option<Vec<String>>,
+    pub(crate) of_projects: Option<Vec<Cause>>,
+    /// What has become of the newest version of each project.
+    pub(crate) deployments: BTreeMap<String, LastDeployment>,
     /// The agent's identity, in a secure cluster.
     pub(crate) identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -106,14 +111,15 @@ impl Report {
             problems_of_networks(api).await
         };
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
-        let of_projects = if may_deploy && !leader.is_empty() {
-            api.problems_of_projects().await
+        let (of_projects, deployments) = if may_deploy && !leader.is_empty() {
+            read_projects(api).await
         } else {
-            Some(Vec::new())
+            (Some(Vec::new()), BTreeMap::new())
         };
         Ok(Self {
             of_networks,
             of_projects,
+            deployments,
             datacenter: agent.config.datacenter,
             leader,
             members,
@@ -134,13 +140,28 @@ impl Report {
 }
 
 /// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.
-async fn problems_of_networks<S: Source>(api: &S) -> Vec<String> {
+async fn problems_of_networks<S: Source>(api: &S) -> Vec<Cause> {
     let found: Vec<NetworkProblem> = match api.json("internal/network-problems", &[]).await {
         Ok(found) => found,
-        Err(error) if S::is_missing(&error) => Vec::new(),
-        // `Problems` of the agent says that the token lacks rights.
-        Err(error) if error.to_string().contains("lacks permission") => Vec::new(),
-        Err(error) => return vec![format!("the state of the networks can't be read: {error:#}")],
+        // With 403, `Problems` of the agent reports that the token lacks rights.
+        Err(error) if matches!(S::status_of(&error), Some(403 | 404)) => Vec::new(),
+        Err(error) => return vec![Cause::NetworksUnreadable { why: format!("{error:#}") }],
     };
-    found.iter().map(|NetworkProblem { problem, cure }| format!("{problem} {cure}")).collect()
+    let cause = |NetworkProblem { problem, cure }| Cause::Network { problem, cure };
+    found.into_iter().map(cause).collect()
+}
+
+/// What is wrong in the projects, if this client may know that, and the last deployment of each.
+async fn read_projects(
+    api: &impl Source,
+) -> (Option<Vec<Cause>>, BTreeMap<String, LastDeployment>) {
+    match api.projects().await {
+        Ok(Some(Summary { problems, deployments, .. })) => {
+            (Some(problems.into_iter().map(|text| Cause::Reported { text }).collect()), deployments)
+        }
+        Ok(None) => (None, BTreeMap::new()),
+        Err(error) => {
+            (Some(vec![Cause::ProjectsUnreadable { why: format!("{error:#}") }]), BTreeMap::new())
+        }
+    }
 }

@@ -83,6 +83,27 @@ impl ApiError {
     pub(crate) fn is_withheld(&self) -> bool {
         matches!(self.status, 403 | 404 | 409)
     }
+
+    /// Why the API has answered with 403; `None` for another status. The API tells these cases apart only in its
+    /// text. If that changes, a page shows the text in place of its own advice.
+    pub(crate) fn denial(&self) -> Option<Denial> {
+        match self.status {
+            403 if self.text.contains("admin socket") => Some(Denial::NeedsAdminSocket),
+            403 if self.text.contains("lacks permission") => Some(Denial::LacksPermission),
+            403 => Some(Denial::Other),
+            _ => None,
+        }
+    }
+}
+
+/// Why a caller may not do something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denial {
+    /// No token gives this right on this port.
+    NeedsAdminSocket,
+    /// The token is valid, but its rules don't allow it.
+    LacksPermission,
+    Other,
 }
 
 /// One request for a page.

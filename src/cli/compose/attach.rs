@@ -12,6 +12,7 @@ use bollard::query_parameters::{
     KillContainerOptions, ResizeContainerTTYOptions, ResizeExecOptions,
 };
 use bytes::Bytes;
+use deploy::Fleet;
 use engines::Engines as _;
 use engines::tunnel::Socket;
 use futures::StreamExt as _;
@@ -26,7 +27,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use super::containers::engine_error;
-use super::fleet::Fleet;
 use super::terminal::{self, RawMode, Streams};
 use crate::cli::answer::ERROR_BYTES_MAX;
 use crate::cli::console::{Console, FAILED};

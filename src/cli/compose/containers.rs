@@ -62,6 +62,11 @@ impl Selection {
     }
 }
 
+/// The error for a command that needs a project which the fleet doesn't have.
+pub(super) fn not_deployed(name: &str) -> anyhow::Error {
+    deploy::DeployError::NotDeployed { project: name.to_owned() }.into()
+}
+
 /// The error for a container whose host is down.
 pub(super) fn host_is_down(container: &ContainerView) -> anyhow::Error {
     let host: String = printable(&container.host).collect();

@@ -9,6 +9,7 @@ use bollard::Docker;
 use bollard::query_parameters::{
     ContainerArchiveInfoOptions, DownloadFromContainerOptions, UploadToContainerOptions,
 };
+use deploy::Fleet;
 use engines::Engines as _;
 use futures::StreamExt as _;
 use model::api::ContainerView;
@@ -17,7 +18,6 @@ use tokio::task::spawn_blocking;
 
 use super::archive::{Part, PartReader, Target, pack};
 use super::containers::{Selection, engine_error, host_is_down, is_missing};
-use super::fleet::Fleet;
 use super::invocation::{Invocation, ProgressStyle};
 use super::terminal;
 use crate::cli::columns::printable;

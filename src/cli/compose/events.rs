@@ -7,6 +7,7 @@ use anyhow::Result;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use chrono::{DateTime, Local, SecondsFormat, TimeDelta, Utc};
+use deploy::Fleet;
 use engines::Engines as _;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -15,7 +16,6 @@ use model::api::ProjectView;
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services, engine_error};
-use super::fleet::Fleet;
 use super::invocation::Invocation;
 use super::logs::RETRY_PAUSE;
 use super::moment;

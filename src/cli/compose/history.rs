@@ -2,13 +2,14 @@
 
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
+use deploy::ChangeRequest;
 use model::Version;
 use model::api::Change;
 use serde_json::json;
 
-use super::fleet::not_deployed;
+use super::containers::not_deployed;
 use super::invocation::{Invocation, ProgressStyle};
-use super::progress::{Ending, PendingChange};
+use super::progress::{Ending, carry_out};
 use super::ps::Format;
 use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
@@ -45,7 +46,7 @@ impl History {
         for version in &view.project.history {
             let at = DateTime::from_timestamp(version.at.try_into().unwrap_or_default(), 0);
             let created = at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
-            let state = view.fate(version);
+            let state = view.fate(version).word();
             if self.format == Format::Json {
                 console.print(json!({
                     "Version": version.number,
@@ -54,6 +55,7 @@ impl History {
                     "Changes": version.changes,
                     "Restores": version.restores,
                     "Failure": version.failure,
+                    "Outcome": version.outcome.as_ref().map(|stored| stored.result.word()),
                 }))?;
             }
             rows.push(
@@ -88,9 +90,9 @@ impl Rollback {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
-        let mut pending = PendingChange::new(invocation, &fleet, &name);
-        pending.grace = self.timeout;
-        let ending = pending.run(&Change::Rollback(self.version), console).await?;
+        let manner = invocation.manner(self.timeout);
+        let request = ChangeRequest::new(&name, Change::Rollback(self.version), manner);
+        let ending = carry_out(request, invocation, &fleet, console).await?;
         let Ending { code, view } = ending.ok_or_else(|| not_deployed(&name))?;
         let last = view.as_ref().and_then(|view| view.project.history.last());
         if let Some(last) =

@@ -1,21 +1,14 @@
 //! What `up`, `run`, `pull` and `build` share to get the images of a project.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
 use anyhow::Result;
-use base::environment::{all_variables, environment};
-use bollard::Docker;
 use compose::Project;
-use deploy::images::{Context, Keychain, Notice, Options, PullPolicy, Rebuild, Resolved, resolve};
-use model::api::{FleetView, ProjectView};
+use deploy::FleetSnapshot;
+use deploy::images::{Context, Notice, Options, PullPolicy, Rebuild};
 
-use super::fleet::Fleet;
 use super::invocation::{Invocation, ProgressStyle};
 use crate::cli::console::Console;
-
-/// How long this machine's Engine may take to answer, in seconds.
-const LOCAL_SECONDS_MAX: u64 = 120;
 
 /// The values of `--pull`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -47,13 +40,30 @@ pub(super) struct ImageFlags {
     quiet_build: bool,
 }
 
-/// The fleet, and what it has of a project.
-#[derive(Clone, Copy)]
-pub(super) struct Destination<'a> {
-    pub(super) fleet: &'a Fleet,
-    pub(super) hosts: &'a FleetView,
-    /// The stored project, if it is deployed.
-    pub(super) stored: Option<&'a ProjectView>,
+impl ImageFlags {
+    pub(super) fn options(&self, invocation: &Invocation) -> Options {
+        Options {
+            build: match (self.build, self.no_build) {
+                (true, _) => Rebuild::Always,
+                (_, true) => Rebuild::Never,
+                _ => Rebuild::IfNeeded,
+            },
+            pull: match self.pull {
+                PullFlag::Always => Some(PullPolicy::Always),
+                PullFlag::Missing => Some(PullPolicy::Missing),
+                PullFlag::Never => Some(PullPolicy::Never),
+                PullFlag::Policy => None,
+            },
+            is_dry_run: invocation.dry_run,
+        }
+    }
+
+    pub(super) fn quiet(&self, invocation: &Invocation) -> Quiet {
+        Quiet {
+            steps: Quiet::of(invocation, self.quiet_pull).steps,
+            builds: Quiet::of(invocation, self.quiet_build).builds,
+        }
+    }
 }
 
 /// Which progress is left out. Warnings are always shown.
@@ -71,37 +81,22 @@ impl Quiet {
         let is_quiet = is_quiet || invocation.progress() == ProgressStyle::Quiet;
         Self { steps: is_quiet, builds: is_quiet }
     }
-}
 
-/// Returns the image of each service of `project`, and pulls, builds and copies what is needed for that.
-/// With `--dry-run`, it only says what it would do.
-pub(super) async fn for_up(
-    invocation: &Invocation,
-    flags: &ImageFlags,
-    project: &Project,
-    destination: Destination<'_>,
-    console: &mut Console<'_>,
-) -> Result<BTreeMap<String, Resolved>> {
-    let options = Options {
-        build: match (flags.build, flags.no_build) {
-            (true, _) => Rebuild::Always,
-            (_, true) => Rebuild::Never,
-            _ => Rebuild::IfNeeded,
-        },
-        pull: match flags.pull {
-            PullFlag::Always => Some(PullPolicy::Always),
-            PullFlag::Missing => Some(PullPolicy::Missing),
-            PullFlag::Never => Some(PullPolicy::Never),
-            PullFlag::Policy => None,
-        },
-        is_dry_run: invocation.dry_run,
-    };
-    let quiet = Quiet {
-        steps: Quiet::of(invocation, flags.quiet_pull).steps,
-        builds: Quiet::of(invocation, flags.quiet_build).builds,
-    };
-    let work = async |context: &Context<'_>| resolve(project, context, &options).await;
-    Ok(with_context(destination, quiet, console, work).await?)
+    /// Returns the function that prints the notices of the library.
+    pub(super) fn printer(self, console: &mut Console<'_>) -> impl Fn(Notice<'_>) {
+        let console = RefCell::new(console);
+        move |notice| {
+            let is_hidden = match notice {
+                Notice::Step { .. } => self.steps,
+                Notice::Output { .. } => self.builds,
+                Notice::Warning(_) => false,
+            };
+            if !is_hidden {
+                // A closed standard error is no reason to abandon a pull or a build.
+                drop(console.borrow_mut().print_error(notice));
+            }
+        }
+    }
 }
 
 /// Reads what the fleet has of a project, and does some work on its images.
@@ -112,49 +107,6 @@ pub(super) async fn on_fleet<T>(
     console: &mut Console<'_>,
     work: impl AsyncFnOnce(&Context<'_>) -> T,
 ) -> Result<T> {
-    let fleet = invocation.fleet()?;
-    let (hosts, stored) = tokio::try_join!(fleet.hosts(), fleet.project(&project.name))?;
-    let destination = Destination { fleet: &fleet, hosts: &hosts, stored: stored.as_ref() };
-    Ok(with_context(destination, quiet, console, work).await)
-}
-
-async fn with_context<T>(
-    Destination { fleet, hosts, stored }: Destination<'_>,
-    quiet: Quiet,
-    console: &mut Console<'_>,
-    work: impl AsyncFnOnce(&Context<'_>) -> T,
-) -> T {
-    let stored = stored.map(|view| &view.project);
-    let services = stored.iter().flat_map(|project| &project.services);
-    let images = services.map(|(name, service)| (name.clone(), service.image.clone())).collect();
-    let local = fleet.is_remote().then(local_engine).flatten();
-    let console = RefCell::new(console);
-    let progress = |notice: Notice<'_>| {
-        let is_hidden = match notice {
-            Notice::Step { .. } => quiet.steps,
-            Notice::Output { .. } => quiet.builds,
-            Notice::Warning(_) => false,
-        };
-        if !is_hidden {
-            // A closed standard error is no reason to abandon a pull or a build.
-            drop(console.borrow_mut().print_error(notice));
-        }
-    };
-    let context = Context {
-        engines: fleet,
-        fleet: hosts,
-        home: stored.map_or(&hosts.server, |project| &project.home),
-        stored: &images,
-        local: local.as_ref(),
-        keychain: &Keychain::new(all_variables().collect()),
-        progress: &progress,
-    };
-    Box::pin(work(&context)).await
-}
-
-/// Returns a client of this machine's Engine, if it has a Unix socket.
-fn local_engine() -> Option<Docker> {
-    let address = environment().docker_host.unwrap_or_else(|| "unix:///var/run/docker.sock".into());
-    let socket = address.strip_prefix("unix://")?;
-    Docker::connect_with_unix(socket, LOCAL_SECONDS_MAX, bollard::API_DEFAULT_VERSION).ok()
+    let snapshot = FleetSnapshot::read(&invocation.fleet()?, &project.name).await?;
+    Ok(snapshot.work_on_images(&quiet.printer(console), work).await)
 }

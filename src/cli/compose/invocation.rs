@@ -7,8 +7,9 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result};
 use base::environment::all_variables;
 use compose::{Options, Project};
+use deploy::Fleet;
+use model::api::Manner;
 
-use super::fleet::Fleet;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 use crate::config::decode_text;
@@ -109,6 +110,11 @@ impl Invocation {
     /// Creates the client of a server, without sending a request.
     pub(super) fn fleet(&self) -> Result<Fleet> {
         Ok(Fleet::new(self.target.open()?, self.target.is_remote()?))
+    }
+
+    /// How a change is carried out, with the `--timeout` of its command.
+    pub(super) fn manner(&self, timeout: Option<u32>) -> Manner {
+        Manner { is_dry_run: self.dry_run, timeout }
     }
 
     /// Whether standard output gets colours.

@@ -1,17 +1,16 @@
 //! `compose down`, `start`, `stop`, `restart` and `scale`. With `-p`, they need no file.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::Result;
 use compose::Project;
+use deploy::ChangeRequest;
 use model::api::Change;
 
-use super::containers::check_services;
-use super::deployment::parse_count;
-use super::fleet::not_deployed;
+use super::containers::{check_services, not_deployed};
+use super::deployment::{parse_count, wait_seconds};
 use super::invocation::Invocation;
-use super::progress::PendingChange;
+use super::progress::carry_out;
 use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE};
 
@@ -99,22 +98,20 @@ impl Down {
         let own = |files: Project| {
             files.volumes.into_values().filter(|it| !it.external).map(|it| it.name).collect()
         };
-        let (only, mut pending): (Option<BTreeSet<_>>, _) =
-            (files.map(own), PendingChange::new(invocation, &fleet, &name));
-        pending.grace = self.grace.timeout;
+        let only: Option<BTreeSet<_>> = files.map(own);
         let change = if self.services.is_empty() {
             Change::Down { volumes, only: only.clone() }
         } else {
             check_services(&fleet.deployed(&name).await?, &self.services)?;
-            pending.expectation.services = self.services.iter().cloned().collect();
             Change::Remove { services: self.services.into_iter().collect(), volumes }
         };
-        let Some(ending) = pending.run(&change, console).await? else {
+        let is_whole = matches!(change, Change::Down { .. }) && !invocation.dry_run;
+        let request = ChangeRequest::new(&name, change, invocation.manner(self.grace.timeout));
+        let Some(ending) = carry_out(request, invocation, &fleet, console).await? else {
             return console
                 .print_error(format_args!("Warning: the fleet has no project {name}"))
                 .map(|()| DONE);
         };
-        let is_whole = matches!(change, Change::Down { .. }) && !invocation.dry_run;
         if let Some(only) = only.filter(|_| is_whole && ending.code == DONE) {
             for (host, view) in fleet.hosts().await?.hosts {
                 for volume in view.host.volumes.keys().filter(|it| only.contains(*it)) {
@@ -135,10 +132,9 @@ impl Start {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let adjust = |pending: &mut PendingChange<'_>| {
-            pending.expectation.needs_health = self.wait;
-            pending.limit =
-                self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        let adjust = |request: &mut ChangeRequest| {
+            request.expectation.needs_health = self.wait;
+            request.expectation.wait_seconds = wait_seconds(self.wait_timeout);
         };
         send(invocation, Change::Start(self.services.iter().cloned().collect()), adjust, console)
             .await
@@ -152,7 +148,8 @@ impl Stop {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let change = Change::Stop(self.services.into_iter().collect());
-        send(invocation, change, |pending| pending.grace = self.grace.timeout, console).await
+        send(invocation, change, |request| request.manner.timeout = self.grace.timeout, console)
+            .await
     }
 }
 
@@ -163,7 +160,8 @@ impl Restart {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let change = Change::Restart(self.services.into_iter().collect());
-        send(invocation, change, |pending| pending.grace = self.grace.timeout, console).await
+        send(invocation, change, |request| request.manner.timeout = self.grace.timeout, console)
+            .await
     }
 }
 
@@ -180,26 +178,23 @@ impl Scale {
 async fn send(
     invocation: &Invocation,
     mut change: Change,
-    adjust: impl FnOnce(&mut PendingChange<'_>),
+    adjust: impl FnOnce(&mut ChangeRequest),
     console: &mut Console<'_>,
 ) -> Result<u8> {
     let ((name, files), fleet) = (invocation.load_if_present()?, invocation.fleet()?);
-    let mut pending = PendingChange::new(invocation, &fleet, &name);
-    pending.expectation.services = match &mut change {
-        Change::Start(services) | Change::Stop(services) | Change::Restart(services) => {
-            // The services of inactive profiles are not among "all".
-            if let Some(files) = files.filter(|_| services.is_empty()) {
-                let stored = fleet.deployed(&name).await?.project.services.into_keys();
-                services.extend(stored.filter(|it| files.services.contains_key(it)));
-                if services.is_empty() {
-                    return Err(not_deployed(&name));
-                }
-            }
-            services.clone()
+    // The services of inactive profiles are not among "all".
+    if let Change::Start(services) | Change::Stop(services) | Change::Restart(services) =
+        &mut change
+        && let Some(files) = files.filter(|_| services.is_empty())
+    {
+        let stored = fleet.deployed(&name).await?.project.services.into_keys();
+        services.extend(stored.filter(|service| files.services.contains_key(service)));
+        if services.is_empty() {
+            return Err(not_deployed(&name));
         }
-        Change::Scale(counts) => counts.keys().cloned().collect(),
-        _ => BTreeSet::new(),
-    };
-    adjust(&mut pending);
-    Ok(pending.run(&change, console).await?.ok_or_else(|| not_deployed(&name))?.code)
+    }
+    let mut request = ChangeRequest::new(&name, change, invocation.manner(None));
+    adjust(&mut request);
+    let ending = carry_out(request, invocation, &fleet, console).await?;
+    Ok(ending.ok_or_else(|| not_deployed(&name))?.code)
 }

@@ -7,16 +7,15 @@ use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use chrono::{DateTime, SecondsFormat, Utc};
+use deploy::{Fleet, split_log_time};
 use engines::Engines as _;
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::Phase;
 use model::api::ContainerView;
 
 use super::containers::{engine_error, host_is_down, is_missing};
-use super::fleet::Fleet;
 use super::log_printer::Printer;
 use super::moment;
-use crate::cli::columns::printable;
 
 /// A longer line is printed in parts, in bytes.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -136,7 +135,7 @@ impl Reader<'_, '_, '_> {
             // Without the time of the last old line, a later reader would print all old lines.
             let last = Range { tail: Some(1), ..Range::default() }.options(false);
             let last = engine.logs(&report.id, Some(last)).try_next().await?;
-            cursor.last = last.and_then(|last| split_time(last.as_ref()).0);
+            cursor.last = last.and_then(|last| split_log_time(last.as_ref()).0);
             tail = None;
         }
         let since = range.since.max(cursor.last);
@@ -179,7 +178,7 @@ impl Reader<'_, '_, '_> {
                 Some(Ok(part)) => part,
                 ended => break ended.transpose(),
             };
-            let (stamp, text) = split_time(part.as_ref());
+            let (stamp, text) = split_log_time(part.as_ref());
             time = stamp.unwrap_or(time);
             if !range.contains(time) || Some(time) <= printed {
                 continue;
@@ -196,33 +195,4 @@ impl Reader<'_, '_, '_> {
         begun.iter().filter(|line| !line.is_empty()).try_for_each(|line| print(time, line))?;
         Ok(ended.map(drop)?)
     }
-}
-
-/// Splits what an Engine sends into its time and the container's bytes.
-fn split_time(part: &[u8]) -> (Option<DateTime<Utc>>, &[u8]) {
-    let split = || {
-        let (time, text) = part.split_at(part.iter().position(|byte| *byte == b' ')?);
-        let time = DateTime::parse_from_rfc3339(str::from_utf8(time).ok()?).ok()?;
-        Some((Some(time.to_utc()), text.get(1..)?))
-    };
-    split().unwrap_or((None, part))
-}
-
-/// The last lines of a container, without control characters, to show why it has failed.
-pub(super) async fn last_lines(
-    fleet: &Fleet,
-    container: &ContainerView,
-    count: usize,
-) -> Result<Vec<String>> {
-    if !container.is_host_up {
-        return Err(host_is_down(container));
-    }
-    let engine = fleet.connect(&container.host).await.map_err(engine_error)?;
-    let options = Range { tail: Some(count as u64), ..Range::default() }.options(false);
-    let line = |part: LogOutput| {
-        let text = String::from_utf8_lossy(split_time(part.as_ref()).1).replace('\t', "    ");
-        printable(&text).collect::<String>()
-    };
-    let log = engine.logs(&container.report.id, Some(options)).take(count);
-    log.map_ok(line).try_collect().await.map_err(engine_error)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use chrono::{DateTime, Utc};
+use deploy::Fleet;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use model::Phase;
@@ -17,7 +18,6 @@ use model::api::{ContainerView, ProjectView};
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_services};
-use super::fleet::Fleet;
 use super::invocation::Invocation;
 use super::log_printer::{Printer, Style};
 use super::log_reader::{Cursor, Range, Reader};

@@ -2,7 +2,7 @@
 //!
 //! `commands.rs` has the table of commands. Each command gets an `Invocation`, which loads the project and
 //! opens the `Fleet`, the connection to a server. Through that server, commands also reach the Docker
-//! Engine of every host.
+//! Engine of every host. The library `deploy` prepares and follows changes; this module has their flags, and prints.
 
 mod archive;
 mod arguments;
@@ -15,7 +15,6 @@ mod cp;
 mod deployment;
 mod events;
 mod exec;
-mod fleet;
 mod history;
 mod images;
 mod invocation;
@@ -24,16 +23,15 @@ mod log_printer;
 mod log_reader;
 mod logs;
 mod moment;
-mod outcome;
 mod progress;
 mod ps;
 mod pull;
 mod run;
 mod stats;
 mod terminal;
+mod transport;
 mod up;
 mod version;
 
 pub(super) use arguments::parse;
 pub(super) use commands::Compose;
-pub(super) use fleet::{Fleet, problems};

@@ -8,18 +8,16 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use compose::{Options, Project, Service};
-use deploy::Context;
+use deploy::{ChangeRequest, Context, Fleet, FleetSnapshot, select};
 use engines::Engines as _;
 use model::api::{Change, ContainerView, Manner};
 use serde_json::json;
 
 use super::attach::Process;
 use super::containers::engine_error;
-use super::deployment::{FleetSnapshot, orphans, select};
-use super::fleet::Fleet;
 use super::images::ImageFlags;
 use super::invocation::Invocation;
-use super::progress::{Ending, PendingChange};
+use super::progress::{Ending, carry_out};
 use super::terminal::{Streams, TerminalFlags};
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::time::random;
@@ -100,7 +98,8 @@ impl Run {
         let mut project = select(&invocation.load(&named, console)?, &named, self.no_deps)?;
         let key = format!("{}-run-{:012x}", self.service, random() >> 16);
         self.add_one_off(invocation, &mut project, &key, streams)?;
-        let snapshot = FleetSnapshot::read(invocation, &project.name).await?;
+        let (fleet, name) = (&invocation.fleet()?, &project.name);
+        let snapshot = FleetSnapshot::read_for_deployment(fleet, name, invocation.dry_run).await?;
         if snapshot.former_host.is_some() {
             bail!(
                 "Docker Compose runs the project {}; \"portolan compose up\" takes it over",
@@ -113,15 +112,18 @@ impl Run {
             one_off_has_aliases: self.use_aliases,
             ..Context::default()
         };
-        let mut deployment =
-            snapshot.prepare((invocation, &self.images), &project, context, console).await?;
-        deployment.orphans =
-            orphans(self.remove_orphans, &project, snapshot.stored.as_ref(), console)?;
+        let (images, print) =
+            (self.images.options(invocation), self.images.quiet(invocation).printer(console));
+        let mut deployment = snapshot.prepare(&project, context, &images, &print).await?;
+        deployment.orphans = snapshot.orphans(&project, self.remove_orphans, &print);
+        drop(print);
         deployment.create_only = BTreeSet::from([key.clone()]);
-        let (fleet, name) = (&snapshot.fleet, &project.name);
-        let mut pending = PendingChange::new(invocation, fleet, name);
-        pending.expectation.services = deployment.services.keys().cloned().collect();
-        let ending = pending.run(&Change::Up(Box::new(deployment)), console).await?;
+        // The container doesn't wait for the removal of orphans.
+        let awaited = deployment.services.keys().cloned().collect();
+        let change = Change::Up(Box::new(deployment));
+        let mut request = ChangeRequest::new(name, change, invocation.manner(None));
+        request.expectation.services = awaited;
+        let ending = carry_out(request, invocation, fleet, console).await?;
         let Ending { code, view } = ending.unwrap_or(Ending { code: FAILED, view: None });
         let containers = view.iter().flat_map(|view| &view.containers);
         let container =

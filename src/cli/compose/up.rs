@@ -1,25 +1,21 @@
 //! `compose up`.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use anyhow::{Result, bail};
+use anyhow::Result;
 use compose::Project;
-use deploy::Context;
-use model::api::{Change, Deployment, ProjectView};
+use deploy::{ChangeRequest, DeployError, Fleet, UpOptions};
+use model::api::{Change, ProjectView};
 use model::{Phase, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
-use super::deployment::{FleetSnapshot, orphans, parse_count, select};
-use super::fleet::Fleet;
+use super::deployment::{confirm_take_over, parse_count, wait_seconds};
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
 use super::log_printer::Style;
 use super::log_reader::Range;
 use super::logs::{LogOptions, follow};
 use super::moment;
-use super::progress::{Ending, GOES_ON, INTERRUPTED, PendingChange};
+use super::progress::{Ending, GOES_ON, INTERRUPTED, carry_out};
 use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE, FAILED};
 
@@ -108,46 +104,44 @@ struct Attached {
     timestamps: bool,
 }
 
+impl Attached {
+    fn check_services(&self, project: &Project) -> Result<(), DeployError> {
+        let mut named = self.exit_code_from.iter().chain(&self.attach).chain(&self.no_attach);
+        let unknown = named.find(|name| !project.services.contains_key(*name));
+        unknown.map_or(Ok(()), |name| Err(DeployError::NoSuchService { service: name.clone() }))
+    }
+}
+
 impl Up {
     pub(super) async fn run(
         self,
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let all = invocation.load(&self.services, console)?;
-        let project = self.scaled(select(&all, &self.services, self.no_deps)?)?;
-        let (name, began) = (&project.name, moment::now());
-        let snapshot = FleetSnapshot::read(invocation, name).await?;
-        if snapshot.former_host.is_some() && !self.services.is_empty() {
-            bail!(
-                "Docker Compose runs the project {name}. Name no service, to take all of it over"
-            );
+        let files = invocation.load(&self.services, console)?;
+        let up = deploy::Up::new(&files, self.options(invocation))?;
+        let (project, began) = (up.project(), moment::now());
+        self.attached.check_services(project)?;
+        let fleet = invocation.fleet()?;
+        let snapshot = up.read(&fleet).await?;
+        if let Some(take_over) = snapshot.take_over(project)? {
+            confirm_take_over(&project.name, &take_over, self.yes || invocation.dry_run, console)?;
         }
-        snapshot.confirm_take_over(&project, self.yes || invocation.dry_run, console)?;
-        let mut deployment = snapshot
-            .prepare((invocation, &self.images), &project, Context::default(), console)
-            .await?;
-        self.apply_flags(&mut deployment);
-        deployment.orphans = orphans(self.remove_orphans, &all, snapshot.stored.as_ref(), console)?;
-        let mut pending = PendingChange::new(invocation, &snapshot.fleet, name);
-        let concerned = deployment.services.keys().chain(&deployment.orphans);
-        pending.expectation.services = concerned.cloned().collect();
-        pending.expectation.needs_health = self.wait;
-        pending.grace = self.timeout;
-        pending.limit = self.wait_timeout.filter(|seconds| *seconds > 0).map(Duration::from_secs);
-        let Some(ending) = pending.run(&Change::Up(Box::new(deployment)), console).await? else {
+        let request =
+            up.prepare(&snapshot, &self.images.quiet(invocation).printer(console)).await?;
+        let Some(ending) = carry_out(request, invocation, &fleet, console).await? else {
             return Ok(FAILED);
         };
         let Ending { code: DONE, view: Some(view) } = ending else { return Ok(ending.code) };
         if invocation.progress() != ProgressStyle::Quiet {
-            print_addresses(&view, &project, console)?;
+            print_addresses(&view, project, console)?;
         }
         if self.detach || self.wait || self.no_start {
             return Ok(DONE);
         }
         let options = LogOptions {
             selection: Selection {
-                services: self.attached_services(&project),
+                services: self.attached_services(project),
                 ..Selection::default()
             },
             range: Range { since: snapshot.stored.is_some().then_some(began), ..Range::default() },
@@ -157,50 +151,26 @@ impl Up {
                 has_timestamps: self.attached.timestamps,
             },
         };
-        Box::pin(self.stay((invocation, &snapshot.fleet), view, (&project, &options), console))
-            .await
+        Box::pin(self.stay((invocation, &fleet), view, (project, &options), console)).await
     }
 
-    fn scaled(&self, mut project: Project) -> Result<Project> {
-        let Attached { exit_code_from, attach, no_attach, .. } = &self.attached;
-        let mut named = self
-            .scale
-            .iter()
-            .map(|(name, _)| name)
-            .chain(exit_code_from)
-            .chain(attach)
-            .chain(no_attach);
-        if let Some(name) = named.find(|name| !project.services.contains_key(*name)) {
-            bail!("no such service: {name}");
+    fn options(&self, invocation: &Invocation) -> UpOptions {
+        let images = self.images.options(invocation);
+        UpOptions {
+            services: self.services.clone(),
+            no_deps: self.no_deps,
+            force_recreate: self.force_recreate,
+            always_recreate_deps: self.always_recreate_deps,
+            no_recreate: self.no_recreate,
+            no_start: self.no_start,
+            remove_orphans: self.remove_orphans,
+            scale: self.scale.clone(),
+            build: images.build,
+            pull: images.pull,
+            needs_health: self.wait,
+            wait_seconds: wait_seconds(self.wait_timeout),
+            manner: invocation.manner(self.timeout),
         }
-        for (name, count) in &self.scale {
-            let Some(service) = project.services.get_mut(name) else { continue };
-            let all = service.deploy.iter().map(|it| &it.extensions).chain([&service.extensions]);
-            if all.flat_map(|it| it.keys()).any(|key| key == "x-autoscale") {
-                bail!(
-                    "{name} has x-autoscale, so \"up\" keeps its copies; \"compose scale\" sets them for a while"
-                );
-            }
-            service.scale = Some((*count).into());
-            if let Some(deploy) = &mut service.deploy {
-                deploy.replicas = service.scale;
-            }
-        }
-        Ok(project)
-    }
-
-    fn apply_flags(&self, deployment: &mut Deployment) {
-        let those = |is_one: &dyn Fn(&String) -> bool| -> BTreeSet<_> {
-            deployment.services.keys().filter(|name| is_one(name)).cloned().collect()
-        };
-        let is_named = |name: &String| self.services.is_empty() || self.services.contains(name);
-        (deployment.recreate, deployment.keep, deployment.create_only) = (
-            those(&|name| {
-                if is_named(name) { self.force_recreate } else { self.always_recreate_deps }
-            }),
-            those(&|_| self.no_recreate),
-            those(&|_| self.no_start),
-        );
     }
 
     fn attached_services(&self, project: &Project) -> Vec<String> {
@@ -280,14 +250,12 @@ impl Up {
                 ended.clone().find(|it| counts(&it.instance.service, it.report.exit_code))
             {
                 let mut silent = (std::io::sink(), std::io::sink());
-                let (pending, mut console) = (
-                    PendingChange::new(invocation, fleet, &first.name),
-                    Console::new(&mut silent.0, &mut silent.1),
-                );
-                let last = pending
-                    .run(&Change::Stop(project.services.keys().cloned().collect()), &mut console)
-                    .await?
-                    .and_then(|it| it.view);
+                let mut console = Console::new(&mut silent.0, &mut silent.1);
+                let stop = Change::Stop(project.services.keys().cloned().collect());
+                let mut request = ChangeRequest::new(&first.name, stop, invocation.manner(None));
+                request.expectation.services.clear();
+                let ending = carry_out(request, invocation, fleet, &mut console).await?;
+                let last = ending.and_then(|ending| ending.view);
                 let all = [exited].into_iter().chain(last.iter().flat_map(|view| &view.containers));
                 let chosen =
                     all.clone().find(|it| Some(&it.instance.service) == exit_code_from.as_ref());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use deploy::Fleet;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -12,7 +13,6 @@ use super::settings::{Capacity, Label, Rebalance, activate, drain};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
 use crate::cli::columns::printable;
-use crate::cli::compose::Fleet;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;

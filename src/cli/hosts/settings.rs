@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use deploy::Fleet;
 use model::api::{ContainerView, HostChange, HostView};
 use model::{Health, Options, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::columns::printable;
-use crate::cli::compose::Fleet;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::target::Servers;
 

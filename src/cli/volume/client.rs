@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use deploy::Fleet;
 use engines::volumes::Remote;
 use model::api::{ContainerView, ProjectView};
 use model::volumes::{RENEWAL_INTERVAL, Role, Step, Transfer, Transfers, VolumeChange, VolumeView};
@@ -13,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::cli::api::Api;
 use crate::cli::columns::shown;
-use crate::cli::compose::Fleet;
 use crate::cli::target::Target;
 
 const PATH: &str = "internal/compose/volumes";

@@ -1,16 +1,51 @@
-//! Turns Compose files into a deployment that a server can store. It runs where the files are.
+//! Deploys Compose projects, as a library. It runs where the files are, and neither prints nor asks.
 //!
 //! ```text
-//! a loaded project  →  images::resolve             →  translate
-//! (`compose`)          the bytes of each image        a template and a placement for each service
+//! files        →  deployment                 →  progress               →  outcome
+//! compose::load   Up: reads a FleetSnapshot,    PendingChange::follow     Finished
+//!                 images::resolve, translate
 //! ```
 //!
 //! A server can't read the user's files, and a tag may move while hosts pull it. So a deployment has everything
 //! that a container needs: the files that travel with it, its secrets, and an image whose bytes are fixed.
+//! The controller decides whether it has succeeded; see [`model::outcome`].
 //!
-//! Start reading at `translate`.
+//! ```no_run
+//! use portolan_deploy::{AdminSocket, Fleet, Sent, Up, UpOptions};
+//!
+//! async fn deploy(files: &compose::Project) -> anyhow::Result<()> {
+//!     let fleet = Fleet::new(AdminSocket::new("/run/portolan/admin.sock")?, false);
+//!     let up = Up::new(files, UpOptions { needs_health: true, ..UpOptions::default() })?;
+//!     if let Sent::Stored(pending) = up.send(&fleet, &|notice| println!("{notice}")).await? {
+//!         let finished = pending.follow(|_view, _expectation| Ok(())).await?;
+//!         println!("the deployment has {}", finished.outcome.word());
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Any other change, such as `stop` or `rollback`, is a [`ChangeRequest`]. An error is that of the [`Transport`]
+//! or of a step, unchanged, so that a caller can downcast it. This crate's own are the [`DeployError`]s.
+//!
+//! Start reading at `up`, then `pending` and `translate`.
 
+mod error;
+mod fleet;
 pub mod images;
+mod logs;
+mod pending;
+mod snapshot;
 mod translate;
+mod transport;
+mod up;
+mod waiter;
 
+pub use error::DeployError;
+pub use fleet::Fleet;
+pub use logs::{FailureLogs, split_log_time};
+pub use pending::{Aftermath, ChangeRequest, Finished, PendingChange, Sent};
+pub use snapshot::{FleetSnapshot, Notify, TakeOver};
 pub use translate::{Context, KEYS, TranslateError, Translated, translate};
+pub use transport::{AdminSocket, Reply, Request, Transport};
+pub use up::{Up, UpOptions, select};
+pub use waiter::Decider;

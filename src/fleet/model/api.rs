@@ -96,6 +96,10 @@ pub struct Deployment {
     pub create_only: BTreeSet<String>,
     /// The host on which Docker Compose runs this project, if the user has agreed to take it over.
     pub take_over: Option<String>,
+    /// Whether the deployment succeeds only when the containers are healthy (`--wait`).
+    pub needs_health: bool,
+    /// After how many seconds it fails (`--wait-timeout`).
+    pub wait_seconds: Option<u64>,
 }
 
 /// A service with its secrets.

@@ -1,4 +1,4 @@
-//! What the scheduler stores, and what its API exchanges. This crate has no I/O, and decides nothing.
+//! What the scheduler stores, and what its API exchanges. This crate has no I/O, and plans nothing.
 //!
 //! The parts of the scheduler never call each other. They meet in the store, where each record has one kind of writer:
 //!
@@ -10,7 +10,7 @@
 //!
 //! An [`Assignment`] has an [`Instance`] for each container, and a [`Status`] answers it with a [`Report`].
 //! [`State`] is all records at one moment, decoded. Everything that a user sees follows from it: [`api`],
-//! [`overview`], [`Summary`].
+//! [`overview`], [`Summary`]. [`outcome`] has the rules by which a command succeeds or fails.
 //!
 //! Start reading at `records`, which lists the keys with their writers and readers.
 //!
@@ -28,8 +28,10 @@ pub mod keys;
 pub mod labels;
 pub mod limits;
 mod load;
+pub mod outcome;
 pub mod overview;
 mod placeholders;
+mod problem;
 mod records;
 mod sample;
 mod state;
@@ -42,6 +44,7 @@ mod words;
 pub use cron::{CronError, Timetable};
 pub use load::{Demand, Occasion, Strain};
 pub use placeholders::Placeholders;
+pub use problem::{IngressProblem, Problem, date};
 pub use records::{
     Assignment, Attribute, Autoscale, Bookmark, Condition, Constraint, Cron, Dependency, Entry,
     Goal, Healing, Health, Host, HostSettings, Image, Instance, JobRun, Journal, Loss, Move,
@@ -55,3 +58,4 @@ pub use sample::{
 pub use state::{ByProject, Concerns, Standing, State};
 pub use summary::{PROBLEMS_MAX, Summary, Trouble};
 pub use usage::{HostFigures, ServiceUse, Usage};
+pub use words::Fate;

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{ContainerView, HostView, ProjectView};
+use crate::outcome::LastDeployment;
 use crate::records::{Entry, Resources};
 use crate::sample::{ContainerUse, HostUse};
 
@@ -60,9 +61,9 @@ pub struct Tally {
 pub struct Finding {
     /// The sentence that `status` prints.
     pub text: String,
-    /// The project that it names, if any.
+    /// The project that it concerns, if any.
     pub project: String,
-    /// The container that it begins with, if any.
+    /// The container that fails, if any.
     pub container: String,
 }
 
@@ -98,6 +99,8 @@ pub struct ProjectLine {
     pub is_blocked: bool,
     /// Whether the last update of a service has failed.
     pub has_setback: bool,
+    /// What has become of its newest version.
+    pub deployment: LastDeployment,
 }
 
 /// One project.

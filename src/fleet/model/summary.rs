@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::records::{Health, Instance, Phase, Report, Restart, Wanted};
+use crate::outcome::LastDeployment;
+use crate::problem::Problem;
+use crate::records::{Health, Instance, Phase, Progress, Report, Restart, Wanted};
 use crate::state::{Standing, State};
 use crate::usage::Usage;
 
@@ -25,13 +27,18 @@ pub struct Summary {
     pub restarting: usize,
     /// The first problems, each in a sentence.
     pub problems: Vec<String>,
+    /// What has become of the newest version of each project.
+    pub deployments: BTreeMap<String, LastDeployment>,
     /// What services and hosts use. Only the leader has this, for its metrics.
     #[serde(skip)]
     pub usage: Usage,
 }
 
-/// What is wrong with a container.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// What is wrong with a container. The names of the variants are a stored format.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error,
+)]
+#[serde(rename_all = "snake_case")]
 pub enum Trouble {
     /// Its host can't carry out the order.
     #[error("can't start: {0}")]
@@ -74,102 +81,125 @@ impl Trouble {
 }
 
 impl Summary {
-    /// Counts.
+    /// Counts the containers, and names the first problems.
     pub fn of(state: &State) -> Self {
-        let mut summary = Self::default();
-        let vanished = state.vanished_together();
-        if !vanished.is_empty() && !state.assignments.is_empty() {
-            summary.problems.push(format!(
-                "{} hosts have vanished together, so no container moves: {}. If a host is gone for \
-                 long, \"portolan node drain HOST\" moves its containers",
-                vanished.len(),
-                vanished[..vanished.len().min(10)].join(", ")
-            ));
-        }
-        for (project, progress) in &state.progress {
-            let misplaced =
-                progress.stuck.iter().filter(|(name, _)| progress.held_back.contains(*name));
-            let misplaced = misplaced.map(|(name, why)| format!("{name} is misplaced: {why}"));
-            summary.unplaced += progress.unplaced_count;
-            let unplaced =
-                progress.unplaced.iter().map(|(name, why)| format!("{name} has no place: {why}"));
-            let blocked = progress
-                .blocked
-                .iter()
-                .map(|(name, why)| format!("{name} of {project} can't go on: {why}"));
-            let unmeasured = progress.unmeasured.iter();
-            let unmeasured = unmeasured
-                .map(|(name, why)| format!("{name} of {project} can't scale by its load: {why}"));
-            summary.problems.extend(
-                progress
-                    .errors
-                    .iter()
-                    .cloned()
-                    .chain(unplaced)
-                    .chain(misplaced)
-                    .chain(blocked)
-                    .chain(unmeasured)
-                    .take(PROBLEMS_MAX),
-            );
-        }
-        for transfer in state.transfers.open().filter(|it| it.holds()) {
-            let (names, kind) = (transfer.names(), transfer.kind);
-            summary
-                .problems
-                .push(format!("the users of volume {names} are stopped for its {kind}"));
-        }
-        for (project, journal) in &state.journals {
-            let stalls =
-                journal.schedules.iter().filter_map(|(name, it)| Some((name, it.stall.as_ref()?)));
-            summary
-                .problems
-                .extend(stalls.map(|(name, why)| format!("{name} of {project} has had {why}")));
-        }
-        for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up)
-        {
-            summary.problems.extend(host.port_problems(name).map(|(_, problem)| problem));
-        }
-        for project in state.assignments.keys() {
-            summary.add_containers(state, project);
-        }
-        summary.problems.truncate(PROBLEMS_MAX);
-        summary
+        let (summary, problems) = Self::count(state);
+        summary.with_problems(&problems)
     }
 
-    fn add_containers(&mut self, state: &State, project: &str) {
+    /// Puts the sentences of these problems into the summary.
+    #[must_use]
+    pub fn with_problems(self, problems: &[Problem]) -> Self {
+        Self { problems: problems.iter().map(ToString::to_string).collect(), ..self }
+    }
+
+    /// Returns a summary without sentences, and the first problems.
+    pub fn count(state: &State) -> (Self, Vec<Problem>) {
+        let (mut summary, mut problems) = (Self::default(), Vec::new());
+        for (name, project) in &state.projects {
+            summary.deployments.extend(project.last_deployment().map(|last| (name.clone(), last)));
+        }
+        let vanished = state.vanished_together();
+        if !vanished.is_empty() && !state.assignments.is_empty() {
+            let hosts = vanished.into_iter().map(str::to_owned).collect();
+            problems.push(Problem::HostsVanished { hosts });
+        }
+        for (project, progress) in &state.progress {
+            summary.unplaced += progress.unplaced_count;
+            problems.extend(of_planner(project, progress).take(PROBLEMS_MAX));
+        }
+        for transfer in state.transfers.open().filter(|transfer| transfer.holds()) {
+            problems.push(Problem::VolumesHeld { volumes: transfer.names(), kind: transfer.kind });
+        }
+        for (project, journal) in &state.journals {
+            problems.extend(journal.schedules.iter().filter_map(|(service, bookmark)| {
+                let why = bookmark.stall.clone()?;
+                Some(Problem::JobStalled {
+                    project: project.clone(),
+                    service: service.clone(),
+                    why,
+                })
+            }));
+        }
+        for (name, host) in &state.hosts {
+            if state.standing(name) == Standing::Up {
+                problems.extend(host.port_problems(name));
+            }
+        }
+        for project in state.assignments.keys() {
+            summary.add_containers(state, project, &mut problems);
+        }
+        problems.truncate(PROBLEMS_MAX);
+        (summary, problems)
+    }
+
+    fn add_containers(&mut self, state: &State, project: &str, problems: &mut Vec<Problem>) {
         let (none, absent) = (BTreeMap::new(), Report::default());
         for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
             let status = state.statuses.get(project).and_then(|all| all.get(host));
             let reports = status.map_or(&none, |status| &status.reports);
             let is_up = state.standing(host) == Standing::Up;
-            self.problems.extend(
-                status
-                    .and_then(|it| it.error.as_ref())
-                    .map(|it| format!("{project} on {host}: {it}")),
-            );
+            if let Some(error) = status.and_then(|status| status.error.clone()) {
+                problems.push(Problem::HostError {
+                    project: project.into(),
+                    host: host.into(),
+                    error,
+                });
+            }
             for (name, instance) in &assignment.instances {
                 let report = reports.get(name).unwrap_or(&absent);
                 self.running += usize::from(is_up && report.phase == Phase::Running);
-                let why = if report.is_out_of_memory { ": it runs out of memory" } else { "" };
-                let problem = match Trouble::of(instance, report) {
-                    _ if !is_up && instance.wanted == Wanted::Run => {
-                        self.unplaced += 1;
-                        format!("{name} waits for its host {host}")
-                    }
-                    Some(trouble @ Trouble::Restarting) if is_up => {
-                        self.restarting += 1;
-                        format!("{name} on {host} {trouble}{why}")
-                    }
-                    Some(trouble) if is_up || instance.wanted == Wanted::Keep => {
-                        self.failing += 1;
-                        format!("{name} on {host} {trouble}")
+                let (figure, trouble) = match Trouble::of(instance, report) {
+                    _ if !is_up && instance.wanted == Wanted::Run => (&mut self.unplaced, None),
+                    trouble @ Some(Trouble::Restarting) if is_up => (&mut self.restarting, trouble),
+                    trouble @ Some(_) if is_up || instance.wanted == Wanted::Keep => {
+                        (&mut self.failing, trouble)
                     }
                     _ => continue,
                 };
-                if self.problems.len() < PROBLEMS_MAX {
-                    self.problems.push(problem);
+                *figure += 1;
+                if problems.len() >= PROBLEMS_MAX {
+                    continue;
                 }
+                let (project, container, host) = (project.to_owned(), name.clone(), host.clone());
+                let is_out_of_memory = report.is_out_of_memory;
+                problems.push(match trouble {
+                    Some(trouble) => {
+                        Problem::Container { project, container, host, trouble, is_out_of_memory }
+                    }
+                    None => Problem::HostDown { project, container, host },
+                });
             }
         }
     }
+}
+
+/// What the planner and the controller could not do for a project.
+fn of_planner(project: &str, progress: &Progress) -> impl Iterator<Item = Problem> {
+    let errors = progress
+        .errors
+        .iter()
+        .map(|error| Problem::ControllerError { project: project.into(), error: error.clone() });
+    let unplaced = progress.unplaced.iter().map(|(name, why)| Problem::Unplaced {
+        project: project.into(),
+        container: name.clone(),
+        why: why.clone(),
+    });
+    let misplaced = progress.stuck.iter().filter(|(name, _)| progress.held_back.contains(*name));
+    let misplaced = misplaced.map(|(name, why)| Problem::Misplaced {
+        project: project.into(),
+        container: name.clone(),
+        why: why.clone(),
+    });
+    let blocked = progress.blocked.iter().map(|(name, why)| Problem::Blocked {
+        project: project.into(),
+        service: name.clone(),
+        why: why.clone(),
+    });
+    let unmeasured = progress.unmeasured.iter().map(|(name, why)| Problem::Unmeasured {
+        project: project.into(),
+        service: name.clone(),
+        why: why.clone(),
+    });
+    errors.chain(unplaced).chain(misplaced).chain(blocked).chain(unmeasured)
 }

@@ -5,6 +5,34 @@ use netspec::HostPort;
 use crate::api::{ContainerView, ProjectView};
 use crate::records::{Health, Phase, RolloutStatus, Version, Wanted};
 
+/// What has become of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// Its update waits for the next command.
+    Paused,
+    /// Its update has failed.
+    Failed,
+    /// A later version has taken its place.
+    Replaced,
+    /// Containers are being replaced for it.
+    UnderWay,
+    /// The project has it.
+    Current,
+}
+
+impl Fate {
+    /// The fate in a word or two.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Paused => "paused",
+            Self::Failed => "failed",
+            Self::Replaced => "replaced",
+            Self::UnderWay => "under way",
+            Self::Current => "current",
+        }
+    }
+}
+
 impl ContainerView {
     /// The state of a container in a word or two.
     pub fn state(&self) -> String {
@@ -81,20 +109,20 @@ impl ProjectView {
         ports.map(at_host).collect::<Vec<_>>().join(", ")
     }
 
-    /// What has become of a version, in a word or two.
-    pub fn fate(&self, version: &Version) -> &'static str {
+    /// What has become of a version.
+    pub fn fate(&self, version: &Version) -> Fate {
         let changing = || self.project.services.iter().filter(|(_, it)| it.is_changing());
         let is_last = self.project.history.last() == Some(version);
         if is_last && changing().any(|(name, _)| self.progress.blocked.contains_key(name)) {
-            "paused"
+            Fate::Paused
         } else if version.failure.is_some() {
-            "failed"
+            Fate::Failed
         } else if !is_last && !self.is_back(version) {
-            "replaced"
+            Fate::Replaced
         } else if changing().next().is_some() {
-            "under way"
+            Fate::UnderWay
         } else {
-            "current"
+            Fate::Current
         }
     }
 

@@ -2,7 +2,9 @@
 
 use futures::future::try_join_all;
 use model::api::ProjectView;
+use model::outcome::Outcome;
 use model::overview::Difference;
+use model::{Fate, Version};
 
 use super::overview::event;
 use crate::api::{ApiError, Visit, optional};
@@ -26,19 +28,20 @@ pub(super) async fn add(
     let rows = versions().map(|version| {
         let fate = view.fate(version);
         let tone = match fate {
-            "current" => Tone::Good,
-            "under way" => Tone::Busy,
-            "replaced" => Tone::Off,
-            _ => Tone::Warn,
+            Fate::Current => Tone::Good,
+            Fate::UnderWay => Tone::Busy,
+            Fate::Replaced => Tone::Off,
+            Fate::Paused | Fate::Failed => Tone::Warn,
         };
         let restores = version.restores.map(|number| format!("back to version {number}"));
         vec![
             Cell::new(format!("Version {}", version.number)).note(restores.unwrap_or_default()),
-            Cell::badge(tone, fate).note(version.failure.as_deref().unwrap_or_default()),
+            Cell::badge(tone, fate.word()).note(version.failure.as_deref().unwrap_or_default()),
+            outcome(version),
             Cell::new(ago(version.at)),
             Cell::tags(version.changes.keys()),
             Cell::actions(
-                (fate == "replaced")
+                (fate == Fate::Replaced)
                     .then(|| rollback(&view.name, version.number))
                     .into_iter()
                     .collect(),
@@ -48,7 +51,7 @@ pub(super) async fn add(
     page.add(
         "",
         Body::Table(Table::new(
-            &["Version", "State", "Deployed", "Changed services", "Actions"],
+            &["Version", "State", "Outcome", "Deployed", "Changed services", "Actions"],
             rows,
         )),
     );
@@ -76,6 +79,15 @@ pub(super) async fn add(
         );
     }
     Ok(())
+}
+
+/// What the controller has decided of the command that has deployed a version.
+fn outcome(version: &Version) -> Cell {
+    let Some(stored) = &version.outcome else { return Cell::default() };
+    let tone = if stored.result == Outcome::Succeeded { Tone::Good } else { Tone::Warn };
+    // The state has the reason of a failed update already.
+    let why = version.why_failed().filter(|_| version.failure.is_none());
+    Cell::badge(tone, stored.result.word()).note(why.unwrap_or_default())
 }
 
 pub(super) fn add_events(page: &mut Page, view: &ProjectView, service: &str) {

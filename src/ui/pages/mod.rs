@@ -9,6 +9,7 @@ mod inventory;
 mod key_edit;
 mod keys;
 mod logs;
+mod notices;
 mod overview;
 mod project;
 mod services;

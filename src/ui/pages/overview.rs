@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use model::Entry;
 use model::overview::{Finding, FleetOverview};
+use model::{Entry, Summary};
 use serde::de::DeserializeOwned;
-use status::{Problem, Report, Source, Subject, Urgency};
+use status::{Cause, Problem, Report, Source, Subject, Urgency};
 
 use super::table::Made;
 use super::{container, project};
@@ -27,13 +27,13 @@ impl Source for Visit<'_> {
         Ok(self.get(route, "", query).await?)
     }
 
-    fn is_missing(error: &anyhow::Error) -> bool {
-        error.downcast_ref().is_some_and(|error: &ApiError| error.status == 404)
+    fn status_of(error: &anyhow::Error) -> Option<u16> {
+        error.downcast_ref().map(|error: &ApiError| error.status)
     }
 
     /// The page has them from its overview, with their links.
-    fn problems_of_projects(&self) -> impl Future<Output = Option<Vec<String>>> + Send {
-        std::future::ready(None)
+    fn projects(&self) -> impl Future<Output = anyhow::Result<Option<Summary>>> + Send {
+        std::future::ready(Ok(None))
     }
 }
 
@@ -48,15 +48,17 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             None => return Err(ApiError::unreachable(error)),
         },
     };
-    let mut notices: Vec<_> = report.iter().flat_map(Report::problems).map(of_cluster).collect();
+    let mut problems: Vec<_> = report.iter().flat_map(Report::problems).collect();
     // A host reports a container that restarts, and so does its project, with the better link.
-    for Finding { container, .. } in fleet.iter().flat_map(|it| &it.problems) {
-        notices.retain(|it| !it.text.to_string().contains(&format!(": container {container} ")));
+    for Finding { container, .. } in fleet.iter().flat_map(|fleet| &fleet.problems) {
+        problems.retain(|problem| !problem.cause.is_restart_loop_of(container));
     }
+    let mut notices: Vec<_> = problems.iter().map(of_cluster).collect();
     notices.extend(fleet.iter().flat_map(of_projects));
     let has_leader = report.as_ref().is_ok_and(|it| it.leader().is_some());
     if let Some(error) = fleet.as_ref().err().filter(|it| !it.is_withheld() && has_leader) {
-        notices.push(Notice::new(Tone::Bad, &format!("the projects can't be read: {error}")));
+        let cause = Cause::ProjectsUnreadable { why: error.to_string() };
+        notices.push(Notice::new(Tone::Bad, &cause.to_string()));
     }
     notices.sort_by_key(|notice| Reverse(notice.tone));
     let unchecked = match (&report, &fleet) {
@@ -74,7 +76,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let unlisted = fleet.as_ref().map_or(0, unlisted);
     let mut page = Page::section("Overview");
     let summary = report.as_ref().map(Report::summary).unwrap_or_default();
-    page.add("", verdict(&notices, unlisted, &summary, &unchecked));
+    page.add("", headline(&notices, unlisted, &summary, &unchecked));
     let more = notices.len().saturating_sub(PROBLEMS_MAX) + unlisted;
     notices.truncate(PROBLEMS_MAX);
     notices.extend((more > 0).then(|| {
@@ -96,9 +98,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     Ok(page)
 }
 
-fn verdict(notices: &[Notice], unlisted: usize, summary: &str, unchecked: &str) -> Body {
+fn headline(notices: &[Notice], unlisted: usize, summary: &str, unchecked: &str) -> Body {
     let of = |tone| notices.iter().filter(|notice| notice.tone == tone).count();
-    let (tone, headline) = match (of(Tone::Bad) + unlisted, of(Tone::Warn)) {
+    let (tone, text) = match (of(Tone::Bad) + unlisted, of(Tone::Warn)) {
         (0, 0) if unchecked.is_empty() => (Tone::Good, "All is well".to_owned()),
         (0, 0) => (Tone::Off, "Nothing is wrong in what you may see".to_owned()),
         (0, warnings) => (Tone::Warn, count(warnings, "warning")),
@@ -110,29 +112,30 @@ fn verdict(notices: &[Notice], unlisted: usize, summary: &str, unchecked: &str) 
     };
     let detail =
         [summary, unchecked].into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(". ");
-    Body::Verdict(tone, headline.into(), detail.into())
+    Body::Verdict(tone, text.into(), detail.into())
 }
 
-fn of_cluster(Problem { urgency, what, subject }: Problem) -> Notice {
-    let link = match subject {
+fn of_cluster(problem: &Problem) -> Notice {
+    let link = match problem.subject() {
         Subject::Cluster => None,
         Subject::Host(name) => Some(Link::new("Open the host", named("host", &name))),
         Subject::Service(name) => Some(Link::new("Open the service", named("service", &name))),
     };
-    Notice {
-        link,
-        ..Notice::new(if urgency == Urgency::Critical { Tone::Bad } else { Tone::Warn }, &what)
-    }
+    let tone = if problem.urgency == Urgency::Critical { Tone::Bad } else { Tone::Warn };
+    Notice { link, ..Notice::new(tone, &problem.cause.to_string()) }
 }
 
 fn of_projects(fleet: &FleetOverview) -> impl Iterator<Item = Notice> {
-    let is_named = |name: &String| fleet.problems.iter().any(|it| it.project == *name);
-    let blocked = fleet.projects.iter().filter(move |(name, it)| it.has_setback && !is_named(name));
-    let blocked = blocked.map(|(name, _)| Notice {
-        link: Some(Link::new("Open the project", named("project", name))),
-        ..Notice::new(Tone::Warn, &format!("the last update of {name} has failed"))
+    let is_named = |name: &String| fleet.problems.iter().any(|finding| finding.project == *name);
+    let unnamed = fleet.projects.iter().filter(move |(name, _)| !is_named(name));
+    let failed = unnamed.filter_map(|(name, line)| {
+        let of_update = line.has_setback.then(|| format!("the last update of {name} has failed"));
+        Some(Notice {
+            link: Some(Link::new("Open the project", named("project", name))),
+            ..Notice::new(Tone::Warn, &of_update.or_else(|| line.deployment.failure(name))?)
+        })
     });
-    fleet.problems.iter().map(of_project).chain(blocked)
+    fleet.problems.iter().map(of_project).chain(failed)
 }
 
 /// The number of failing containers that the list of problems had no room for.

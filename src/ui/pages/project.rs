@@ -1,19 +1,17 @@
 //! The list of projects, and one project with its services and containers.
 
-use model::api::ProjectView;
+use model::outcome::DeploymentState;
 use model::overview::{FleetOverview, ProjectLine, ProjectOverview, Tally};
-use model::{Goal, Resources, Service};
+use model::{Fate, Goal, Resources, Service};
 
 use super::table::Made;
-use super::{container, history, logs};
+use super::{container, history, logs, notices};
 use crate::api::{ApiError, Visit};
-use crate::text::{Text, ago, bytes, count, named, processor, url, without_colours};
-use crate::view::{Body, Cell, Link, Notice, Page, ROWS_MAX, Table, Tone};
+use crate::text::{Text, ago, bytes, named, processor, url, without_colours};
+use crate::view::{Body, Cell, Link, Page, ROWS_MAX, Table, Tone};
 
 pub(super) const COLUMNS: &[&str] =
     &["Project", "State", "Running", "Services", "Version", "Deployed"];
-/// Maximum number of notices of a project.
-const NOTICES_MAX: usize = 12;
 
 pub(super) fn none() -> Body {
     let how = "Run this on a server, in a folder with a compose.yaml:";
@@ -38,6 +36,9 @@ pub(super) fn condition(line: &ProjectLine) -> (Tone, String) {
         }
         ProjectLine { is_blocked: true, .. } => (Tone::Warn, "can't go on".to_owned()),
         ProjectLine { has_setback: true, .. } => (Tone::Warn, "update has failed".to_owned()),
+        ProjectLine { deployment, .. } if deployment.state == DeploymentState::Failed => {
+            (Tone::Warn, "deployment has failed".to_owned())
+        }
         ProjectLine { is_busy: true, .. } => (Tone::Busy, "changing".to_owned()),
         ProjectLine { tally: Tally { running: 0, .. }, .. } => {
             (Tone::Off, "not running".to_owned())
@@ -92,8 +93,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     page.actions
         .push(Link::new("Restart", url("restart", &[("project", name), ("service", service)])));
     let mut versions = overview.view.project.history.iter();
-    if let Some(earlier) =
-        versions.rfind(|it| overview.view.fate(it) == "replaced").filter(|_| service.is_empty())
+    if let Some(earlier) = versions
+        .rfind(|version| overview.view.fate(version) == Fate::Replaced)
+        .filter(|_| service.is_empty())
     {
         page.actions.push(history::rollback(name, earlier.number));
     }
@@ -122,6 +124,11 @@ fn line(ProjectOverview { view, services, .. }: &ProjectOverview, service: &str)
             .services
             .iter()
             .any(|(name, it)| is(name) && it.setback.is_some()),
+        deployment: view
+            .project
+            .last_deployment()
+            .filter(|_| service.is_empty())
+            .unwrap_or_default(),
         ..ProjectLine::default()
     };
     for (_, Tally { running, failing, used, .. }) in services.iter().filter(|(name, _)| is(name)) {
@@ -137,7 +144,7 @@ fn line(ProjectOverview { view, services, .. }: &ProjectOverview, service: &str)
 
 fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview) {
     let (view, only) = (&overview.view, visit.param("service"));
-    page.add("", Body::Notices(notices(overview)));
+    page.add("", Body::Notices(notices::of_project(overview)));
     let setbacks =
         view.project.services.iter().filter_map(|(name, it)| Some((name, it.setback.as_ref()?)));
     for (name, setback) in setbacks.filter(|(_, it)| !it.last_lines.is_empty()).take(3) {
@@ -225,64 +232,4 @@ fn service_row(overview: &ProjectOverview, name: &String, service: &Service) -> 
                 .collect(),
         ),
     ]
-}
-
-/// What is wrong or under way.
-fn notices(ProjectOverview { view, listing, .. }: &ProjectOverview) -> Vec<Notice> {
-    let ProjectView { progress, project, .. } = view;
-    let mut all = Vec::new();
-    let mut add = |tone, text: String| all.push(Notice::new(tone, &text));
-    progress.errors.iter().chain(&view.closed_ports).for_each(|why| add(Tone::Bad, why.clone()));
-    view.errors.iter().for_each(|(host, why)| add(Tone::Bad, format!("on {host}: {why}")));
-    progress
-        .unplaced
-        .iter()
-        .for_each(|(name, why)| add(Tone::Bad, format!("{name} has no place: {why}")));
-    progress
-        .blocked
-        .iter()
-        .for_each(|(name, why)| add(Tone::Bad, format!("{name} can't go on: {why}")));
-    progress
-        .stuck
-        .iter()
-        .for_each(|(name, why)| add(Tone::Warn, format!("{name} can't move: {why}")));
-    progress
-        .unmeasured
-        .iter()
-        .for_each(|(name, why)| add(Tone::Warn, format!("{name} can't scale by its load: {why}")));
-    for (name, service) in &project.services {
-        if let Some(setback) = &service.setback {
-            let end = if setback.has_gone_on {
-                "has gone on although"
-            } else {
-                "was rolled back, because"
-            };
-            add(Tone::Warn, format!("The last update of {name} {end} {}", setback.why));
-        }
-        if service.is_changing() {
-            let what = if service.is_restoring {
-                "goes back to an earlier version"
-            } else {
-                "is being updated"
-            };
-            add(Tone::Busy, format!("{name} {what}"));
-        }
-    }
-    progress
-        .waiting
-        .iter()
-        .for_each(|(name, what)| add(Tone::Busy, format!("{name} waits for {what}")));
-    let failing = listing.rows.iter().filter_map(|row| {
-        let link =
-            Link::new("Open the container", container::link(&view.name, &row.container.name));
-        Some(Notice { link: Some(link), ..container::trouble(&row.container)? })
-    });
-    let mut all: Vec<_> = failing.take(NOTICES_MAX / 2).chain(all).collect();
-    let more = all.len().saturating_sub(NOTICES_MAX);
-    all.truncate(NOTICES_MAX);
-    all.extend(
-        (more > 0)
-            .then(|| Notice::new(Tone::Off, &format!("and {}", count(more, "further notice")))),
-    );
-    all
 }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use super::{
     account, commands, container, hosts, inventory, key_edit, keys, overview, project, services,
 };
-use crate::api::{ApiError, Visit};
+use crate::api::{ApiError, Denial, Visit};
 use crate::text::{Text, url};
 use crate::view::{Body, Link, Page};
 
@@ -90,7 +90,7 @@ pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) ->
         "key" | "edit" | "delete" => Page::below("Keys", subject(visit)),
         _ => Page::section("Overview"),
     };
-    let needs_server = error.status == 403 && error.text.contains("admin socket");
+    let needs_server = error.denial() == Some(Denial::NeedsAdminSocket);
     let (headline, text, command) = match error.status {
         403 if needs_server => (
             "This needs the rights of an administrator",
@@ -99,7 +99,7 @@ pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) ->
         ),
         403 if visit.page.is_empty()
             && visit.token.is_some()
-            && error.text.contains("lacks permission") =>
+            && error.denial() == Some(Denial::LacksPermission) =>
         {
             (
                 "You are signed in",

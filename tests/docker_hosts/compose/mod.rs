@@ -9,6 +9,7 @@ mod images;
 mod ingress;
 mod load;
 mod one_host;
+mod outcome;
 mod shop;
 mod tokens;
 mod updates;

@@ -81,7 +81,7 @@ fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
 }
 
 /// The address of a host's admin socket for a program outside of that host.
-fn socket_of(host: &Host) -> String {
+pub(super) fn socket_of(host: &Host) -> String {
     let data = format!("-data-dir={}\0", host.file("agent").display());
     let is_agent = |it: &std::path::PathBuf| {
         let line = std::fs::read_to_string(it.join("cmdline")).unwrap_or_default();

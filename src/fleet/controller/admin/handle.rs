@@ -84,7 +84,8 @@ impl Admin {
     /// See [`Self::state`].
     pub async fn summary(&self) -> Result<Summary> {
         let Snapshot { records, state } = self.read(|_| true).await?;
-        Ok(views::summary(&state, &records))
+        let (summary, problems) = views::summary(&state, &records);
+        Ok(summary.with_problems(&problems))
     }
 
     /// All projects.

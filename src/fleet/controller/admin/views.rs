@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Raw, Stored};
 use model::api::{ContainerView, FleetView, HostView, ProjectView};
-use model::{PROBLEMS_MAX, Standing, State, Summary, keys};
+use model::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
 use crate::{alerts, ingress};
 
@@ -49,22 +49,24 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
     Some(view)
 }
 
-/// What is wrong in the fleet.
-pub(crate) fn summary(state: &State, records: &BTreeMap<String, Stored<Raw>>) -> Summary {
-    let mut summary = Summary::of(state);
-    summary.problems.extend(ingress::problems(state, state.now).into_iter().take(PROBLEMS_MAX));
-    summary.problems.extend(alerts::problems(records));
+/// The figures of the fleet, and what is wrong in it.
+pub(crate) fn summary(
+    state: &State,
+    records: &BTreeMap<String, Stored<Raw>>,
+) -> (Summary, Vec<Problem>) {
+    let (summary, mut problems) = Summary::count(state);
+    let of_ingress = ingress::problems(state, state.now).into_iter().take(PROBLEMS_MAX);
+    problems.extend(of_ingress.map(Problem::Ingress).chain(alerts::problems(records)));
     if !state.projects.is_empty() && !records.contains_key(keys::LEADER) {
-        let why = "no server leads the scheduler; the servers' logs say why";
-        summary.problems.insert(0, why.to_owned());
+        problems.insert(0, Problem::NoLeader);
     }
-    summary
+    (summary, problems)
 }
 
 fn add_ports(state: &State, view: &mut ProjectView) {
     for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up) {
-        let problems = host.port_problems(name).filter(|(project, _)| *project == view.name);
-        view.closed_ports.extend(problems.map(|(_, problem)| problem));
+        let problems = host.port_problems(name).filter(|own| own.project() == Some(&view.name));
+        view.closed_ports.extend(problems.map(|problem| problem.to_string()));
         if *name == view.project.home {
             let is_closed =
                 |it| host.closed_ports.contains_key(&overlay::service_id(&view.name, it));

@@ -71,12 +71,12 @@ fn view(name: &str, Webhook { form, outbox, .. }: &Webhook) -> WebhookView {
     WebhookView { name: name.to_owned(), form: *form, waiting, failure }
 }
 
-/// A sentence about each webhook that fails. `records` are those of the scheduler.
-pub(crate) fn problems(records: &BTreeMap<String, Stored<Raw>>) -> Vec<String> {
+/// A problem for each webhook that fails. `records` are those of the scheduler.
+pub(crate) fn problems(records: &BTreeMap<String, Stored<Raw>>) -> Vec<model::Problem> {
     let of = |(key, stored): (&String, &Stored<Raw>)| {
         let name = key.strip_prefix(HOOK)?;
         let why = Webhook::decode(&stored.value.0).ok()?.outbox.failure?;
-        Some(format!("the webhook {name} gets no alerts: {why}"))
+        Some(model::Problem::Webhook { name: name.to_owned(), why })
     };
     records.iter().filter_map(of).collect()
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use base::model::{MemberStatus, ServerHealth};
 use model::limits::ABSENCE_DELAY;
-use model::{Standing, State};
+use model::{Problem, Standing, State};
 
+use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
 use super::services;
 use crate::ingress;
@@ -63,17 +64,18 @@ impl Search<'_> {
     }
 
     /// Of two findings for a subject, the first one counts.
-    pub(super) fn add(&mut self, subject: Subject, hold: Duration, text: &str) {
-        self.found
-            .entry(subject)
-            .or_insert_with(|| Finding { text: one_line(text, TEXT_BYTES_MAX), hold });
+    pub(super) fn add(&mut self, subject: Subject, hold: Duration, cause: &Cause<'_>) {
+        self.found.entry(subject).or_insert_with(|| Finding {
+            text: one_line(&cause.to_string(), TEXT_BYTES_MAX),
+            hold,
+        });
     }
 
     /// Keeps the open alerts of a kind about which nothing is known.
     pub(super) fn keep(&mut self, kind: Kind, is_unknown: impl Fn(&Subject) -> bool) {
         let open = self.open.values().filter(|it| it.subject.kind == kind);
         for alert in open.filter(|it| is_unknown(&it.subject)).copied().collect::<Vec<_>>() {
-            self.add(alert.subject.clone(), BRIEFLY, &alert.text);
+            self.add(alert.subject.clone(), BRIEFLY, &Cause::Recorded(&alert.text));
         }
     }
 
@@ -91,7 +93,7 @@ impl Search<'_> {
             if *count <= OF_A_KIND_MAX {
                 all.insert(subject, finding);
             } else {
-                let text = format!("{} more of the kind {kind}", *count - OF_A_KIND_MAX);
+                let text = Cause::Others { count: *count - OF_A_KIND_MAX, kind }.to_string();
                 let others = Subject { name: "others".to_owned(), ..Subject::of(kind) };
                 all.insert(others, Finding { text, ..finding });
             }
@@ -107,8 +109,9 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     hosts(facts, &mut search);
     disks(facts.state, &mut search);
     services::search(facts.state, &mut search);
-    for (name, text) in ingress::endings(facts.state, facts.now) {
-        search.add(Subject { name, ..Subject::of(Kind::CertificateEnding) }, BRIEFLY, &text);
+    for (name, problem) in ingress::endings(facts.state, facts.now) {
+        let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };
+        search.add(subject, BRIEFLY, &Cause::Problem(Problem::Ingress(problem)));
     }
     search.bounded()
 }
@@ -131,12 +134,9 @@ fn quorum(facts: Facts<'_>, search: &mut Search<'_>) {
     let (count, there) = (voters.clone().count(), voters.count() - missing.len());
     if !missing.is_empty() && there <= count / 2 + 1 {
         let are_away = missing.iter().all(|host| is_away(facts, host));
-        let text = format!(
-            "only {there} of {count} servers answer, so one more failure stops all writes; missing: {}",
-            missing.join(", ")
-        );
+        let cause = Cause::QuorumAtRisk { answering: there, voters: count, missing };
         let hold = if are_away { ABSENCE_DELAY } else { HOST_HOLD };
-        search.add(Subject::of(Kind::QuorumAtRisk), hold, &text);
+        search.add(Subject::of(Kind::QuorumAtRisk), hold, &cause);
     }
 }
 
@@ -155,14 +155,12 @@ fn hosts(facts: Facts<'_>, search: &mut Search<'_>) {
             continue;
         }
         let problem = state.hosts.get(host).and_then(|record| record.problem.as_ref());
-        let (hold, text) = match problem.filter(|_| is_alive && state.live.contains(host)) {
-            Some(why) => (HOST_HOLD * 2, format!("host {host} can't run containers: {why}")),
-            None if is_away(facts, host) => {
-                (ABSENCE_DELAY, format!("the agent of host {host} was stopped, and is not back"))
-            }
-            None => (HOST_HOLD, format!("host {host} does not answer")),
+        let (hold, cause) = match problem.filter(|_| is_alive && state.live.contains(host)) {
+            Some(why) => (HOST_HOLD * 2, Cause::EngineFails { host, why }),
+            None if is_away(facts, host) => (ABSENCE_DELAY, Cause::AgentStopped { host }),
+            None => (HOST_HOLD, Cause::HostSilent { host }),
         };
-        search.add(subject, hold, &text);
+        search.add(subject, hold, &cause);
     }
 }
 
@@ -172,9 +170,9 @@ fn disks(state: &State, search: &mut Search<'_>) {
             let (name, percent) = (one_line(&disk.path, PATH_BYTES_MAX), disk.percent());
             let subject = Subject { host: host.clone(), name, ..Subject::of(Kind::DiskFull) };
             if percent >= if search.is_open(&subject) { DISK_STILL_FULL } else { DISK_FULL } {
-                let (path, left) = (&disk.path, disk.free >> 20);
-                let text = format!("{path} on {host} is {percent} % full, and has {left} MiB left");
-                search.add(subject, BRIEFLY, &text);
+                let cause =
+                    Cause::DiskFull { host, path: &disk.path, percent, free_bytes: disk.free };
+                search.add(subject, BRIEFLY, &cause);
             }
         }
     }

@@ -23,6 +23,7 @@
 //! - **Without a webhook, nothing is watched or written.**
 
 mod admin;
+mod cause;
 mod courier;
 mod find;
 mod forms;

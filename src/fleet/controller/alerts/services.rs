@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{
-    Goal, Health, Instance, Phase, Project, Report, Service, Standing, State, Trouble, Wanted,
+    Goal, Health, Instance, Phase, Problem, Project, Report, Service, Standing, State, Trouble,
+    Wanted,
 };
 
+use super::cause::Cause;
 use super::find::{BRIEFLY, Search};
 use super::records::{Kind, Subject};
 
@@ -18,6 +20,7 @@ const RESTARTS_MAX: u32 = 3;
 /// A container with its host.
 #[derive(Clone, Copy)]
 struct Placed<'a> {
+    project: &'a str,
     name: &'a str,
     host: &'a str,
     /// Whether its host is up, or only its agent has just been stopped.
@@ -31,8 +34,11 @@ impl Placed<'_> {
         Trouble::of(self.instance, self.report)
     }
 
-    fn says(&self, what: impl std::fmt::Display) -> String {
-        format!("{} on {} {what}", self.name, self.host)
+    /// Running out of memory has its own alert, so this cause doesn't mention it.
+    fn cause(&self, trouble: Trouble) -> Cause<'static> {
+        let (project, container, host) = (self.project.into(), self.name.into(), self.host.into());
+        let is_out_of_memory = false;
+        Cause::Problem(Problem::Container { project, container, host, trouble, is_out_of_memory })
     }
 
     /// Whether it does its work, has done it, or has a predecessor that does.
@@ -45,11 +51,14 @@ impl Placed<'_> {
     }
 
     /// Why it will not work by itself. A crash loop has its own alert.
-    fn obstacle(&self) -> Option<String> {
+    fn obstacle(&self) -> Option<Cause<'static>> {
         if !self.is_reachable {
-            return Some(format!("{} waits for its host {}", self.name, self.host));
+            let (project, container, host) =
+                (self.project.into(), self.name.into(), self.host.into());
+            return Some(Cause::Problem(Problem::HostDown { project, container, host }));
         }
-        self.trouble().filter(|it| *it != Trouble::Restarting).map(|it| self.says(it))
+        let lasting = self.trouble().filter(|trouble| *trouble != Trouble::Restarting);
+        lasting.map(|trouble| self.cause(trouble))
     }
 }
 
@@ -93,7 +102,7 @@ fn jobs(project: &Project) -> BTreeSet<&str> {
 /// The containers that are not being removed, by service.
 fn containers<'a>(
     state: &'a State,
-    project: &str,
+    project: &'a str,
     absent: &'a Report,
 ) -> BTreeMap<&'a str, Vec<Placed<'a>>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -107,7 +116,7 @@ fn containers<'a>(
         for (name, instance) in &assignment.instances {
             if !matches!(instance.wanted, Wanted::Remove | Wanted::Purge) {
                 let report = status.and_then(|it| it.reports.get(name)).unwrap_or(absent);
-                let placed = Placed { name, host, is_reachable, instance, report };
+                let placed = Placed { project, name, host, is_reachable, instance, report };
                 all.entry(instance.service.as_str()).or_default().push(placed);
             }
         }
@@ -115,12 +124,13 @@ fn containers<'a>(
     all
 }
 
+/// Only a failed update has an alert of its own. Other failures of a deployment raise those of their causes.
 fn failed_update(project: &str, record: &Project, search: &mut Search<'_>) {
     let Some(version) = record.history.last() else { return };
     if let Some(why) = &version.failure {
+        let cause = Cause::UpdateFailed { project, version: version.number, why };
         let (project, name) = (project.to_owned(), version.number.to_string());
-        let text = format!("the update of {project} to version {name} has failed: {why}");
-        search.add(Subject { project, name, ..Subject::of(Kind::UpdateFailed) }, BRIEFLY, &text);
+        search.add(Subject { project, name, ..Subject::of(Kind::UpdateFailed) }, BRIEFLY, &cause);
     }
 }
 
@@ -136,15 +146,14 @@ impl Review<'_> {
             // An earlier run of a job doesn't count.
             let is_current = instance.wanted == Wanted::Run || placed.trouble().is_some();
             if report.is_out_of_memory && is_current {
-                let text =
-                    placed.says("has run out of memory, and the kernel has killed a process");
-                search.add(self.subject(Kind::OutOfMemory), BRIEFLY, &text);
+                let cause = Cause::OutOfMemory { container: placed.name, host: placed.host };
+                search.add(self.subject(Kind::OutOfMemory), BRIEFLY, &cause);
             }
             if report.restarts >= RESTARTS_MAX && instance.wanted == Wanted::Run {
                 let subject = self.subject(Kind::CrashLoop);
                 let is_new = report.is_crashing && !report.is_out_of_memory;
                 if is_new || search.is_open(&subject) && report.phase.is_alive() {
-                    search.add(subject, BRIEFLY, &placed.says(Trouble::Restarting));
+                    search.add(subject, BRIEFLY, &placed.cause(Trouble::Restarting));
                 }
             }
         }
@@ -154,11 +163,11 @@ impl Review<'_> {
         for placed in self.copies.iter().filter(|it| is_job || it.instance.wanted == Wanted::Keep) {
             match placed.trouble() {
                 Some(trouble @ Trouble::Exited(_)) => {
-                    search.add(self.subject(Kind::JobFailed), BRIEFLY, &placed.says(trouble));
+                    search.add(self.subject(Kind::JobFailed), BRIEFLY, &placed.cause(trouble));
                 }
                 // The host keeps trying, and an image may be on its way.
                 Some(trouble @ Trouble::Error(_)) => {
-                    search.add(self.subject(Kind::JobFailed), COPIES_HOLD, &placed.says(trouble));
+                    search.add(self.subject(Kind::JobFailed), COPIES_HOLD, &placed.cause(trouble));
                 }
                 _ => {}
             }
@@ -166,10 +175,11 @@ impl Review<'_> {
         let subject = self.subject(Kind::JobFailed);
         let mark = self.state.journals.get(self.project).and_then(|it| it.schedules.get(self.name));
         if let Some(why) = mark.and_then(|it| it.stall.as_ref()) {
+            let (project, service, why) = (self.project.into(), self.name.into(), why.clone());
             search.add(
                 subject,
                 BRIEFLY,
-                &format!("{} of {} has had {why}", self.name, self.project),
+                &Cause::Problem(Problem::JobStalled { project, service, why }),
             );
         } else if let Some(why) = self.unplaced().filter(|_| is_job) {
             search.add(subject, COPIES_HOLD, &why);
@@ -203,17 +213,18 @@ impl Review<'_> {
             .and_then(|it| it.blocked.get(name).or(it.errors.first().filter(|_| lacks_image)));
         let obstacle = copies.filter(|it| !it.counts()).find_map(Placed::obstacle);
         let subject = self.subject(Kind::TooFewCopies);
-        match obstacle.or(unplaced).or_else(|| blocked.cloned()) {
+        match obstacle.or(unplaced).or_else(|| blocked.map(|why| Cause::Recorded(why))) {
             Some(why) => {
-                let text = format!("{name} of {project} has {working} of {wanted} copies: {why}");
-                search.add(subject, COPIES_HOLD, &text);
+                let why = Box::new(why);
+                let cause = Cause::TooFewCopies { project, service: name, working, wanted, why };
+                search.add(subject, COPIES_HOLD, &cause);
             }
             None => search.keep(Kind::TooFewCopies, |it| *it == subject),
         }
     }
 
     /// Why a copy has no host.
-    fn unplaced(&self) -> Option<String> {
+    fn unplaced(&self) -> Option<Cause<'_>> {
         let progress = self.state.progress.get(self.project)?;
         progress.unplaced_services.get(self.name)?;
         let prefix = format!("{}-{}-", self.project, self.name);
@@ -222,9 +233,9 @@ impl Review<'_> {
                 || self.service.container_name.as_ref() == Some(name)
         };
         let found = progress.unplaced.iter().find(|(name, _)| is_own(name));
-        Some(found.map_or_else(
-            || format!("{} has no place", self.name),
-            |(name, why)| format!("{name} has no place: {why}"),
-        ))
+        Some(found.map_or(Cause::ServiceUnplaced { service: self.name }, |(name, why)| {
+            let (project, container, why) = (self.project.into(), name.clone(), why.clone());
+            Cause::Problem(Problem::Unplaced { project, container, why })
+        }))
     }
 }

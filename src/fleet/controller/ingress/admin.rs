@@ -7,7 +7,7 @@ use model::limits::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::entries::{Site, sites};
-use super::view::{date, view};
+use super::view::view;
 use crate::admin::{Admin, AdminError};
 use crate::store;
 
@@ -81,7 +81,7 @@ pub(super) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), Ad
     match name.due_at(directory) {
         due_at if due_at > now => Err(AdminError::Refused(format!(
             "another order would come near the authority's limits; try again at {}",
-            date(due_at + 60)
+            model::date(due_at + 60)
         ))),
         _ => Ok(()),
     }

@@ -191,7 +191,8 @@ fn status_names_what_an_administrator_must_mend() {
         "the order for a.b has failed, and is repeated at 2027-01-15 08:00 UTC: no",
         "the certificate of c.d ends at 2027-01-16 08:00 UTC; run \"compose up\" with a new one",
     ];
-    assert_eq!(problems(&state, NOW), expected);
+    let sentences: Vec<_> = problems(&state, NOW).iter().map(ToString::to_string).collect();
+    assert_eq!(sentences, expected);
 
     let hosts = BTreeMap::from([("h1".to_owned(), "192.0.2.1".to_owned())]);
     let found = |last: u8, answer| finding("a.b", &[([192, 0, 2, last].into(), answer)], &hosts);

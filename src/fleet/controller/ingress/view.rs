@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::State;
 use model::ingress::{DAY, IngressView, Name, RouteView, Settings, Tls, is_crowded};
 use model::limits::ERROR_CHARS_MAX;
+use model::{IngressProblem, State, date};
 
 use super::entries::{Claim, Site, ready, sites};
 
@@ -29,84 +29,73 @@ pub(crate) fn view(state: &State, now: u64) -> IngressView {
         }
     }
     let settings = state.ingress.settings.clone().unwrap_or_default();
-    IngressView { settings, routes, problems: problems(state, now) }
+    let problems = problems(state, now).iter().map(ToString::to_string).collect();
+    IngressView { settings, routes, problems }
 }
 
 /// What is wrong with the entry hosts and the names.
-pub(crate) fn problems(state: &State, now: u64) -> Vec<String> {
+pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
     let (sites, mut problems) = (sites(state), Vec::new());
     for host in sites.values().flat_map(Site::hosts).collect::<BTreeSet<_>>() {
         let problem = state.ingress.served.get(host).and_then(|served| served.problem.as_ref());
         if !state.live.contains(host) {
-            problems.push(format!("the entry host {host} is down, or its agent is"));
+            problems.push(IngressProblem::EntryDown { host: host.into() });
         } else if let Some(problem) = problem {
-            let problem: String = problem.chars().take(ERROR_CHARS_MAX).collect();
-            problems.push(format!("the entry host {host} {problem}"));
+            let why = problem.chars().take(ERROR_CHARS_MAX).collect();
+            problems.push(IngressProblem::EntryFails { host: host.into(), why });
         }
     }
     let (settings, none) = (state.ingress.settings.clone().unwrap_or_default(), Name::default());
     for (name, site) in &sites {
         let record = state.ingress.names.get(name).unwrap_or(&none);
         if site.claims.iter().any(|claim| claim.hosts.is_empty()) {
-            problems.push(format!(
-                "{name} has no entry host; choose one with \"portolan node label HOST ingress=yes\""
-            ));
+            problems.push(IngressProblem::NoEntry { name: name.clone() });
         }
-        problems.extend(site.duplicates.iter().map(|Claim { project, service, route, .. }| {
-            format!(
-                "{} doesn't lead to {service} of {project}: another service has it",
-                route.url()
-            )
-        }));
-        problems.extend(record.finding.clone().filter(|_| settings.probes));
+        for Claim { project, service, route, .. } in site.duplicates.clone() {
+            problems.push(IngressProblem::Duplicate { url: route.url(), project, service });
+        }
+        let finding = record.finding.clone().filter(|_| settings.probes);
+        problems.extend(finding.map(|finding| IngressProblem::Probe { finding }));
         problems.extend(ending(name, site, record, now));
         if site.needs_acme() {
-            problems.extend(of_orders(state, &settings, (name, record), now));
+            problems.extend(of_order(state, &settings, (name, record), now));
         }
     }
     problems
 }
 
-fn of_orders(
+fn of_order(
     state: &State,
     settings: &Settings,
     (name, record): (&str, &Name),
     now: u64,
-) -> Vec<String> {
-    let (due_at, mut problems) = (record.due_at(&settings.directory), Vec::new());
-    if let Some(error) = &record.error {
-        let next = date(due_at.max(now));
-        problems
-            .push(format!("the order for {name} has failed, and is repeated at {next}: {error}"));
-    } else if due_at <= now && is_crowded(&state.ingress.names, name, &settings.directory, now) {
-        problems.push(format!("the order for {name} waits, to stay below the authority's limits"));
+) -> Option<IngressProblem> {
+    let due_at = record.due_at(&settings.directory);
+    if let Some(error) = record.error.clone() {
+        let next_at = due_at.max(now);
+        return Some(IngressProblem::OrderFailed { name: name.to_owned(), next_at, error });
     }
-    problems
+    let waits = due_at <= now && is_crowded(&state.ingress.names, name, &settings.directory, now);
+    waits.then(|| IngressProblem::OrderWaits { name: name.to_owned() })
 }
 
-/// The host names whose certificates are near their end, each with a sentence.
-pub(crate) fn endings(state: &State, now: u64) -> Vec<(String, String)> {
+/// The host names whose certificates are near their end, each with that problem.
+pub(crate) fn endings(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
     let none = Name::default();
     let of = |(name, site): (String, Site)| {
-        let text = ending(&name, &site, state.ingress.names.get(&name).unwrap_or(&none), now)?;
-        Some((name, text))
+        let problem = ending(&name, &site, state.ingress.names.get(&name).unwrap_or(&none), now)?;
+        Some((name, problem))
     };
     sites(state).into_iter().filter_map(of).collect()
 }
 
-fn ending(name: &str, site: &Site, record: &Name, now: u64) -> Option<String> {
-    let (end, warning, cure) = if let Some((end, _)) = site.own() {
-        (end, WARNING_SECONDS, "; run \"compose up\" with a new one")
+fn ending(name: &str, site: &Site, record: &Name, now: u64) -> Option<IngressProblem> {
+    let (at, warning, is_own) = if let Some((end, _)) = site.own() {
+        (end, WARNING_SECONDS, true)
     } else {
         let issued = record.certificate.as_ref().filter(|_| site.needs_acme())?;
-        (issued.not_after, (issued.lifetime() / 7).min(WARNING_SECONDS), "")
+        (issued.not_after, (issued.lifetime() / 7).min(WARNING_SECONDS), false)
     };
-    let verb = if end < now { "has ended" } else { "ends" };
-    (end < now + warning)
-        .then(|| format!("the certificate of {name} {verb} at {}{cure}", date(end)))
-}
-
-pub(super) fn date(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(|it| chrono::DateTime::from_timestamp(it, 0));
-    time.unwrap_or_default().format("%Y-%m-%d %H:%M UTC").to_string()
+    let (name, has_ended) = (name.to_owned(), at < now);
+    (at < now + warning).then_some(IngressProblem::CertificateEnds { name, at, has_ended, is_own })
 }

@@ -4,12 +4,15 @@
 //! plans (`commit`). Each write has the condition that its leadership still lasts, so a leader that has
 //! stood still can do no harm. It plans again only when its copy has its own last write. What takes
 //! longer, such as copying an image, runs beside this (`chores`), and so does the fetching of what hosts
-//! use (`sample_feed`). Start reading at `run`.
+//! use (`sample_feed`). Before a plan is written, `outcomes` adds to it whether a deployment has succeeded.
+//!
+//! Start reading at `run`.
 
 mod addresses;
 mod chores;
 mod commit;
 mod mirror;
+mod outcomes;
 mod run;
 mod timers;
 

@@ -22,6 +22,7 @@ use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
+use super::outcomes::Outcomes;
 use super::timers::Timers;
 use crate::admin::Admin;
 use crate::ingress::Lead;
@@ -129,6 +130,7 @@ struct Term<'a> {
     chores: Chores,
     addresses: Addresses,
     timers: Timers,
+    outcomes: Outcomes,
     ingress: Lead,
     volumes: crate::volumes::Lead,
     /// The projects to plan again at the next tick.
@@ -153,6 +155,7 @@ impl<'a> Term<'a> {
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),
+            outcomes: Outcomes::default(),
             volumes: crate::volumes::Lead::new(leader.engines.clone()),
             timed: BTreeSet::new(),
             is_counted: false,
@@ -178,7 +181,7 @@ impl<'a> Term<'a> {
                 () = self.mirror.follow() => {}
                 () = self.samples.arrived() => {}
                 project = self.chores.finished() => drop(self.mirror.dirty.insert(project)),
-                () = tokio::time::sleep_until(self.timers.next_look) => {}
+                () = tokio::time::sleep_until(self.outcomes.next_due(self.timers.next_look)) => {}
                 () = self.volumes.changed() => {}
                 () = tokio::time::sleep_until(next_tick) => {
                     next_tick = time::now() + IDLE_TICK;
@@ -218,6 +221,7 @@ impl<'a> Term<'a> {
         }
         self.mirror.read_clock();
         self.timers.look(&mut self.mirror);
+        self.mirror.dirty.extend(self.outcomes.take_due(time::now()));
         let losses = find_losses(&self.mirror.state);
         let transfers = self.volumes.review(&self.mirror.state);
         self.mirror
@@ -286,6 +290,7 @@ impl<'a> Term<'a> {
                 *plan = Plan { project, progress, ..Plan::default() };
             }
             self.chores.review(state, plan);
+            self.outcomes.review(state, plan, time::now());
             self.timers.note(plan);
             if plan.waits_for_time {
                 self.timed.insert(plan.project.clone());

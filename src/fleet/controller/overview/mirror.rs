@@ -65,7 +65,7 @@ impl Mirror {
 
     /// All projects.
     pub async fn fleet(&self) -> Result<FleetOverview> {
-        self.look(|state, rest| views::fleet(state, admin::summary(state, rest).problems)).await
+        self.look(|state, rest| views::fleet(state, &admin::summary(state, rest).1)).await
     }
 
     /// One project.

@@ -9,7 +9,9 @@ use model::overview::{
     Finding, FleetOverview, Focus, HostLine, HostOverview, Listing, PAGE_ROWS, ProjectLine,
     ProjectOverview, Row, Tally,
 };
-use model::{ContainerUse, Instance, Phase, Report, Resources, Standing, State, Trouble, Wanted};
+use model::{
+    ContainerUse, Instance, Phase, Problem, Report, Resources, Standing, State, Trouble, Wanted,
+};
 
 use crate::admin;
 
@@ -67,9 +69,8 @@ fn containers<'a>(
     )
 }
 
-pub(super) fn fleet(state: &State, problems: Vec<String>) -> FleetOverview {
+pub(super) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
     let mut overview = FleetOverview::default();
-    let mut failing = BTreeMap::new();
     for (name, project) in &state.projects {
         let (progress, last) =
             (state.progress.get(name), project.history.iter().rfind(|it| it.failure.is_none()));
@@ -81,15 +82,15 @@ pub(super) fn fleet(state: &State, problems: Vec<String>) -> FleetOverview {
             is_busy: progress.is_none_or(|it| it.is_busy),
             is_blocked: progress.is_some_and(|it| !it.blocked.is_empty()),
             has_setback: project.services.values().any(|it| it.setback.is_some()),
+            deployment: project.last_deployment().unwrap_or_default(),
             ..ProjectLine::default()
         };
         for container in containers(state, name, "") {
             container.count(&mut line.tally);
-            failing.extend(container.is_failing().then_some((container.name.as_str(), name)));
         }
         overview.projects.insert(name.clone(), line);
     }
-    overview.problems = problems.into_iter().map(|text| finding(state, &failing, text)).collect();
+    overview.problems = problems.iter().map(finding).collect();
     let journals = state.journals.iter();
     let mut events: Vec<_> =
         journals.flat_map(|(name, it)| it.entries.iter().map(move |it| (name, it))).collect();
@@ -99,18 +100,12 @@ pub(super) fn fleet(state: &State, problems: Vec<String>) -> FleetOverview {
     overview
 }
 
-/// The sentence of a problem begins with its container, or has the project among its first words.
-fn finding(state: &State, failing: &BTreeMap<&str, &String>, text: String) -> Finding {
-    let first = text.split(' ').next().unwrap_or_default();
-    if let Some(project) = failing.get(first) {
-        return Finding { project: (*project).clone(), container: first.to_owned(), text };
+fn finding(problem: &Problem) -> Finding {
+    Finding {
+        text: problem.to_string(),
+        project: problem.project().unwrap_or_default().to_owned(),
+        container: problem.failing_container().unwrap_or_default().to_owned(),
     }
-    let mut progresses = state.progress.iter();
-    let owner =
-        progresses.find(|(_, it)| it.unplaced.contains_key(first) || it.stuck.contains_key(first));
-    let named = || text.split(' ').take(3).filter(|it| state.projects.contains_key(*it)).last();
-    let project = owner.map(|(name, _)| name.as_str()).or_else(named).unwrap_or_default();
-    Finding { project: project.to_owned(), container: String::new(), text }
 }
 
 pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {

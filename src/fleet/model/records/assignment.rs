@@ -268,4 +268,7 @@ pub struct Progress {
     pub is_past_timeout: bool,
     /// Whether the leader still has something to do.
     pub is_busy: bool,
+    /// Whether the leader follows the deployment of this revision, and will store its outcome.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_outcome: bool,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::placement::Port;
+use crate::problem::Problem;
 
 /// What a host reports of itself. The record stays while the host is down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,13 +96,16 @@ impl std::fmt::Display for Platform {
 }
 
 impl Host {
-    /// Says why ports are not open on this host, whose name is `name`. Each sentence comes with its project.
-    pub fn port_problems(&self, name: &str) -> impl Iterator<Item = (&str, String)> {
-        self.closed_ports.iter().flat_map(move |(id, all)| {
+    /// Why ports are not open on this host, whose name is `name`.
+    pub fn port_problems(&self, name: &str) -> impl Iterator<Item = Problem> {
+        self.closed_ports.iter().flat_map(move |(id, reasons)| {
             let (project, service) = netspec::split_service_id(id);
-            let say =
-                move |why| format!("{service} of {project} is not published on {name}: {why}");
-            all.iter().map(move |why| (project, say(why)))
+            reasons.iter().map(move |why| Problem::PortClosed {
+                project: project.to_owned(),
+                service: service.to_owned(),
+                host: name.to_owned(),
+                why: why.clone(),
+            })
         })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | key below `sched/` | record | writer | readers besides the servers |
 //! |---|---|---|---|
-//! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates | |
+//! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates, and stores outcomes | |
 //! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
 //! | `images/PROJECT` | [`KeptImages`](crate::images::KeptImages) | an administrator, together with the project | all hosts |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |

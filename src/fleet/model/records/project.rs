@@ -12,6 +12,7 @@ use super::reach::Reach;
 use super::update::{Policy, Setback, Version};
 use super::upkeep::{Cron, Upkeep};
 use crate::ingress::Route;
+use crate::outcome::Expectation;
 
 /// A Compose project. It has none of the secrets of its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +48,9 @@ pub struct Project {
     pub history: Vec<Version>,
     /// The blobs that those versions need. The leader keeps them without reading the versions.
     pub kept_blobs: BTreeSet<String>,
+    /// What the last deployment waits for, until that is met. See [`Self::open_expectation`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expectation: Option<Expectation>,
 }
 
 impl Project {

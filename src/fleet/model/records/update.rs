@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::outcome::{StoredOutcome, readable_outcome};
+
 /// `update_config` or `rollback_config`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -125,4 +127,7 @@ pub struct Version {
     pub restores: Option<u64>,
     /// Why its update has failed.
     pub failure: Option<String>,
+    /// Whether its deployment has succeeded; `None` until the controller has decided that.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "readable_outcome")]
+    pub outcome: Option<StoredOutcome>,
 }

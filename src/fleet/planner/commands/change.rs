@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::api::{Change, Definition, Deployment};
 use model::ingress::{Route, Tls, check_claims, inspect};
 use model::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
+use model::outcome::Expectation;
 use model::{Autoscale, Goal, Health, Phase, Project, Service, State};
 use record::{Raw, Record};
 use sha2::{Digest as _, Sha256};
@@ -57,6 +58,7 @@ pub fn apply(
         ));
     }
     project.revision += 1;
+    project.expectation = None;
     let (mut blobs, mut restores) = (BTreeMap::new(), None);
     match change {
         Change::Up(deployment) => blobs = up(&mut project, deployment, &working(state, name))?,
@@ -90,6 +92,7 @@ pub fn apply(
     let is_run = matches!(change, Change::Up(it) if it.services.values().any(|it| it.service.one_off_of.is_some()));
     if matches!(change, Change::Up(_) | Change::Rollback(_)) && !is_run {
         blobs.extend(history::record(&mut project, restores, given));
+        project.begin_deployment(Expectation::of(change));
     }
     Ok(Changed { project, blobs })
 }

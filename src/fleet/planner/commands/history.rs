@@ -122,6 +122,7 @@ pub(super) fn record(
         change_count: changed.len(),
         restores,
         failure: None,
+        outcome: None,
     });
     if project.history.len() > VERSIONS_MAX {
         // Failed versions don't push out the last one that has worked.

@@ -1,0 +1,97 @@
+//! Why an alert opens, and its sentence.
+
+use std::fmt;
+
+use model::Problem;
+
+use super::records::Kind;
+
+/// What an alert reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Cause<'a> {
+    QuorumAtRisk {
+        answering: usize,
+        voters: usize,
+        missing: Vec<&'a str>,
+    },
+    HostSilent {
+        host: &'a str,
+    },
+    AgentStopped {
+        host: &'a str,
+    },
+    EngineFails {
+        host: &'a str,
+        why: &'a str,
+    },
+    DiskFull {
+        host: &'a str,
+        path: &'a str,
+        percent: u64,
+        free_bytes: u64,
+    },
+    UpdateFailed {
+        project: &'a str,
+        version: u64,
+        why: &'a str,
+    },
+    OutOfMemory {
+        container: &'a str,
+        host: &'a str,
+    },
+    /// A service has a container without a host, whose name the planner has left out.
+    ServiceUnplaced {
+        service: &'a str,
+    },
+    TooFewCopies {
+        project: &'a str,
+        service: &'a str,
+        working: usize,
+        wanted: usize,
+        why: Box<Self>,
+    },
+    /// A record has this text: an open alert, or the progress of a project.
+    Recorded(&'a str),
+    /// This stands for the alerts of a kind that has too many.
+    Others {
+        count: usize,
+        kind: Kind,
+    },
+    /// A problem that `status` reports with the same sentence.
+    Problem(Problem),
+}
+
+impl fmt::Display for Cause<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::QuorumAtRisk { answering, voters, missing } => write!(
+                f,
+                "only {answering} of {voters} servers answer, so one more failure stops all writes; missing: {}",
+                missing.join(", ")
+            ),
+            Self::HostSilent { host } => write!(f, "host {host} does not answer"),
+            Self::AgentStopped { host } => {
+                write!(f, "the agent of host {host} was stopped, and is not back")
+            }
+            Self::EngineFails { host, why } => write!(f, "host {host} can't run containers: {why}"),
+            Self::DiskFull { host, path, percent, free_bytes } => {
+                let left = free_bytes >> 20;
+                write!(f, "{path} on {host} is {percent} % full, and has {left} MiB left")
+            }
+            Self::UpdateFailed { project, version, why } => {
+                write!(f, "the update of {project} to version {version} has failed: {why}")
+            }
+            Self::OutOfMemory { container, host } => write!(
+                f,
+                "{container} on {host} has run out of memory, and the kernel has killed a process"
+            ),
+            Self::ServiceUnplaced { service } => write!(f, "{service} has no place"),
+            Self::TooFewCopies { project, service, working, wanted, why } => {
+                write!(f, "{service} of {project} has {working} of {wanted} copies: {why}")
+            }
+            Self::Recorded(text) => f.write_str(text),
+            Self::Others { count, kind } => write!(f, "{count} more of the kind {kind}"),
+            Self::Problem(problem) => problem.fmt(f),
+        }
+    }
+}

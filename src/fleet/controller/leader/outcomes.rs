@@ -1,0 +1,161 @@
+//! Decides whether each deployment has succeeded, and adds the outcome to the project's plan.
+//!
+//! The tracker sees the project as it will be after the plan, so the outcome is written together with the last
+//! progress, and a command doesn't wait for another round. A new leader begins the times of patience anew.
+//!
+//! A failed deployment is followed further, whenever its project is planned anyway, because the fleet keeps
+//! trying. When its expectation is met at last, `status` stops reporting it.
+
+use std::collections::BTreeMap;
+
+use model::outcome::{Expectation, Observation, ObservedContainer, Outcome, OutcomeTracker};
+use model::{Assignment, Project, Report, Standing, State};
+use planner::Plan;
+use tokio::time::Instant;
+
+/// The deployments whose expectations are open, by project.
+#[derive(Default)]
+pub(super) struct Outcomes(BTreeMap<String, Followed>);
+
+struct Followed {
+    tracker: OutcomeTracker,
+    began: Instant,
+    /// When the project has to be planned although no record has changed.
+    due: Option<Instant>,
+}
+
+impl Outcomes {
+    /// Compares a project with the expectation of its deployment, and changes the plan if that has ended.
+    pub(super) fn review(&mut self, state: &State, plan: &mut Plan, now: Instant) {
+        let earlier = self.0.remove(&plan.project);
+        let project = plan.record.as_ref().or_else(|| state.projects.get(&plan.project));
+        // The state may have an outdated copy of an unreadable record, and that must not be written back.
+        let Some(project) = project.filter(|_| state.unreadable.is_empty()) else { return };
+        let Some(expectation) = project.open_expectation() else { return };
+        let has_failed = project.outcome_of(expectation.revision).is_some();
+        let wait_seconds = expectation.wait_seconds.filter(|_| !has_failed);
+        let expectation = Expectation { wait_seconds, ..expectation.clone() };
+        let (mut tracker, began) = match earlier {
+            Some(Followed { tracker, began, .. }) if *tracker.expectation() == expectation => {
+                (tracker, began)
+            }
+            _ => (OutcomeTracker::new(expectation), now),
+        };
+        let (absent, elapsed) = (Report::default(), now - began);
+        let outcome = tracker.observe(&after_plan(state, plan, project, &absent), elapsed);
+        let is_news = |outcome: &Outcome| !has_failed || *outcome == Outcome::Succeeded;
+        if let Some(outcome) = outcome.filter(is_news) {
+            let mut record = project.clone();
+            record.conclude_deployment(outcome);
+            plan.record = Some(record);
+        } else {
+            plan.progress.awaits_outcome = !has_failed;
+        }
+        // The tracker stays even after an outcome, because the write of this plan may fail.
+        let due = tracker.deadline(elapsed).and_then(|time| began.checked_add(time));
+        self.0.insert(plan.project.clone(), Followed { tracker, began, due });
+    }
+
+    /// Returns when the next project is due, but `latest` at the latest.
+    pub(super) fn next_due(&self, latest: Instant) -> Instant {
+        self.0.values().filter_map(|followed| followed.due).fold(latest, Instant::min)
+    }
+
+    /// Returns the projects whose time has come, each only once.
+    pub(super) fn take_due(&mut self, now: Instant) -> impl Iterator<Item = String> {
+        self.0.iter_mut().filter_map(move |(project, followed)| {
+            followed.due.take_if(|due| *due <= now).map(|_| project.clone())
+        })
+    }
+}
+
+/// A project as a client will see it when the plan is written.
+fn after_plan<'a>(
+    state: &'a State,
+    plan: &'a Plan,
+    project: &'a Project,
+    absent: &'a Report,
+) -> Observation<'a> {
+    let (progress, host_errors, containers) = (&plan.progress, Vec::new(), Vec::new());
+    let mut seen = Observation { project, progress, host_errors, containers };
+    let stored = state.assignments.get(&plan.project).into_iter().flatten();
+    let unchanged = stored.filter(|(host, _)| !plan.assignments.contains_key(*host));
+    // An empty assignment is deleted.
+    let planned = plan.assignments.iter().filter(|(_, new)| **new != Assignment::default());
+    for (host, assignment) in unchanged.chain(planned) {
+        let status = state.statuses.get(&plan.project).and_then(|all| all.get(host));
+        let is_host_up = state.standing(host) == Standing::Up;
+        if let Some(error) = status.and_then(|status| status.error.as_deref()) {
+            seen.host_errors.push((host, error));
+        }
+        for (name, instance) in &assignment.instances {
+            let report = status.and_then(|status| status.reports.get(name)).unwrap_or(absent);
+            seen.containers.push(ObservedContainer { name, host, is_host_up, instance, report });
+        }
+    }
+    seen
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use model::outcome::{DeploymentState, Obstacle};
+    use model::{Progress, Version};
+
+    use super::*;
+
+    /// A project whose revision 2 is a deployment.
+    fn deployed(wait_seconds: Option<u64>) -> State {
+        let mut project =
+            Project { revision: 2, history: vec![Version::default()], ..Project::default() };
+        project.begin_deployment(Expectation { wait_seconds, ..Expectation::default() });
+        State { projects: [("shop".to_owned(), project)].into(), ..State::default() }
+    }
+
+    /// Reviews and applies a plan. Returns whether that has changed the record, and whether a client waits.
+    fn round(
+        outcomes: &mut Outcomes,
+        state: &mut State,
+        is_busy: bool,
+        now: Instant,
+    ) -> (bool, bool) {
+        let progress = Progress { revision: 2, is_busy, ..Progress::default() };
+        let mut plan = Plan { project: "shop".to_owned(), progress, ..Plan::default() };
+        outcomes.review(state, &mut plan, now);
+        plan.apply_to(state);
+        (plan.record.is_some(), plan.progress.awaits_outcome)
+    }
+
+    #[test]
+    fn a_failure_and_the_recovery_are_each_written_once() {
+        let (mut outcomes, mut state) = (Outcomes::default(), deployed(Some(3)));
+        let began = base::time::now();
+        let at = |seconds| began + Duration::from_secs(seconds);
+        let shown = |state: &State| state.projects["shop"].last_deployment().unwrap().state;
+        assert_eq!(round(&mut outcomes, &mut state, true, at(0)), (false, true));
+        assert_eq!((outcomes.next_due(at(99)), outcomes.take_due(at(2)).count()), (at(3), 0));
+        assert_eq!(outcomes.take_due(at(3)).count(), 1);
+        assert_eq!(round(&mut outcomes, &mut state, true, at(3)), (true, false));
+        assert_eq!(round(&mut outcomes, &mut state, true, at(4)), (false, false));
+        assert_eq!((shown(&state), outcomes.next_due(at(99))), (DeploymentState::Failed, at(99)));
+        assert_eq!(round(&mut outcomes, &mut state, false, at(9)), (true, false));
+        assert_eq!(round(&mut outcomes, &mut state, false, at(10)), (false, false));
+        assert_eq!(shown(&state), DeploymentState::FailedEarlier);
+        let failure = Outcome::failed([Obstacle::TimedOut]);
+        assert_eq!(state.projects["shop"].outcome_of(2), Some(&failure));
+        assert!(outcomes.0.is_empty());
+    }
+
+    #[test]
+    fn nothing_is_decided_after_a_later_command_or_beside_an_unreadable_record() {
+        let (mut later, mut unreadable) = (deployed(None), deployed(None));
+        later.projects.get_mut("shop").unwrap().revision = 3;
+        unreadable.unreadable.insert("project/shop".to_owned());
+        for (mut state, is_decided) in [(deployed(None), true), (later, false), (unreadable, false)]
+        {
+            let result = round(&mut Outcomes::default(), &mut state, false, base::time::now());
+            assert_eq!(result, (is_decided, false));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The failures that this crate finds itself, and their sentences.
+
+/// Why a change was not sent, or can't be followed. A deployment that the fleet fails to carry out is no error,
+/// but an [`Outcome`](model::outcome::Outcome).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the sentence of each variant explains it")]
+pub enum DeployError {
+    #[error("no such service: {service}")]
+    NoSuchService { service: String },
+    #[error(
+        "{service} has x-autoscale, so \"up\" keeps its copies; \"compose scale\" sets them for a while"
+    )]
+    ScalesItself { service: String },
+    #[error(
+        "No host can run containers. Each needs a running Docker Engine, and an agent with \
+         -docker; \"portolan status\" there shows what is wrong"
+    )]
+    NoHost,
+    #[error(
+        "The project {project} is not deployed. \"portolan compose up\" deploys it, and \
+         \"portolan compose ls\" lists the projects"
+    )]
+    NotDeployed { project: String },
+    #[error(
+        "Docker Compose runs a project {project} on {} and on {}. Run this command on the host whose \
+         data counts, or choose another name with -p",
+        printable(one),
+        printable(other)
+    )]
+    TwoFormerHosts { project: String, one: String, other: String },
+    #[error("Docker Compose runs the project {project}. Name no service, to take all of it over")]
+    PartialTakeOver { project: String },
+    #[error(
+        "Docker Compose runs {service} as {name} on {place}. To take it over, first give it \
+         the name that the file means, as in \"docker rename {name} {expected}\"",
+        name = printable(container),
+        place = printable(host)
+    )]
+    MisnamedContainer { service: String, container: String, host: String, expected: String },
+    #[error("Nothing has changed. --yes takes the project over, and -p chooses another name")]
+    TakeOverDeclined,
+    #[error(
+        "The change is stored, but no server plans it; \"portolan status\" shows what is wrong"
+    )]
+    NotPlanned,
+    #[error("The change is stored, but its progress can't be read")]
+    ProgressUnreadable,
+    #[error("Another command has removed the project")]
+    Removed,
+}
+
+/// Text from a host, without the control characters that could change a screen.
+fn printable(text: &str) -> String {
+    text.chars().filter(|sign| !sign.is_control()).collect()
+}

@@ -1,0 +1,179 @@
+//! The client of a server's routes for projects and hosts.
+//!
+//! Requests share the connections of one HTTP client, and all streams to all Engines share one more. So a
+//! command over ssh logs in about twice, however many containers it works on.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use base::lifecycle::Tasks;
+use bollard::Docker;
+use engines::Engines;
+use engines::tunnel::{self, Link, Pings, Purpose, Socket, Stream};
+use futures::future::BoxFuture;
+use model::api::{Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView};
+use reqwest::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::DeployError;
+use crate::images::EngineStreams;
+use crate::transport::{Request, Transport};
+
+const PROJECT: &str = "internal/compose/project/";
+
+/// The connection to a server. Cheap to clone. Streams of the Engines end when the last clone is dropped.
+///
+/// Each method fails if the server can't be reached, or refuses the request.
+#[derive(Clone)]
+pub struct Fleet {
+    transport: Arc<dyn Transport>,
+    is_remote: bool,
+    /// The connection that carries the streams to the Engines. It is opened when it is first needed.
+    link: Arc<tokio::sync::Mutex<Option<Link>>>,
+    tasks: Tasks,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type says it for all")]
+impl Fleet {
+    /// Creates a client without sending a request. For `is_remote`, see [`Self::is_remote`].
+    ///
+    /// # Panics
+    ///
+    /// Outside of a Tokio runtime.
+    pub fn new(transport: impl Transport + 'static, is_remote: bool) -> Self {
+        Self {
+            transport: Arc::new(transport),
+            is_remote,
+            link: Arc::default(),
+            tasks: Tasks::new(),
+        }
+    }
+
+    /// Whether the server is on another machine, so that it doesn't have this one's files.
+    pub fn is_remote(&self) -> bool {
+        self.is_remote
+    }
+
+    /// Reads all projects.
+    pub async fn projects(&self) -> Result<Vec<ProjectView>> {
+        self.call(get("internal/compose/projects")).await
+    }
+
+    /// Reads a project. `None` if the fleet doesn't have it.
+    pub async fn project(&self, name: &str) -> Result<Option<ProjectView>> {
+        self.find(Request { name, may_be_missing: true, ..get(PROJECT) }).await
+    }
+
+    /// Reads a project that must exist.
+    pub async fn deployed(&self, name: &str) -> Result<ProjectView> {
+        let missing = || DeployError::NotDeployed { project: name.to_owned() };
+        Ok(self.project(name).await?.ok_or_else(missing)?)
+    }
+
+    /// Reads a project when its index is above `index`, or after a few seconds.
+    pub async fn project_after(&self, name: &str, index: u64) -> Result<Option<ProjectView>> {
+        let index = index.to_string();
+        let query = &[("index", index.as_str())];
+        self.find(Request { name, query, may_be_missing: true, ..get(PROJECT) }).await
+    }
+
+    /// Changes a project. `None` if the fleet doesn't have it, and the change needs it.
+    pub async fn change(
+        &self,
+        name: &str,
+        change: &Change,
+        Manner { is_dry_run, timeout }: Manner,
+    ) -> Result<Option<Accepted>> {
+        let timeout = timeout.map(|seconds| seconds.to_string());
+        let timeout = timeout.as_deref().map(|seconds| ("timeout", seconds));
+        let query: Vec<_> =
+            is_dry_run.then_some(("dry-run", "")).into_iter().chain(timeout).collect();
+        self.find(Request { name, query: &query, may_be_missing: true, ..put(PROJECT, change)? })
+            .await
+    }
+
+    /// Reads the hosts that can run containers.
+    pub async fn hosts(&self) -> Result<FleetView> {
+        self.call(get("internal/compose/hosts")).await
+    }
+
+    /// Reads what the hosts use, and what the containers of a project do.
+    pub async fn usage(&self, project: Option<&str>) -> Result<UseView> {
+        let query = project.map(|name| ("project", name));
+        self.call(Request { query: query.as_slice(), ..get("internal/compose/use") }).await
+    }
+
+    /// Changes the settings of a host.
+    pub async fn change_host(&self, name: &str, change: &HostChange) -> Result<HostView> {
+        self.call(Request { name, ..put("internal/compose/host/", change)? }).await
+    }
+
+    /// Returns the options of the fleet, after it has stored `new`.
+    pub async fn options(&self, new: Option<model::Options>) -> Result<model::Options> {
+        let route = "internal/compose/options";
+        self.call(new.map_or_else(|| Ok(get(route)), |new| put(route, &new))?).await
+    }
+
+    /// Opens a stream to the Engine of a host.
+    pub async fn open(self, host: String) -> io::Result<Stream> {
+        self.open_for(&host, Purpose::Engine).await
+    }
+
+    async fn call<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T> {
+        self.find(request).await?.context("the server has no such route")
+    }
+
+    async fn find<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<Option<T>> {
+        let Some(reply) = self.transport.send(request).await? else { return Ok(None) };
+        serde_json::from_slice(&reply.body)
+            .map_err(|error| self.transport.invalid_reply(&reply, error))
+    }
+
+    async fn link(&self) -> Result<Link> {
+        let mut slot = self.link.lock().await;
+        if let Some(link) = slot.as_ref().filter(|link| !link.is_closed()) {
+            return Ok(link.clone());
+        }
+        let route = "internal/compose/engines";
+        let connection = self.transport.upgrade(route, tunnel::PROTOCOL).await?;
+        // A command can't keep time for pings: it stops while a pager holds its output.
+        let link = Link::over(connection, Pings::Off, &self.tasks).await?;
+        Ok(slot.insert(link).clone())
+    }
+
+    async fn open_for(&self, host: &str, purpose: Purpose) -> io::Result<Stream> {
+        let failed = |error| io::Error::new(io::ErrorKind::ConnectionRefused, format!("{error:#}"));
+        self.link().await.map_err(failed)?.open_for(host, purpose).await
+    }
+}
+
+fn get(route: &'static str) -> Request<'static> {
+    let (method, body) = (Method::GET, Vec::new());
+    Request { method, route, name: "", query: &[], body, may_be_missing: false }
+}
+
+fn put(route: &'static str, body: &impl Serialize) -> Result<Request<'static>> {
+    Ok(Request { method: Method::PUT, body: serde_json::to_vec(body)?, ..get(route) })
+}
+
+impl Engines for Fleet {
+    fn connect<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
+        let (fleet, host) = (self.clone(), host.to_owned());
+        Box::pin(tunnel::engine_client(&self.tasks, move || fleet.clone().open(host.clone())))
+    }
+
+    fn volumes<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        Box::pin(async { Ok(Box::new(self.open_for(host, Purpose::Volumes).await?) as Box<_>) })
+    }
+}
+
+impl EngineStreams for Fleet {
+    fn open_stream<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {
+        Box::pin(async move { Ok(Box::new(self.clone().open(host.to_owned()).await?) as Box<_>) })
+    }
+}

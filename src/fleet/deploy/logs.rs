@@ -1,0 +1,122 @@
+//! The last lines of the containers that have made a change fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bollard::container::LogOutput;
+use bollard::query_parameters::LogsOptions;
+use chrono::{DateTime, Utc};
+use engines::Engines as _;
+use futures::{StreamExt as _, TryStreamExt as _};
+use model::api::{ContainerView, ProjectView};
+use model::outcome::{Expectation, Obstacle, Outcome};
+use model::{Health, Project, RolloutStatus, Trouble};
+use tokio::time::timeout;
+
+use crate::fleet::Fleet;
+
+/// How many containers have their logs read at one time.
+const CONTAINERS_MAX: usize = 3;
+/// How many lines are read of each.
+const LINES_MAX: usize = 20;
+/// How long that may take for each.
+const READ_MAX: Duration = Duration::from_secs(5);
+
+/// The last lines of containers, by name. They are untrusted, and may have control characters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FailureLogs(pub BTreeMap<String, Vec<String>>);
+
+impl FailureLogs {
+    /// Reads the logs of the containers that fail in an update, before a rollback removes them.
+    pub(crate) async fn save_failing(
+        &mut self,
+        fleet: &Fleet,
+        view: &ProjectView,
+        expectation: &Expectation,
+    ) {
+        for container in &view.containers {
+            let ContainerView { name, instance, report, .. } = container;
+            if instance.rollout_status(report) == Some(&RolloutStatus::Failing)
+                && expectation.waits_for(&view.project, instance)
+                && self.0.len() < CONTAINERS_MAX
+                && !self.0.contains_key(name)
+            {
+                self.0.insert(name.clone(), last_lines(fleet, container).await);
+            }
+        }
+    }
+
+    /// Adds the logs that explain a failure, or forgets all after a success.
+    pub(crate) async fn complete(&mut self, fleet: &Fleet, view: &ProjectView, outcome: &Outcome) {
+        if *outcome == Outcome::Succeeded {
+            return self.0.clear();
+        }
+        for container in culprits(view, outcome.obstacles()) {
+            self.0.insert(container.name.clone(), last_lines(fleet, container).await);
+        }
+    }
+}
+
+/// The first containers whose logs may explain the obstacles.
+fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a ContainerView> {
+    let (mut named, mut services) = (BTreeSet::new(), BTreeSet::new());
+    for obstacle in obstacles {
+        match obstacle {
+            Obstacle::Container { container, .. } => drop(named.insert(container)),
+            Obstacle::Stuck { name, .. } => drop(named.insert(name)),
+            Obstacle::Blocked { service, .. } => add_needed(&view.project, service, &mut services),
+            Obstacle::UpdateFailed { services: failed, .. } => services.extend(failed),
+            _ => {}
+        }
+    }
+    let is_late = obstacles == [Obstacle::TimedOut];
+    let is_culprit = |container: &&ContainerView| {
+        let ContainerView { name, instance, report, .. } = container;
+        if is_late {
+            return report.health == Some(Health::Starting);
+        }
+        // One copy stands for a service that is named as a whole.
+        Trouble::of(instance, report).is_some()
+            && (services.remove(&instance.service) || named.contains(name))
+    };
+    view.containers.iter().filter(is_culprit).take(CONTAINERS_MAX).collect()
+}
+
+/// Adds a service, and all that it depends on.
+fn add_needed<'a>(project: &'a Project, service: &'a String, all: &mut BTreeSet<&'a String>) {
+    let mut next = vec![service];
+    while let Some(name) = next.pop() {
+        if all.insert(name) {
+            next.extend(
+                project.services.get(name).into_iter().flat_map(|own| own.depends_on.keys()),
+            );
+        }
+    }
+}
+
+/// The last lines of a container; none if they can't be read in time.
+async fn last_lines(fleet: &Fleet, container: &ContainerView) -> Vec<String> {
+    if !container.is_host_up {
+        return Vec::new();
+    }
+    let (stdout, stderr, timestamps, tail) = (true, true, true, LINES_MAX.to_string());
+    let options = LogsOptions { stdout, stderr, timestamps, tail, ..LogsOptions::default() };
+    let line =
+        |part: LogOutput| String::from_utf8_lossy(split_log_time(part.as_ref()).1).into_owned();
+    let read = async {
+        let engine = fleet.connect(&container.host).await?;
+        let log = engine.logs(&container.report.id, Some(options)).take(LINES_MAX);
+        log.map_ok(line).try_collect::<Vec<_>>().await
+    };
+    timeout(READ_MAX, read).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// Splits a part of a log that an Engine sends into its time and the container's bytes.
+pub fn split_log_time(part: &[u8]) -> (Option<DateTime<Utc>>, &[u8]) {
+    let split = || {
+        let (time, text) = part.split_at(part.iter().position(|byte| *byte == b' ')?);
+        let time = DateTime::parse_from_rfc3339(str::from_utf8(time).ok()?).ok()?;
+        Some((Some(time.to_utc()), text.get(1..)?))
+    };
+    split().unwrap_or((None, part))
+}

@@ -1,0 +1,175 @@
+//! Sends a change, and follows it until it has an outcome.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use model::api::{Change, Decision, Manner, ProjectView};
+use model::outcome::{Expectation, Outcome};
+use tokio::time::{Instant, sleep};
+
+use crate::error::DeployError;
+use crate::fleet::Fleet;
+use crate::logs::FailureLogs;
+use crate::waiter::{Decider, Step, Waiter};
+
+/// How long the server may be away, as for an election, and how long no leader may plan.
+const OUTAGE_MAX: Duration = Duration::from_secs(45);
+/// The pause after a read has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+/// A change with what its sender waits for.
+#[derive(Clone, Debug)]
+pub struct ChangeRequest {
+    /// The project's name.
+    pub project: String,
+    /// The change.
+    pub change: Change,
+    /// How it is carried out.
+    pub manner: Manner,
+    /// What the sender waits for. For `up` and `rollback`, the server derives the same from the change.
+    pub expectation: Expectation,
+}
+
+/// What a server has done with a change.
+pub enum Sent {
+    /// Nothing: it was a dry run, and this is what would happen.
+    DryRun(Vec<Decision>),
+    /// It has stored the change.
+    Stored(PendingChange),
+}
+
+/// A change that the fleet carries out. It goes on if this is dropped.
+pub struct PendingChange {
+    fleet: Fleet,
+    project: String,
+    expectation: Expectation,
+    ends_project: bool,
+}
+
+/// A change that has ended.
+#[derive(Clone, Debug)]
+pub struct Finished {
+    /// Whether it has succeeded, and if not, why.
+    pub outcome: Outcome,
+    /// Who has decided that.
+    pub decider: Decider,
+    /// What the sender has waited for.
+    pub expectation: Expectation,
+    /// The project at that time; `None` after `down`.
+    pub view: Option<ProjectView>,
+    /// After a failure, the last lines of a few containers that have failed.
+    pub logs: FailureLogs,
+}
+
+/// What the fleet does after a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aftermath {
+    /// An update waits for the next command.
+    Paused,
+    /// An update was rolled back, or has gone on.
+    UpdateOver,
+    /// The fleet keeps trying.
+    KeepsTrying,
+}
+
+impl ChangeRequest {
+    /// A request that waits for the services which the change names.
+    pub fn new(project: &str, change: Change, manner: Manner) -> Self {
+        Self { project: project.to_owned(), expectation: Expectation::of(&change), change, manner }
+    }
+
+    /// Sends the change. `None` if the fleet doesn't have the project, and the change needs it.
+    ///
+    /// # Errors
+    ///
+    /// If the server can't be reached, or refuses the change.
+    pub async fn send(self, fleet: &Fleet) -> Result<Option<Sent>> {
+        let Self { project, change, manner, mut expectation } = self;
+        let Some(accepted) = fleet.change(&project, &change, manner).await? else {
+            return Ok(None);
+        };
+        if manner.is_dry_run {
+            return Ok(Some(Sent::DryRun(accepted.decisions)));
+        }
+        (expectation.revision, expectation.templates) = (accepted.revision, accepted.templates);
+        let (fleet, ends_project) = (fleet.clone(), matches!(change, Change::Down { .. }));
+        Ok(Some(Sent::Stored(PendingChange { fleet, project, expectation, ends_project })))
+    }
+}
+
+impl PendingChange {
+    /// Waits for the outcome. `show` gets each state of the project from the first plan of this change on.
+    ///
+    /// # Errors
+    ///
+    /// Those of `show`; if the fleet doesn't answer or doesn't plan for 45 seconds; and if another command has
+    /// removed the project.
+    pub async fn follow(
+        self,
+        mut show: impl FnMut(&ProjectView, &Expectation) -> Result<()>,
+    ) -> Result<Finished> {
+        let (began, mut waiter) = (Instant::now(), Waiter::new(self.expectation.clone()));
+        let (mut after, mut logs) = (None, FailureLogs::default());
+        while let Some(view) = self.read(after).await? {
+            if self.expectation.is_planned(&view.progress) {
+                show(&view, &self.expectation)?;
+            } else if began.elapsed() > OUTAGE_MAX {
+                return Err(DeployError::NotPlanned.into());
+            }
+            logs.save_failing(&self.fleet, &view, &self.expectation).await;
+            match waiter.step(&view, began.elapsed()) {
+                Step::Done(outcome, decider) => {
+                    logs.complete(&self.fleet, &view, &outcome).await;
+                    let (expectation, view) = (self.expectation, Some(view));
+                    return Ok(Finished { outcome, decider, expectation, view, logs });
+                }
+                Step::Read { pause, waits_for_change } => {
+                    sleep(pause).await;
+                    after = waits_for_change.then_some(view.index);
+                }
+            }
+        }
+        if !self.ends_project {
+            return Err(DeployError::Removed.into());
+        }
+        Ok(Finished {
+            outcome: Outcome::Succeeded,
+            decider: Decider::Client,
+            expectation: self.expectation,
+            view: None,
+            logs: FailureLogs::default(),
+        })
+    }
+
+    async fn read(&self, after: Option<u64>) -> Result<Option<ProjectView>> {
+        let until = Instant::now() + OUTAGE_MAX;
+        loop {
+            let read = match after {
+                Some(index) => self.fleet.project_after(&self.project, index).await,
+                None => self.fleet.project(&self.project).await,
+            };
+            if read.is_ok() || Instant::now() >= until {
+                return read.context(DeployError::ProgressUnreadable);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+impl Finished {
+    /// What the fleet does now; `None` after a success.
+    pub fn aftermath(&self) -> Option<Aftermath> {
+        let view = self.view.as_ref().filter(|_| self.outcome != Outcome::Succeeded)?;
+        let (services, blocked) = (&view.project.services, &view.progress.blocked);
+        if services
+            .iter()
+            .any(|(name, service)| service.is_changing() && blocked.contains_key(name))
+        {
+            Some(Aftermath::Paused)
+        } else if services.values().any(|service| self.expectation.setback(service).is_some()) {
+            Some(Aftermath::UpdateOver)
+        } else {
+            Some(Aftermath::KeepsTrying)
+        }
+    }
+}

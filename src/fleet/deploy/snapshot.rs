@@ -1,0 +1,224 @@
+//! What the fleet has before a deployment, and the deployment that follows from that and the files.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use base::environment::{all_variables, environment};
+use bollard::Docker;
+use compose::Project;
+use model::Phase;
+use model::api::{Deployment, FleetView, ProjectView};
+
+use crate::error::DeployError;
+use crate::fleet::Fleet;
+use crate::images::{self, Keychain, Notice};
+use crate::translate::{Context, translate};
+
+/// How long this machine's Engine may take to answer, in seconds.
+const LOCAL_SECONDS_MAX: u64 = 120;
+
+/// Receives the lines that a user may want to read while a deployment is prepared.
+pub type Notify<'a> = &'a dyn Fn(Notice<'_>);
+
+/// The hosts, and what they have of one project.
+#[derive(Clone)]
+pub struct FleetSnapshot {
+    /// The server that has answered.
+    pub fleet: Fleet,
+    /// The hosts.
+    pub hosts: FleetView,
+    /// The project, if it is deployed.
+    pub stored: Option<ProjectView>,
+    /// The host on which Docker Compose runs a project with this name, if the fleet has none.
+    pub former_host: Option<String>,
+}
+
+/// What happens to the containers of Docker Compose if the fleet takes their project over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakeOver {
+    /// Their host.
+    pub host: String,
+    /// Their names, each with whether it restarts with its volumes. Otherwise it stops.
+    pub containers: Vec<(String, bool)>,
+}
+
+impl FleetSnapshot {
+    /// Reads the hosts and the project, for work on its images.
+    ///
+    /// # Errors
+    ///
+    /// If the server can't be reached.
+    pub async fn read(fleet: &Fleet, name: &str) -> Result<Self> {
+        let (stored, hosts) = (fleet.project(name).await?, fleet.hosts().await?);
+        Ok(Self { fleet: fleet.clone(), hosts, stored, former_host: None })
+    }
+
+    /// The same for a deployment. This also looks for the project among those of Docker Compose.
+    ///
+    /// # Errors
+    ///
+    /// Also if no host is up, except in a dry run, and if it is unclear which host has the project's data.
+    pub async fn read_for_deployment(fleet: &Fleet, name: &str, is_dry_run: bool) -> Result<Self> {
+        let snapshot = Self::read(fleet, name).await?;
+        let FleetView { hosts, server, .. } = &snapshot.hosts;
+        if !is_dry_run && !hosts.values().any(|host| host.is_up) {
+            return Err(DeployError::NoHost.into());
+        }
+        let former = hosts.iter().filter(|(_, view)| view.host.foreign_projects.contains_key(name));
+        let former: Vec<_> = former.map(|(host, _)| host.clone()).collect();
+        let former_host = match former.as_slice() {
+            _ if snapshot.stored.is_some() => None,
+            [] => None,
+            [only] => Some(only.clone()),
+            several if several.contains(server) => Some(server.clone()),
+            [one, other, ..] => {
+                let (project, one, other) = (name.to_owned(), one.clone(), other.clone());
+                return Err(DeployError::TwoFormerHosts { project, one, other }.into());
+            }
+        };
+        Ok(Self { former_host, ..snapshot })
+    }
+
+    /// What a deployment would take over from Docker Compose, if anything. The user has to agree to that.
+    ///
+    /// # Errors
+    ///
+    /// If a container would lose its volumes, which only one with the right name passes on.
+    pub fn take_over(&self, project: &Project) -> Result<Option<TakeOver>, DeployError> {
+        let former = self.former_host.as_ref();
+        let Some((host, view)) = former.and_then(|host| self.hosts.hosts.get_key_value(host))
+        else {
+            return Ok(None);
+        };
+        let mut containers = Vec::new();
+        for (container, service) in
+            view.host.foreign_projects.get(&project.name).into_iter().flatten()
+        {
+            if let Some(expected) = expected_name(project, service, container) {
+                let (service, container, host) = (service.clone(), container.clone(), host.clone());
+                return Err(DeployError::MisnamedContainer { service, container, host, expected });
+            }
+            containers.push((container.clone(), project.services.contains_key(service)));
+        }
+        Ok(Some(TakeOver { host: host.clone(), containers }))
+    }
+
+    /// Gets the images of a project, and translates it. `context` has only what concerns `run`.
+    ///
+    /// # Errors
+    ///
+    /// If the fleet can't carry the files out, or an image can't be had.
+    pub async fn prepare(
+        &self,
+        project: &Project,
+        mut context: Context,
+        options: &images::Options,
+        notify: Notify<'_>,
+    ) -> Result<Deployment> {
+        self.home().clone_into(&mut context.home);
+        context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
+        // A mistake in the files shows before a long build.
+        translate(project, &context)?;
+        let mut with_images = project.clone();
+        with_images.services.retain(|name, _| Some(name) != context.one_off.as_ref());
+        let origin = context.one_off_of.as_ref();
+        if let Some((name, service)) =
+            origin.and_then(|name| project.disabled_services.get_key_value(name))
+        {
+            with_images.services.insert(name.clone(), service.clone());
+        }
+        let resolve = async |images: &images::Context<'_>| {
+            images::resolve(&with_images, images, options).await
+        };
+        for (name, resolved) in self.work_on_images(notify, resolve).await? {
+            context.credentials.extend(resolved.credentials.map(|login| (name.clone(), login)));
+            context.images.insert(name, resolved.image);
+        }
+        let translated = translate(project, &context)?;
+        for warning in &translated.warnings {
+            notify(Notice::Warning(warning));
+        }
+        Ok(Deployment { take_over: self.former_host.clone(), ..translated.deployment })
+    }
+
+    /// Does some work on the project's images, with the credentials and the Engine of this process's user.
+    pub async fn work_on_images<T>(
+        &self,
+        notify: Notify<'_>,
+        work: impl AsyncFnOnce(&images::Context<'_>) -> T,
+    ) -> T {
+        let services = self.stored.iter().flat_map(|view| &view.project.services);
+        let stored =
+            services.map(|(name, service)| (name.clone(), service.image.clone())).collect();
+        let local = self.fleet.is_remote().then(local_engine).flatten();
+        let context = images::Context {
+            engines: &self.fleet,
+            fleet: &self.hosts,
+            home: self.home(),
+            stored: &stored,
+            local: local.as_ref(),
+            keychain: &Keychain::new(all_variables().collect()),
+            progress: notify,
+        };
+        Box::pin(work(&context)).await
+    }
+
+    /// The stored services to remove because the files don't have them. Unless the caller or
+    /// `COMPOSE_REMOVE_ORPHANS` asks for that, they stay and get a warning.
+    pub fn orphans(
+        &self,
+        project: &Project,
+        removes: bool,
+        notify: Notify<'_>,
+    ) -> BTreeSet<String> {
+        let Some(view) = &self.stored else { return BTreeSet::new() };
+        let is_set = |name: &str| {
+            let value = project.environment.get(name);
+            value.is_some_and(|value| matches!(value.to_lowercase().as_str(), "1" | "t" | "true"))
+        };
+        let alive = view.containers.iter().filter(|copy| copy.report.phase != Phase::Exited);
+        let alive: BTreeSet<_> = alive.map(|copy| &copy.instance.service).collect();
+        let is_orphan = |(name, service): &(&String, &model::Service)| {
+            let is_known = project.services.contains_key(*name)
+                || project.disabled_services.contains_key(*name);
+            !is_known && (service.one_off_of.is_none() || !alive.contains(name))
+        };
+        let orphans = view.project.services.iter().filter(is_orphan);
+        let orphans: BTreeSet<_> = orphans.map(|(name, _)| name.clone()).collect();
+        if removes || is_set("COMPOSE_REMOVE_ORPHANS") {
+            return orphans;
+        }
+        if !orphans.is_empty() && !is_set("COMPOSE_IGNORE_ORPHANS") {
+            let names = Vec::from_iter(orphans).join(", ");
+            notify(Notice::Warning(&format!(
+                "the fleet has services that the files don't: {names}. --remove-orphans removes them"
+            )));
+        }
+        BTreeSet::new()
+    }
+
+    /// The project's home host. In a take-over, the images that Docker Compose has run there count, and not
+    /// others with the same tags.
+    fn home(&self) -> &str {
+        let stored = self.stored.as_ref().map(|view| &view.project.home);
+        stored.or(self.former_host.as_ref()).unwrap_or(&self.hosts.server)
+    }
+}
+
+/// The name that a container of Docker Compose should have, if it has another one.
+fn expected_name(project: &Project, service: &str, container: &str) -> Option<String> {
+    let own = &project.services.get(service)?.container_name;
+    if !own.is_empty() {
+        return (own != container).then(|| own.clone());
+    }
+    let prefix = format!("{}-{service}-", project.name);
+    let number = container.strip_prefix(&prefix).and_then(|number| number.parse::<u32>().ok());
+    number.is_none().then(|| format!("{prefix}1"))
+}
+
+/// Returns a client of this machine's Engine, if it has a Unix socket.
+fn local_engine() -> Option<Docker> {
+    let address = environment().docker_host.unwrap_or_else(|| "unix:///var/run/docker.sock".into());
+    let socket = address.strip_prefix("unix://")?;
+    Docker::connect_with_unix(socket, LOCAL_SECONDS_MAX, bollard::API_DEFAULT_VERSION).ok()
+}

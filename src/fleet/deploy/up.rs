@@ -1,0 +1,168 @@
+//! The steps of `up`, from loaded files to the change that a server gets.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use compose::Project;
+use model::api::{Change, Deployment, Manner};
+
+use crate::error::DeployError;
+use crate::fleet::Fleet;
+use crate::images::{self, PullPolicy, Rebuild};
+use crate::pending::{ChangeRequest, Sent};
+use crate::snapshot::{FleetSnapshot, Notify};
+use crate::translate::Context;
+
+/// What the flags of `up` ask for. The default deploys all services, and waits until they have started.
+#[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub struct UpOptions {
+    /// The services; empty for all.
+    pub services: Vec<String>,
+    /// Whether the dependencies of these services are left out.
+    pub no_deps: bool,
+    /// Whether the containers of the named services are replaced even if nothing has changed.
+    pub force_recreate: bool,
+    /// The same for their dependencies.
+    pub always_recreate_deps: bool,
+    /// Whether the services that the fleet has already stay as they are.
+    pub no_recreate: bool,
+    /// Whether containers are only created.
+    pub no_start: bool,
+    /// Whether the services that the files no longer have are removed.
+    pub remove_orphans: bool,
+    /// The numbers of copies that take the place of those in the files.
+    pub scale: Vec<(String, u32)>,
+    /// When images are built.
+    pub build: Rebuild,
+    /// What takes the place of each service's `pull_policy`.
+    pub pull: Option<PullPolicy>,
+    /// Whether the deployment succeeds only when the containers are healthy.
+    pub needs_health: bool,
+    /// After how many seconds it fails.
+    pub wait_seconds: Option<u64>,
+    /// Whether it is a dry run, and how long containers may take to stop.
+    pub manner: Manner,
+}
+
+/// One `up`. [`Self::send`] takes all steps. A caller that asks its user about a take-over takes them one by
+/// one: [`Self::read`], [`FleetSnapshot::take_over`], [`Self::prepare`], [`ChangeRequest::send`].
+#[derive(Debug)]
+pub struct Up<'a> {
+    files: &'a Project,
+    selected: Project,
+    options: UpOptions,
+}
+
+impl<'a> Up<'a> {
+    /// Selects and scales the services of loaded files.
+    ///
+    /// # Errors
+    ///
+    /// If an option names a service that the files don't have, or that can't be scaled.
+    pub fn new(files: &'a Project, options: UpOptions) -> Result<Self> {
+        let mut selected = select(files, &options.services, options.no_deps)?;
+        for (name, count) in &options.scale {
+            scale(&mut selected, name, *count)?;
+        }
+        Ok(Self { files, selected, options })
+    }
+
+    /// The project with only the services that are deployed.
+    pub fn project(&self) -> &Project {
+        &self.selected
+    }
+
+    /// Prepares the deployment and sends it, unless it would take a project over from Docker Compose.
+    ///
+    /// # Errors
+    ///
+    /// Those of the steps, and [`DeployError::TakeOverDeclined`].
+    pub async fn send(&self, fleet: &Fleet, notify: Notify<'_>) -> Result<Sent> {
+        let snapshot = self.read(fleet).await?;
+        if snapshot.take_over(&self.selected)?.is_some() {
+            return Err(DeployError::TakeOverDeclined.into());
+        }
+        let sent = self.prepare(&snapshot, notify).await?.send(fleet).await?;
+        Ok(sent.ok_or_else(|| DeployError::NotDeployed { project: self.selected.name.clone() })?)
+    }
+
+    /// Reads what the fleet has.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`FleetSnapshot::read_for_deployment`], and if only a part of a project would be taken over.
+    pub async fn read(&self, fleet: &Fleet) -> Result<FleetSnapshot> {
+        let (name, is_dry_run) = (&self.selected.name, self.options.manner.is_dry_run);
+        let snapshot = FleetSnapshot::read_for_deployment(fleet, name, is_dry_run).await?;
+        if snapshot.former_host.is_some() && !self.options.services.is_empty() {
+            return Err(DeployError::PartialTakeOver { project: name.clone() }.into());
+        }
+        Ok(snapshot)
+    }
+
+    /// Gets the images, and returns the change for the server.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`FleetSnapshot::prepare`].
+    pub async fn prepare(
+        &self,
+        snapshot: &FleetSnapshot,
+        notify: Notify<'_>,
+    ) -> Result<ChangeRequest> {
+        let UpOptions { build, pull, manner, remove_orphans, .. } = self.options;
+        let images = images::Options { build, pull, is_dry_run: manner.is_dry_run };
+        let mut deployment =
+            snapshot.prepare(&self.selected, Context::default(), &images, notify).await?;
+        self.apply_options(&mut deployment);
+        deployment.orphans = snapshot.orphans(self.files, remove_orphans, notify);
+        Ok(ChangeRequest::new(&self.selected.name, Change::Up(Box::new(deployment)), manner))
+    }
+
+    fn apply_options(&self, deployment: &mut Deployment) {
+        let options = &self.options;
+        let all: BTreeSet<_> = deployment.services.keys().cloned().collect();
+        let all_if = |is_set: bool| if is_set { all.clone() } else { BTreeSet::new() };
+        let is_recreated = |name: &&String| {
+            let is_named = options.services.is_empty() || options.services.contains(name);
+            if is_named { options.force_recreate } else { options.always_recreate_deps }
+        };
+        deployment.recreate = all.iter().filter(is_recreated).cloned().collect();
+        deployment.keep = all_if(options.no_recreate);
+        deployment.create_only = all_if(options.no_start);
+        deployment.needs_health = options.needs_health;
+        deployment.wait_seconds = options.wait_seconds;
+    }
+}
+
+/// The named services, with their dependencies unless `no_deps`. The server then skips their conditions.
+///
+/// # Errors
+///
+/// If the files don't have one of the services.
+pub fn select(files: &Project, services: &[String], no_deps: bool) -> Result<Project> {
+    let mut project = files.select(services, !no_deps)?;
+    // The entries stay, because they also say what restarts together, and in which order all stops.
+    for (name, service) in &mut project.services {
+        if let Some(whole) = files.services.get(name) {
+            service.depends_on.clone_from(&whole.depends_on);
+        }
+    }
+    Ok(project)
+}
+
+fn scale(project: &mut Project, name: &str, count: u32) -> Result<(), DeployError> {
+    let Some(service) = project.services.get_mut(name) else {
+        return Err(DeployError::NoSuchService { service: name.to_owned() });
+    };
+    let of_deploy = service.deploy.iter().flat_map(|deploy| deploy.extensions.keys());
+    if of_deploy.chain(service.extensions.keys()).any(|key| key == "x-autoscale") {
+        return Err(DeployError::ScalesItself { service: name.to_owned() });
+    }
+    service.scale = Some(count.into());
+    if let Some(deploy) = &mut service.deploy {
+        deploy.replicas = service.scale;
+    }
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! Whether a command has succeeded.
+//!
+//! A command waits for an [`Expectation`]: the services that it concerns run, and with `--wait` they are
+//! healthy. An [`Obstacle`] is a reason why that is not so. Some obstacles end the command at once, and others
+//! only if they last, so an [`OutcomeTracker`] compares one [`Observation`] after the other with the
+//! expectation until it has an [`Outcome`]. Nothing here reads a clock or the store.
+//!
+//! For `up` and `rollback`, the server stores the expectation with the project. The controller runs the
+//! tracker, and stores the outcome with the version. The command line, the web interface and `status` show
+//! that record ([`LastDeployment`]).
+//!
+//! A client runs the same tracker itself when no stored outcome will come: for commands that make no version,
+//! such as `stop`; when a later command has changed the project; and while a server of a release leads that
+//! stores no outcomes.
+//!
+//! Start reading at `tracker`, then `expectation`.
+//!
+//! # Invariants
+//!
+//! - **A stored outcome doesn't change.** Only another `up` of the same version replaces it.
+//! - **A stored expectation counts only for the revision that it names.** An earlier release keeps the field
+//!   without knowing it, and its next command makes it void.
+
+mod expectation;
+mod observation;
+mod obstacle;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod tracker;
+
+pub use expectation::Expectation;
+pub use observation::{Observation, ObservedContainer};
+pub use obstacle::Obstacle;
+pub(crate) use stored::readable_outcome;
+pub use stored::{DeploymentState, LastDeployment, StoredOutcome};
+pub use tracker::{Outcome, OutcomeTracker};

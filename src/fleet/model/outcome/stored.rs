@@ -1,0 +1,125 @@
+//! The outcome in a project's record, and what the record says of the last deployment.
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::expectation::Expectation;
+use super::tracker::Outcome;
+use crate::records::{Project, Version};
+
+/// Maximum number of obstacles that a version stores.
+const OBSTACLES_MAX: usize = 5;
+
+/// The outcome of the last `up` or `rollback` that has sent a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredOutcome {
+    /// The revision that this command has made.
+    pub revision: u64,
+    /// What the controller has decided.
+    pub result: Outcome,
+}
+
+/// Treats an outcome with an obstacle of a later release as missing, so that the project stays readable.
+pub(crate) fn readable_outcome<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<StoredOutcome>, D::Error> {
+    Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
+}
+
+/// What the web interface and `status` show of a project's newest version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastDeployment {
+    /// The number of the version.
+    pub version: u64,
+    /// Whether it has succeeded.
+    pub state: DeploymentState,
+    /// The first reason of a failure.
+    pub reason: Option<String>,
+}
+
+/// Whether a deployment has succeeded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeploymentState {
+    /// It has succeeded.
+    Succeeded,
+    /// It has failed.
+    Failed,
+    /// It had failed. Since then, the fleet has met its expectation, or another command has changed the project.
+    FailedEarlier,
+    /// It is under way, or no outcome was stored.
+    #[default]
+    #[serde(other)]
+    Undecided,
+}
+
+impl LastDeployment {
+    /// The sentence for a deployment that has failed; `None` in any other state.
+    pub fn failure(&self, project: &str) -> Option<String> {
+        let reason = self.reason.as_ref().filter(|_| self.state == DeploymentState::Failed)?;
+        Some(format!(
+            "the deployment of version {} of {project} has failed: {reason}",
+            self.version
+        ))
+    }
+}
+
+impl Version {
+    /// Why its deployment has failed. The planner notes a failed update before the outcome is decided, and a
+    /// controller that stores no outcomes notes nothing else.
+    pub fn why_failed(&self) -> Option<String> {
+        let obstacle = self.outcome.as_ref().and_then(|stored| stored.result.obstacles().first());
+        obstacle.map(ToString::to_string).or_else(|| self.failure.clone())
+    }
+}
+
+impl Project {
+    /// The expectation of the last command, if that was a deployment and has not been met yet.
+    pub fn open_expectation(&self) -> Option<&Expectation> {
+        self.expectation.as_ref().filter(|expectation| expectation.revision == self.revision)
+    }
+
+    /// The stored outcome of the command that has made a revision.
+    pub fn outcome_of(&self, revision: u64) -> Option<&Outcome> {
+        let mut all = self.history.iter().filter_map(|version| version.outcome.as_ref());
+        all.find(|stored| stored.revision == revision).map(|stored| &stored.result)
+    }
+
+    /// Notes that the present revision deploys the newest version, which has no outcome then.
+    pub fn begin_deployment(&mut self, expectation: Expectation) {
+        if let Some(version) = self.history.last_mut() {
+            version.outcome = None;
+            self.expectation = Some(Expectation { revision: self.revision, ..expectation });
+        }
+    }
+
+    /// Stores the outcome of the present revision, unless it has one. A success closes the expectation, also if
+    /// it comes after a failure.
+    pub fn conclude_deployment(&mut self, mut result: Outcome) {
+        match &mut result {
+            Outcome::Succeeded => self.expectation = None,
+            Outcome::Failed { obstacles, omitted } => {
+                *omitted += obstacles.len().saturating_sub(OBSTACLES_MAX);
+                obstacles.truncate(OBSTACLES_MAX);
+            }
+        }
+        if self.outcome_of(self.revision).is_none()
+            && let Some(version) = self.history.last_mut()
+        {
+            version.outcome = Some(StoredOutcome { revision: self.revision, result });
+        }
+    }
+
+    /// What has become of the newest version; `None` if there is none.
+    pub fn last_deployment(&self) -> Option<LastDeployment> {
+        let version = self.history.last()?;
+        let state = match version.outcome.as_ref().map(|stored| &stored.result) {
+            _ if version.failure.is_some() => DeploymentState::Failed,
+            None => DeploymentState::Undecided,
+            Some(Outcome::Succeeded) => DeploymentState::Succeeded,
+            Some(_) if self.open_expectation().is_some() => DeploymentState::Failed,
+            Some(_) => DeploymentState::FailedEarlier,
+        };
+        Some(LastDeployment { version: version.number, state, reason: version.why_failed() })
+    }
+}
