@@ -14,18 +14,19 @@ impl Report {
 
     /// The address of the leader, if there is one.
     pub fn leader(&self) -> Option<&str> {
-        Some(self.leader.as_str()).filter(|it| !it.is_empty())
+        Some(self.leader.as_str()).filter(|address| !address.is_empty())
     }
 
     /// The number of members that are alive, and of those that have failed.
     pub fn hosts(&self) -> (usize, usize) {
-        let count = |is: fn(&Member) -> bool| self.members.iter().filter(|it| is(it)).count();
+        let count =
+            |is: fn(&Member) -> bool| self.members.iter().filter(|member| is(member)).count();
         (count(Member::is_alive), count(Member::is_gone))
     }
 
     /// The names of the servers that are alive.
     pub fn server_names(&self) -> Vec<&str> {
-        self.servers().map(|it| it.name.as_str()).collect()
+        self.servers().map(|member| member.name.as_str()).collect()
     }
 
     /// The number of services.
@@ -55,7 +56,9 @@ impl Report {
 
     /// The name of the leader, or `none`.
     pub fn leader_name(&self) -> &str {
-        self.servers().find(|it| it.is_at(&self.leader)).map_or("none", |member| &member.name)
+        self.servers()
+            .find(|member| member.is_at(&self.leader))
+            .map_or("none", |member| &member.name)
     }
 
     /// The cluster in one line.

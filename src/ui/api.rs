@@ -133,7 +133,7 @@ impl Visit<'_> {
 
     /// The link to this page with another value of one parameter.
     pub(crate) fn link_with(&self, name: &str, value: &str) -> String {
-        let others = self.query.iter().filter(|(it, _)| *it != name && *it != "page");
+        let others = self.query.iter().filter(|(key, _)| *key != name && *key != "page");
         let mut all: Vec<_> = others.map(|(name, value)| (name.as_str(), value.as_str())).collect();
         all.push((name, value));
         url(self.page, &all)

@@ -73,8 +73,10 @@ impl Door {
     }
 
     pub(crate) fn guest(&self, headers: &HeaderMap) -> Guest {
-        let cookies = headers.get_all(COOKIE).into_iter().filter_map(|it| it.to_str().ok());
-        let own = cookies.flat_map(|it| it.split(';')).filter_map(|it| it.trim().split_once('='));
+        let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
+        let own = cookies
+            .flat_map(|header| header.split(';'))
+            .filter_map(|cookie| cookie.trim().split_once('='));
         let sessions = self.sessions.lock();
         let guest = |(_, cookie)| {
             let session = digest(cookie);
@@ -95,7 +97,8 @@ impl Door {
     pub(crate) fn admit(&self, token: Option<String>, is_tls: bool) -> String {
         let (cookie, mut sessions) = (secret(), self.sessions.lock());
         if sessions.len() >= SESSIONS_MAX {
-            let oldest = sessions.iter().min_by_key(|(_, it)| it.began).map(|(id, _)| id.clone());
+            let oldest =
+                sessions.iter().min_by_key(|(_, session)| session.began).map(|(id, _)| id.clone());
             oldest.map(|id| sessions.remove(&id));
         }
         sessions.insert(digest(&cookie), Session { token, began: time::now() });

@@ -30,21 +30,22 @@ impl Plots {
         series.retain(|(step, _)| is_shown(*step) && *step != now);
         series.push_back((now, used));
         let plot = |name, of: fn(&Resources) -> u64, words: fn(u64) -> String, least: u64| {
-            let peak = series.iter().map(|(_, it)| of(it)).max().unwrap_or_default();
+            let peak = series.iter().map(|(_, used)| of(used)).max().unwrap_or_default();
             let top = peak.saturating_add(peak / 4).max(least);
-            let first = series.front().map_or(now, |it| it.0);
-            let point =
-                |x: u64, it| format!("{x},{}", 32 - u128::from(of(it)) * 32 / u128::from(top));
+            let first = series.front().map_or(now, |point| point.0);
+            let point = |x: u64, value| {
+                format!("{x},{}", 32 - u128::from(of(value)) * 32 / u128::from(top))
+            };
             // A young plot fills its box too.
             let all = series
                 .iter()
-                .map(|(step, it)| point((step - first) * 120 / (now - first).max(1), it));
+                .map(|(step, used)| point((step - first) * 120 / (now - first).max(1), used));
             let points = all.chain([point(120, &used)]).collect::<Vec<_>>().join(" ");
             Plot { name, now: words(of(&used)), peak: words(peak), points }
         };
         Body::Plots(vec![
-            plot("Processor", |it| it.millicpus, processor, 100),
-            plot("Memory", |it| it.memory, bytes, 1),
+            plot("Processor", |used| used.millicpus, processor, 100),
+            plot("Memory", |used| used.memory, bytes, 1),
         ])
     }
 }

@@ -124,9 +124,11 @@ impl Ui {
     /// Answers a request.
     pub async fn answer(&self, mut request: Request<'_>, api: &dyn Api) -> Response {
         let Inner { door, pace, plots } = &*self.0;
-        let page =
-            door.folder.as_ref().map_or(Some(request.page), |it| request.page.strip_prefix(it));
-        if let Some(depth @ 1..) = page.map(|it| it.matches('/').count()) {
+        let page = door
+            .folder
+            .as_ref()
+            .map_or(Some(request.page), |folder| request.page.strip_prefix(folder));
+        if let Some(depth @ 1..) = page.map(|path| path.matches('/').count()) {
             // Such as a bookmark for Consul's pages.
             return Response::redirect(&"../".repeat(depth));
         }
@@ -145,7 +147,7 @@ impl Ui {
         request.query.retain(|name, _| PARAMETERS.contains(&name.as_str()));
         let visit =
             Visit { api, token: guest.token.as_deref(), page, query: &request.query, plots };
-        let seen = request.headers.get(SEEN).and_then(|it| it.to_str().ok());
+        let seen = request.headers.get(SEEN).and_then(|value| value.to_str().ok());
         let made = if door.folder.is_some() && !guest.has_session() {
             Ok(account::link_is_used())
         } else if let Some(form) = request.form {
@@ -189,7 +191,7 @@ impl Ui {
         let (door, form) = (&self.0.door, decode_query(form));
         if !form.get("proof").is_some_and(|proof| door.is_proof(guest, proof)) {
             let text = "Nothing was changed, because this form is outdated, too large, or from another site.";
-            let typed = form.get("value").map(|it| pages::unsaved(text, it));
+            let typed = form.get("value").map(|value| pages::unsaved(text, value));
             return typed.map(Err).ok_or_else(|| ApiError { status: 400, text: text.to_owned() });
         }
         Ok(match pages::submit(visit, &form).await? {
@@ -199,9 +201,9 @@ impl Ui {
             Done::Account(token) => {
                 door.dismiss(guest);
                 let cookie = token.map(|token| door.admit(Some(token), is_tls));
-                Ok(cookie
-                    .iter()
-                    .fold(Response::redirect("./"), |it, cookie| it.with(SET_COOKIE, cookie)))
+                Ok(cookie.iter().fold(Response::redirect("./"), |response, cookie| {
+                    response.with(SET_COOKIE, cookie)
+                }))
             }
         })
     }
@@ -214,7 +216,7 @@ impl Ui {
         seen: Result<&str, bool>,
     ) -> Response {
         static EDITION: LazyLock<String> =
-            LazyLock::new(|| digest(&ASSETS.map(|it| it.2).concat()));
+            LazyLock::new(|| digest(&ASSETS.map(|asset| asset.2).concat()));
         let content = page.render().expect("a template only writes to a String");
         let hash = digest(&content);
         let may_ask = match seen {

@@ -74,7 +74,7 @@ pub(crate) fn without_colours(text: &str) -> String {
     let mut parts = text.split("\x1b[");
     let mut plain = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let rest = part.trim_start_matches(|it: char| it.is_ascii_digit() || it == ';');
+        let rest = part.trim_start_matches(|sign: char| sign.is_ascii_digit() || sign == ';');
         plain.extend(rest.strip_prefix('m').map_or(["\x1b[", part], |rest| ["", rest]));
     }
     plain
@@ -122,7 +122,7 @@ pub(crate) fn count(number: usize, what: &str) -> String {
 }
 
 pub(crate) fn list<T: AsRef<str>>(all: impl IntoIterator<Item = T>) -> String {
-    all.into_iter().map(|it| it.as_ref().to_owned()).collect::<Vec<_>>().join(", ")
+    all.into_iter().map(|item| item.as_ref().to_owned()).collect::<Vec<_>>().join(", ")
 }
 
 pub(crate) fn bytes(number: u64) -> String {

@@ -104,13 +104,13 @@ impl Cell {
     /// A text with a bar.
     pub(crate) fn share(part: u64, whole: u64, text: impl Into<Text>) -> Self {
         let percent = part.saturating_mul(100).checked_div(whole);
-        Self { percent: percent.map(|it| it.min(100)), ..Self::new(text) }
+        Self { percent: percent.map(|share| share.min(100)), ..Self::new(text) }
     }
 
     pub(crate) fn tags<T: AsRef<str>>(all: impl IntoIterator<Item = T>) -> Self {
         let mut all = all.into_iter();
         let mut tags: Vec<_> =
-            all.by_ref().take(TAGS_MAX).map(|it| Text::lines(it.as_ref(), 60)).collect();
+            all.by_ref().take(TAGS_MAX).map(|tag| Text::lines(tag.as_ref(), 60)).collect();
         tags.extend(
             Some(all.count()).filter(|more| *more > 0).map(|more| format!("{more} more").into()),
         );

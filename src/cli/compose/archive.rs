@@ -161,7 +161,7 @@ impl Target {
 
 /// Whether this is a folder, and no link to one.
 fn is_folder(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|it| it.is_dir())
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir())
 }
 
 /// Removes a file or a link, so that nothing is written through it. Fails for a folder.

@@ -63,7 +63,8 @@ fn rewrite(root: &Command, words: &[String]) -> Vec<String> {
 fn rewrite_flag(command: &Command, word: String) -> (Option<String>, bool) {
     let needs_value = |arg: &Arg| arg.get_num_args().is_some_and(|range| range.min_values() > 0);
     let body = word.trim_start_matches('-');
-    let (name, value) = body.split_once('=').map_or((body, None), |(name, it)| (name, Some(it)));
+    let (name, value) =
+        body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
     let is_long = word.starts_with("--");
     let long = command.get_arguments().find(|arg| arg.get_long() == Some(name));
     if let Some(arg) = long.filter(|arg| is_long || is_shared(arg) || name == "help") {

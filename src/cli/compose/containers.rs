@@ -36,7 +36,8 @@ impl Selection {
     pub(super) fn of<'a>(&self, view: &'a ProjectView) -> Vec<&'a ContainerView> {
         let is_selected = |container: &&ContainerView| {
             let own = &container.instance.service;
-            let origin = view.project.services.get(own).and_then(|it| it.one_off_of.as_ref());
+            let origin =
+                view.project.services.get(own).and_then(|service| service.one_off_of.as_ref());
             let has_service = match origin {
                 Some(origin) => self.has_one_offs && self.has_service(origin),
                 None => self.has_service(own),

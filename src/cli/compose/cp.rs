@@ -99,7 +99,7 @@ impl<'a> Remote<'a> {
             }
             found => (path.to_owned(), found),
         };
-        Ok((path, found.map(|it| it.file_mode & FOLDER != 0)))
+        Ok((path, found.map(|stat| stat.file_mode & FOLDER != 0)))
     }
 }
 
@@ -110,7 +110,7 @@ impl Cp {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let ((service, path), is_upload) =
-            match [&self.source, &self.destination].map(|it| in_service(it)) {
+            match [&self.source, &self.destination].map(|argument| in_service(argument)) {
                 [Some(source), None] => (source, false),
                 [None, Some(destination)] => (destination, true),
                 [Some(_), Some(_)] => bail!("copying between services is not supported"),

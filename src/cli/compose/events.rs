@@ -129,12 +129,12 @@ impl Watch<'_, '_> {
         let entries = view.map_or(&[][..], |view| &view.journal);
         let Events { since, until, json, .. } = *self.flags;
         for Entry { at, action, service, name, host, reason, .. } in
-            entries.iter().filter(|it| it.number > printed)
+            entries.iter().filter(|entry| entry.number > printed)
         {
             // The journal has whole seconds.
             let at = i64::try_from(*at).unwrap_or_default();
-            let is_asked = since.is_none_or(|it| it.timestamp() <= at)
-                && until.is_none_or(|it| at <= it.timestamp());
+            let is_asked = since.is_none_or(|first| first.timestamp() <= at)
+                && until.is_none_or(|last| at <= last.timestamp());
             if !is_asked || !self.selection.has_service(service) {
                 continue;
             }
@@ -221,7 +221,8 @@ impl Watch<'_, '_> {
         let (actor, action, time) = (event.actor?, event.action?, time.with_timezone(&Local));
         let mut attributes: BTreeMap<_, _> = actor.attributes?.into_iter().collect();
         let service = attributes.remove(&format!("{LABELS}service"))?;
-        let is_one_off = attributes.get(&format!("{LABELS}oneoff")).is_some_and(|it| it == "True");
+        let is_one_off =
+            attributes.get(&format!("{LABELS}oneoff")).is_some_and(|value| value == "True");
         if is_one_off || !self.selection.has_service(&service) {
             return None;
         }

@@ -70,8 +70,9 @@ impl Exec {
         let selection =
             Selection { services: vec![self.service.clone()], index, has_one_offs: false };
         let containers = selection.existing(view)?;
-        let running = containers.iter().filter(|it| it.report.phase == Phase::Running);
-        match running.min_by_key(|it| (!it.is_host_up, it.instance.number)) {
+        let running =
+            containers.iter().filter(|container| container.report.phase == Phase::Running);
+        match running.min_by_key(|container| (!container.is_host_up, container.instance.number)) {
             Some(container) if container.is_host_up => Ok(container),
             Some(container) => Err(host_is_down(container)),
             None => {

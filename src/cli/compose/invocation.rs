@@ -119,7 +119,8 @@ impl Invocation {
 
     /// Whether standard output gets colours.
     pub(super) fn has_colours(&self) -> bool {
-        let is_unwanted = all_variables().any(|(name, it)| name == "NO_COLOR" && !it.is_empty());
+        let is_unwanted =
+            all_variables().any(|(name, value)| name == "NO_COLOR" && !value.is_empty());
         self.ansi == Ansi::Always
             || self.ansi == Ansi::Auto && std::io::stdout().is_terminal() && !is_unwanted
     }

@@ -96,7 +96,12 @@ impl Down {
             (invocation.project_name()?, None)
         };
         let own = |files: Project| {
-            files.volumes.into_values().filter(|it| !it.external).map(|it| it.name).collect()
+            files
+                .volumes
+                .into_values()
+                .filter(|volume| !volume.external)
+                .map(|volume| volume.name)
+                .collect()
         };
         let only: Option<BTreeSet<_>> = files.map(own);
         let change = if self.services.is_empty() {
@@ -114,7 +119,7 @@ impl Down {
         };
         if let Some(only) = only.filter(|_| is_whole && ending.code == DONE) {
             for (host, view) in fleet.hosts().await?.hosts {
-                for volume in view.host.volumes.keys().filter(|it| only.contains(*it)) {
+                for volume in view.host.volumes.keys().filter(|name| only.contains(*name)) {
                     let text = format!(
                         "Warning: {host} keeps a volume {volume}, which is in use or not of this project"
                     );

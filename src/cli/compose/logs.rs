@@ -158,9 +158,11 @@ pub(super) async fn follow(
     loop {
         let containers = options.selection.of(&view);
         printer.borrow_mut().make_room(&containers);
-        let key = |it: &ContainerView| (it.host.clone(), it.report.id.clone());
-        cursors.retain(|id, it| it.is_none() || containers.iter().any(|other| key(other) == *id));
-        for container in containers.iter().filter(|it| !it.report.id.is_empty()) {
+        let key = |container: &ContainerView| (container.host.clone(), container.report.id.clone());
+        cursors.retain(|id, cursor| {
+            cursor.is_none() || containers.iter().any(|other| key(other) == *id)
+        });
+        for container in containers.iter().filter(|container| !container.report.id.is_empty()) {
             let id = key(container);
             let slot = cursors.entry(id.clone()).or_insert_with(|| Some(Cursor::default()));
             if let Some(cursor) = slot.take_if(|cursor| cursor.may_have_more(container, range)) {

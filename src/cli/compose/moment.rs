@@ -54,7 +54,7 @@ mod tests {
             ("2013-13-02", None),
             ("", None),
         ] {
-            assert_eq!(parse_at(text, now).map(|it| it.timestamp_millis()), millis, "{text}");
+            assert_eq!(parse_at(text, now).map(|time| time.timestamp_millis()), millis, "{text}");
         }
         let local = |text| parse_at(text, now).unwrap();
         assert_eq!(local("2013-01-02T00:01") - local("2013-01-02"), TimeDelta::minutes(1));

@@ -107,7 +107,11 @@ pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> R
         );
     }
     console.print(table(&rows))?;
-    Ok(if decisions.iter().any(|it| it.action == Action::Unplaced) { FAILED } else { DONE })
+    Ok(if decisions.iter().any(|decision| decision.action == Action::Unplaced) {
+        FAILED
+    } else {
+        DONE
+    })
 }
 
 /// A line for each service: how many containers are in each state, and where.
@@ -118,9 +122,9 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
     for container in all.filter(|own| expectation.waits_for(&view.project, &own.instance)) {
         let (states, hosts) = services.entry(&container.instance.service).or_default();
         let service = view.project.services.get(&container.instance.service);
-        let is_old = service
-            .is_some_and(|it| it.is_changing() && it.template != container.instance.template)
-            && container.instance.wanted == Wanted::Run;
+        let is_old = service.is_some_and(|record| {
+            record.is_changing() && record.template != container.instance.template
+        }) && container.instance.wanted == Wanted::Run;
         *states
             .entry(if is_old { "to replace".to_owned() } else { container.state() })
             .or_default() += 1;
@@ -134,7 +138,8 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             ..=HOSTS_MAX => Vec::from_iter(hosts).join(", "),
             count => format!("{count} hosts"),
         };
-        let is_restoring = view.project.services.get(name).is_some_and(|it| it.is_restoring);
+        let is_restoring =
+            view.project.services.get(name).is_some_and(|record| record.is_restoring);
         let waiting = view.progress.waiting.get(name).map(|what| format!("; waits for {what}"));
         let waiting = waiting.or_else(|| is_restoring.then(|| "; rolls back".to_owned()));
         (
@@ -143,8 +148,8 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
         )
     };
     // The runs of a job are no part of a command, and a service without a line counts as removed.
-    let jobs = view.project.services.iter().filter(|(name, it)| {
-        it.cron.is_some() && expectation.concerns(name) && !view.project.is_ending
+    let jobs = view.project.services.iter().filter(|(name, record)| {
+        record.cron.is_some() && expectation.concerns(name) && !view.project.is_ending
     });
     let jobs = jobs.map(|(name, _)| {
         let state =
@@ -167,7 +172,7 @@ impl Board {
 
     fn show(&mut self, lines: &BTreeMap<String, String>, console: &mut Console<'_>) -> Result<()> {
         let mut all: BTreeMap<_, _> =
-            self.shown.keys().map(|it| (it.clone(), "removed".to_owned())).collect();
+            self.shown.keys().map(|name| (name.clone(), "removed".to_owned())).collect();
         all.extend(lines.clone());
         if self.style == ProgressStyle::Quiet || all == self.shown {
             return Ok(());
@@ -182,7 +187,7 @@ impl Board {
         }
         let width = all.keys().map(String::len).max().unwrap_or_default();
         for (name, text) in
-            all.iter().filter(|(name, it)| redraws || self.shown.get(*name) != Some(it))
+            all.iter().filter(|(name, text)| redraws || self.shown.get(*name) != Some(text))
         {
             let length = if redraws { usize::from(columns).saturating_sub(1) } else { usize::MAX };
             console.print_error(

@@ -90,49 +90,41 @@ impl Ps {
         let selection =
             Selection { services: self.services.clone(), index: None, has_one_offs: self.all };
         let mut containers = selection.of(&view);
-        containers.retain(|it| {
+        containers.retain(|container| {
             if self.status.is_empty() {
-                self.all || is_wanted(it)
+                self.all || is_wanted(container)
             } else {
-                self.status.contains(&status(it))
+                self.status.contains(&status(container))
             }
         });
         let is_listed = self.status.is_empty()
-            && view.progress.unplaced_services.iter().any(|it| selection.has_service(it));
+            && view.progress.unplaced_services.iter().any(|service| selection.has_service(service));
         let unplaced = view.progress.unplaced.iter().filter(|_| is_listed);
         let lines: Vec<String> = if self.quiet {
-            containers.iter().map(|it| shown(&it.report.id)).filter(|id| !id.is_empty()).collect()
+            containers
+                .iter()
+                .map(|container| shown(&container.report.id))
+                .filter(|id| !id.is_empty())
+                .collect()
         } else if self.only_services {
             Vec::from_iter(
-                containers.iter().map(|it| it.instance.service.clone()).collect::<BTreeSet<_>>(),
+                containers
+                    .iter()
+                    .map(|container| container.instance.service.clone())
+                    .collect::<BTreeSet<_>>(),
             )
         } else if self.format == Format::Json {
             let unplaced = unplaced.map(|(name, why)| json!({"Name": name, "Project": view.name, "State": "unplaced", "Reason": why}));
             containers
                 .iter()
-                .map(|it| as_json(&view, it))
+                .map(|container| as_json(&view, container))
                 .chain(unplaced)
-                .map(|it| it.to_string())
+                .map(|line| line.to_string())
                 .collect()
         } else {
             let mut rows =
                 vec![row(["NAME", "IMAGE", "SERVICE", "HOST", "STATUS", "PORTS", "WHY"])];
-            for it in containers {
-                let (service, why) = (service_of(&view, it), view.reason(it));
-                rows.push(
-                    [
-                        &it.name,
-                        image(&view, it),
-                        service,
-                        &it.host,
-                        &it.state(),
-                        &view.ports(it),
-                        &why,
-                    ]
-                    .map(shown)
-                    .to_vec(),
-                );
-            }
+            rows.extend(containers.iter().map(|container| as_row(&view, container)));
             rows.extend(
                 unplaced.map(|(name, why)| {
                     [name, "", "", "-", "no place", "", why].map(shown).to_vec()
@@ -158,7 +150,7 @@ fn next_runs<'a>(
             Some(what) => format!("a run is due, and waits: {what}"),
             None => format!("runs next at {time}"),
         };
-        let image = view.project.services.get(name).map_or("", |it| &it.image.name);
+        let image = view.project.services.get(name).map_or("", |service| &service.image.name);
         ["-", image, name, "-", "scheduled", "", &why].map(shown).to_vec()
     })
 }
@@ -207,6 +199,13 @@ fn image<'a>(view: &'a ProjectView, container: &ContainerView) -> &'a str {
     view.project.services.get(&container.instance.service).map_or("", |service| &service.image.name)
 }
 
+fn as_row(view: &ProjectView, container: &ContainerView) -> Vec<String> {
+    let ContainerView { name, host, .. } = container;
+    let (state, ports, why) = (container.state(), view.ports(container), view.reason(container));
+    let (image, service) = (image(view, container), service_of(view, container));
+    [name, image, service, host, &state, &ports, &why].map(shown).to_vec()
+}
+
 /// Docker's fields, and those of the fleet.
 fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
     let report = &container.report;
@@ -245,8 +244,10 @@ impl Ls {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let mut projects = invocation.fleet()?.projects().await?;
-        projects.retain(|it| {
-            self.all || it.progress.unplaced_count > 0 || it.containers.iter().any(is_wanted)
+        projects.retain(|project| {
+            self.all
+                || project.progress.unplaced_count > 0
+                || project.containers.iter().any(is_wanted)
         });
         let cells = projects.iter().map(|view| {
             let mut counts = BTreeMap::<_, usize>::new();
@@ -265,7 +266,7 @@ impl Ls {
                 &view.project.home,
                 &view.project.config_files.join(","),
             ]
-            .map(|it| shown(it))
+            .map(|cell| shown(cell))
         });
         if self.quiet {
             projects.iter().try_for_each(|view| console.print(&view.name))?;

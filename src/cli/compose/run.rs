@@ -126,8 +126,10 @@ impl Run {
         let ending = carry_out(request, invocation, fleet, console).await?;
         let Ending { code, view } = ending.unwrap_or(Ending { code: FAILED, view: None });
         let containers = view.iter().flat_map(|view| &view.containers);
-        let container =
-            containers.clone().find(|it| it.instance.service == key).filter(|_| code == DONE);
+        let container = containers
+            .clone()
+            .find(|container| container.instance.service == key)
+            .filter(|_| code == DONE);
         let ended = match container {
             Some(container) => self.start(fleet, container, streams, console).await,
             None if invocation.dry_run => return Ok(code),
@@ -187,7 +189,7 @@ impl Run {
         if !self.service_ports {
             service.ports = extra.ports;
         }
-        service.volumes.retain(|own| extra.volumes.iter().all(|it| it.target != own.target));
+        service.volumes.retain(|own| extra.volumes.iter().all(|added| added.target != own.target));
         service.volumes.extend(extra.volumes);
         service.environment.extend(extra.environment);
         service.labels.extend(extra.labels);

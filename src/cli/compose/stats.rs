@@ -82,9 +82,12 @@ impl Stats {
         loop {
             let (hosts, usage) = tokio::try_join!(fleet.hosts(), fleet.usage(Some(&name)))?;
             let (mut rows, mut notes, mut is_early) = (Vec::new(), BTreeSet::new(), false);
-            for container in selection.of(&view).into_iter().filter(|it| self.all || runs(it)) {
+            for container in
+                selection.of(&view).into_iter().filter(|container| self.all || runs(container))
+            {
                 let sample = usage.samples.get(&container.host).filter(|_| runs(container));
-                let used = sample.and_then(|it| it.containers.get(&name)?.get(&container.name));
+                let used =
+                    sample.and_then(|sample| sample.containers.get(&name)?.get(&container.name));
                 if used.is_none() && runs(container) {
                     is_early |=
                         container.is_host_up && !usage.problems.contains_key(&container.host);
@@ -119,20 +122,21 @@ impl Stats {
         fleet: &FleetView,
     ) -> Row {
         let id = container.report.id.chars().take(if self.no_trunc { usize::MAX } else { 12 });
-        let of_host = fleet.hosts.get(&container.host).map(|it| it.host.capacity.memory);
-        let limit = used.and_then(|it| it.memory_limit).into_iter().chain(of_host).min();
-        let memory = used.map(|it| it.memory).zip(limit);
-        let traffic = |it: Traffic| format!("{} / {}", decimal(it.input), decimal(it.output));
+        let of_host = fleet.hosts.get(&container.host).map(|view| view.host.capacity.memory);
+        let limit = used.and_then(|usage| usage.memory_limit).into_iter().chain(of_host).min();
+        let memory = used.map(|usage| usage.memory).zip(limit);
+        let traffic =
+            |bytes: Traffic| format!("{} / {}", decimal(bytes.input), decimal(bytes.output));
         let cells = [
             Some(container.report.id.clone()),
             Some(id.collect()),
             Some(container.name.clone()),
-            used.map(|it| format!("{:.2}%", percent(it.millicpus, 1000))),
+            used.map(|usage| format!("{:.2}%", percent(usage.millicpus, 1000))),
             memory.map(|(used, limit)| format!("{} / {}", binary(used), binary(limit))),
             memory.map(|(used, limit)| format!("{:.2}%", percent(used, limit))),
-            used.and_then(|it| it.network).map(traffic),
-            used.and_then(|it| it.disk).map(traffic),
-            used.and_then(|it| it.pids).map(|count| count.to_string()),
+            used.and_then(|usage| usage.network).map(traffic),
+            used.and_then(|usage| usage.disk).map(traffic),
+            used.and_then(|usage| usage.pids).map(|count| count.to_string()),
             Some(container.host.clone()),
             Some(container.instance.service.clone()),
         ];
@@ -226,7 +230,7 @@ mod tests {
     #[test]
     fn a_format_is_filled_in_or_refused() {
         let rows = [FIELDS.map(|(name, _)| name.to_lowercase())];
-        let print = |format| Format::parse(format).map(|it| it.lines(&rows).concat());
+        let print = |format| Format::parse(format).map(|parsed| parsed.lines(&rows).concat());
         assert_eq!(print("{{.Name}}: {{ .CPUPerc }}").unwrap(), "name: cpuperc");
         assert_eq!(
             print(r"table {{.ID}}\t{{.Host}}").unwrap(),

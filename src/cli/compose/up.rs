@@ -232,13 +232,16 @@ impl Up {
             let started = current
                 .containers
                 .iter()
-                .filter(|it| {
-                    project.services.contains_key(&it.instance.service) && it.instance.run.is_none()
+                .filter(|container| {
+                    project.services.contains_key(&container.instance.service)
+                        && container.instance.run.is_none()
                 })
-                .filter(|it| matches!(it.instance.wanted, Wanted::Run | Wanted::Keep));
-            let ended = started.clone().filter(|it| {
-                it.report.order == it.instance.order
-                    && matches!(it.report.phase, Phase::Exited | Phase::Restarting)
+                .filter(|container| {
+                    matches!(container.instance.wanted, Wanted::Run | Wanted::Keep)
+                });
+            let ended = started.clone().filter(|container| {
+                container.report.order == container.instance.order
+                    && matches!(container.report.phase, Phase::Exited | Phase::Restarting)
             });
             let counts = |service: &String, code| {
                 code != 0
@@ -246,8 +249,9 @@ impl Up {
                         && (!current.project.is_job(service)
                             || exit_code_from.as_ref() == Some(service))
             };
-            if let Some(exited) =
-                ended.clone().find(|it| counts(&it.instance.service, it.report.exit_code))
+            if let Some(exited) = ended
+                .clone()
+                .find(|container| counts(&container.instance.service, container.report.exit_code))
             {
                 let mut silent = (std::io::sink(), std::io::sink());
                 let mut console = Console::new(&mut silent.0, &mut silent.1);
@@ -257,13 +261,14 @@ impl Up {
                 let ending = carry_out(request, invocation, fleet, &mut console).await?;
                 let last = ending.and_then(|ending| ending.view);
                 let all = [exited].into_iter().chain(last.iter().flat_map(|view| &view.containers));
-                let chosen =
-                    all.clone().find(|it| Some(&it.instance.service) == exit_code_from.as_ref());
+                let chosen = all
+                    .clone()
+                    .find(|container| Some(&container.instance.service) == exit_code_from.as_ref());
                 return Ok(
                     u8::try_from(chosen.unwrap_or(exited).report.exit_code).unwrap_or(FAILED)
                 );
             }
-            if started.clone().all(|it| it.instance.wanted == Wanted::Keep) {
+            if started.clone().all(|container| container.instance.wanted == Wanted::Keep) {
                 break;
             }
             view = fleet.project_after(&first.name, current.index).await?;
@@ -275,13 +280,18 @@ impl Up {
 /// Prints the URLs, the next runs of jobs, and where the published ports are, because that may be any host.
 fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<'_>) -> Result<()> {
     const LINES_MAX: usize = 20;
-    let own =
-        view.containers.iter().filter(|it| project.services.contains_key(&it.instance.service));
+    let own = view
+        .containers
+        .iter()
+        .filter(|container| project.services.contains_key(&container.instance.service));
     let routes = view.project.routes().filter(|(name, _)| project.services.contains_key(*name));
     for (service, route) in routes.take(LINES_MAX) {
         console.print_error(shown(&format!("{service} is at {}", route.url())))?;
     }
-    for container in own.filter(|it| it.is_host_up && !it.report.ports.is_empty()).take(LINES_MAX) {
+    for container in own
+        .filter(|container| container.is_host_up && !container.report.ports.is_empty())
+        .take(LINES_MAX)
+    {
         let (name, host, ports) = (&container.name, &container.host, view.ports(container));
         console.print_error(shown(&format!("{name} on {host} is at {ports}")))?;
     }

@@ -43,7 +43,9 @@ pub(crate) async fn create(
     networks: &Networks,
 ) -> Result<(), DirectoryError> {
     let exists = async |name: &str| {
-        Ok::<_, DirectoryError>(directory.networks().await?.iter().any(|it| it.name == name))
+        Ok::<_, DirectoryError>(
+            directory.networks().await?.iter().any(|network| network.name == name),
+        )
     };
     for (name, network) in networks.iter().filter(|(_, network)| !network.is_external) {
         if exists(name).await? {
@@ -87,7 +89,7 @@ pub(crate) async fn remove(
     loop {
         let mut is_in_use = false;
         for found in directory.networks().await.map_err(|error| error.to_string())? {
-            let is_wanted = networks.get(&found.name).is_some_and(|it| !it.is_external);
+            let is_wanted = networks.get(&found.name).is_some_and(|network| !network.is_external);
             if !is_wanted || project_of(&found).as_deref() != Some(project) {
                 continue;
             }

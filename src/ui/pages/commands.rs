@@ -31,10 +31,9 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
     let title = match visit.page {
         "scale" => {
             let found = record.services.get(service).ok_or_else(no_service)?;
-            let rule = found
-                .upkeep
-                .autoscale
-                .map(|it| format!(" It scales by its load from {} to {}.", it.min, it.max));
+            let rule = found.upkeep.autoscale.map(|autoscale| {
+                format!(" It scales by its load from {} to {}.", autoscale.min, autoscale.max)
+            });
             form.text = format!(
                 "The number of copies is {}. A lower one stops and removes the last containers of {service}.{}{}",
                 found.replicas,
@@ -56,7 +55,7 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
         }
         _ => {
             let number = visit.param("version");
-            let found = record.history.iter().find(|it| it.number.to_string() == number);
+            let found = record.history.iter().find(|version| version.number.to_string() == number);
             let found = found
                 .ok_or_else(|| ApiError::missing(format!("{name} has no version {number}.")))?;
             form.text = Text::lines(&rollback_text(record, found), TEXT_BYTES_MAX);
@@ -77,13 +76,17 @@ fn naming<'a>(start: &str, names: impl Iterator<Item = &'a String>) -> String {
 }
 
 fn restart_text(project: &Project, only: &str) -> String {
-    let all =
-        project.services.iter().filter(|(_, it)| it.one_off_of.is_none() && it.cron.is_none());
+    let all = project
+        .services
+        .iter()
+        .filter(|(_, service)| service.one_off_of.is_none() && service.cron.is_none());
     let chosen = all.clone().filter(|(name, _)| only.is_empty() || *name == only);
     let (jobs, others): (Vec<_>, Vec<_>) =
-        chosen.clone().map(|(name, _)| name).partition(|it| project.is_job(it));
-    let stopped = chosen.filter(|(_, it)| it.goal == Goal::Stopped).map(|(name, _)| name);
-    let dependents = all.filter(|(_, it)| it.depends_on.get(only).is_some_and(|it| it.restarts));
+        chosen.clone().map(|(name, _)| name).partition(|name| project.is_job(name));
+    let stopped = chosen.filter(|(_, record)| record.goal == Goal::Stopped).map(|(name, _)| name);
+    let dependents = all.filter(|(_, record)| {
+        record.depends_on.get(only).is_some_and(|dependency| dependency.restarts)
+    });
     let sentences = [
         naming("This stops and starts the containers of", others.into_iter()),
         naming("Jobs such as migrations run again:", jobs.into_iter()),
@@ -94,8 +97,8 @@ fn restart_text(project: &Project, only: &str) -> String {
 }
 
 fn rollback_text(project: &Project, version: &Version) -> String {
-    let later = project.history.iter().filter(|it| it.number > version.number);
-    let changed = later.flat_map(|it| it.changes.keys()).filter(|name| !project.is_job(name));
+    let later = project.history.iter().filter(|other| other.number > version.number);
+    let changed = later.flat_map(|other| other.changes.keys()).filter(|name| !project.is_job(name));
     format!(
         "Version {} was deployed {}.{} A service that this version lacks is removed. Volumes keep their data, \
          and migrations don't run.",
@@ -119,7 +122,7 @@ pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<D
             Change::Scale([(service, copies.parse().map_err(|_invalid| no_number(copies))?)].into())
         }
         ("restart", ..) => {
-            Change::Restart(Some(service).filter(|it| !it.is_empty()).into_iter().collect())
+            Change::Restart(Some(service).filter(|name| !name.is_empty()).into_iter().collect())
         }
         (_, _, version) => {
             Change::Rollback(Some(version.parse().map_err(|_invalid| no_number(version))?))

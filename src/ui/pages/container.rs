@@ -46,13 +46,13 @@ fn state(it: &ContainerView) -> Cell {
 
 /// The name, the state, the processor and the memory.
 pub(super) fn cells(Row { project, container, used, .. }: &Row) -> Vec<Cell> {
-    let memory = used
-        .as_ref()
-        .map(|it| Cell::share(it.memory, it.memory_limit.unwrap_or(0), bytes(it.memory)));
+    let memory = used.as_ref().map(|usage| {
+        Cell::share(usage.memory, usage.memory_limit.unwrap_or(0), bytes(usage.memory))
+    });
     vec![
         Cell::link(&container.name, link(project, &container.name)),
         state(container),
-        used.as_ref().map(|it| Cell::new(processor(it.millicpus))).unwrap_or_default(),
+        used.as_ref().map(|usage| Cell::new(processor(usage.millicpus))).unwrap_or_default(),
         memory.unwrap_or_default(),
     ]
 }
@@ -79,8 +79,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         ),
     );
     let details = timeout(ENGINE_MAX, inspect(visit, it)).await.ok().flatten().unwrap_or_default();
-    let health = details.state.as_ref().and_then(|it| it.health.as_ref()?.log.as_ref()?.last());
-    if let Some(check) = health.filter(|it| it.exit_code != Some(0)) {
+    let health =
+        details.state.as_ref().and_then(|state| state.health.as_ref()?.log.as_ref()?.last());
+    if let Some(check) = health.filter(|check| check.exit_code != Some(0)) {
         let output = without_colours(check.output.as_deref().unwrap_or_default().trim());
         let title = format!(
             "The last health check has ended with code {}",
@@ -114,21 +115,22 @@ fn facts(
 ) -> Vec<(&'static str, Cell)> {
     let (view, report) = (&overview.view, &it.report);
     let present = view.project.services.get(&it.instance.service);
-    let mut versions = present.into_iter().chain(present.and_then(|it| it.previous.as_deref()));
+    let mut versions =
+        present.into_iter().chain(present.and_then(|service| service.previous.as_deref()));
     let own = versions.find(|service| service.template == it.instance.template);
     let own = own.or(present.filter(|service| !service.is_changing()));
-    let image = own.map_or("of an earlier version", |it| &it.image.name);
+    let image = own.map_or("of an earlier version", |service| &service.image.name);
     let started = chrono::DateTime::parse_from_rfc3339(&report.started_at).ok();
     let started = started.and_then(|at| u64::try_from(at.timestamp()).ok()).map(ago);
     // Only the names, because a value may be a secret.
-    let variables = details.config.iter().flat_map(|it| it.env.iter().flatten());
-    let variables = list(variables.filter_map(|it| Some(it.split_once('=')?.0)));
+    let variables = details.config.iter().flat_map(|config| config.env.iter().flatten());
+    let variables = list(variables.filter_map(|variable| Some(variable.split_once('=')?.0)));
     let hidden = if variables.is_empty() { "" } else { "The values are hidden." };
     let limit = details
         .host_config
         .as_ref()
-        .and_then(|it| u64::try_from(it.memory?).ok())
-        .filter(|it| *it > 0);
+        .and_then(|config| u64::try_from(config.memory?).ok())
+        .filter(|bytes| *bytes > 0);
     let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
     vec![
         ("Host", Cell::link(&it.host, named("host", &it.host)).note(&it.instance.reason)),

@@ -63,15 +63,22 @@ pub(super) async fn add(
         Ok::<_, ApiError>((version.number, all.unwrap_or_default()))
     });
     for (number, mut all) in try_join_all(read.collect::<Vec<_>>()).await? {
-        all.retain(|it| visit.param("service").is_empty() || visit.param("service") == it.service);
+        all.retain(|difference| {
+            visit.param("service").is_empty() || visit.param("service") == difference.service
+        });
         let part =
             if all.len() > DIFFERENCES_MAX { "The first differences" } else { "Differences" };
         let value = |text: String| {
             if text.is_empty() { Cell::default().note("none") } else { Cell::code(text) }
         };
         let rows = all.into_iter().take(DIFFERENCES_MAX);
-        let rows = rows.map(|it| {
-            vec![Cell::new(it.service), Cell::new(it.what), value(it.before), value(it.after)]
+        let rows = rows.map(|difference| {
+            vec![
+                Cell::new(difference.service),
+                Cell::new(difference.what),
+                value(difference.before),
+                value(difference.after),
+            ]
         });
         page.add(
             format!("{part} in version {number}"),
@@ -92,13 +99,14 @@ fn outcome(version: &Version) -> Cell {
 
 pub(super) fn add_events(page: &mut Page, view: &ProjectView, service: &str) {
     let entries =
-        view.journal.iter().rev().filter(|it| service.is_empty() || it.service == service);
+        view.journal.iter().rev().filter(|entry| service.is_empty() || entry.service == service);
     let deployed = view
         .project
         .history
         .iter()
-        .map(|it| (it.at, Cell::new(format!("deploy version {}", it.number))));
-    let mut all: Vec<_> = entries.map(|it| (it.at, event(it))).chain(deployed.rev()).collect();
+        .map(|version| (version.at, Cell::new(format!("deploy version {}", version.number))));
+    let mut all: Vec<_> =
+        entries.map(|entry| (entry.at, event(entry))).chain(deployed.rev()).collect();
     all.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
     let rows = all.into_iter().take(ROWS_MAX).map(|(at, what)| vec![what, Cell::new(ago(at))]);
     page.add("", Body::Table(Table::new(&["Event", "When"], rows)));

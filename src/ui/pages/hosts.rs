@@ -32,7 +32,7 @@ struct Host<'a> {
 
 impl<'a> Host<'a> {
     fn state(self) -> (Tone, &'static str) {
-        match (self.member.map(|it| it.status), self.line) {
+        match (self.member.map(|member| member.status), self.line) {
             (Some(2 | 3), _) => (Tone::Off, "has left"),
             (Some(4), _) => (Tone::Bad, "no answer"),
             (_, Some(HostLine { problem: Some(_), .. })) => (Tone::Bad, "can't run containers"),
@@ -43,7 +43,7 @@ impl<'a> Host<'a> {
     }
 
     fn tag(self, name: &str) -> &'a str {
-        self.member.and_then(|it| it.tags.get(name)).map_or("", String::as_str)
+        self.member.and_then(|member| member.tags.get(name)).map_or("", String::as_str)
     }
 
     fn role(self) -> &'static str {
@@ -52,15 +52,15 @@ impl<'a> Host<'a> {
 
     fn address(self) -> &'a str {
         self.member
-            .map(|it| &it.addr)
-            .or(self.line.map(|it| &it.address))
+            .map(|member| &member.addr)
+            .or(self.line.map(|line| &line.address))
             .map_or("", String::as_str)
     }
 
     fn labels(self) -> Vec<String> {
         self.line
             .iter()
-            .flat_map(|it| &it.labels)
+            .flat_map(|line| &line.labels)
             .map(|(name, value)| format!("{name}={value}"))
             .collect()
     }
@@ -78,7 +78,7 @@ fn shares(used: Resources, capacity: Resources) -> [Cell; 2] {
 /// Without a leader there is no overview, and the rest of the page is most needed then.
 fn if_readable<T>(overview: Result<T, ApiError>) -> (Option<T>, Option<Notice>) {
     let notice = |why| Notice::new(Tone::Warn, &format!("Containers and use can't be read: {why}"));
-    optional(overview).map_or_else(|why| (None, Some(notice(why))), |it| (it, None))
+    optional(overview).map_or_else(|why| (None, Some(notice(why))), |lines| (lines, None))
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
@@ -94,29 +94,29 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
     for (name, line) in lines.iter().flatten() {
         all.entry(name).or_default().line = Some(line);
     }
-    let is_found = |(name, it): &(&str, Host<'_>)| {
-        visit.finds([*name, it.address(), it.role(), it.state().1])
-            || visit.finds(it.labels().iter().map(String::as_str))
+    let is_found = |(name, host): &(&str, Host<'_>)| {
+        visit.finds([*name, host.address(), host.role(), host.state().1])
+            || visit.finds(host.labels().iter().map(String::as_str))
     };
     let mut found: Vec<_> = all.into_iter().filter(is_found).collect();
-    found.sort_by_key(|(_, it)| Reverse((it.state().0 == Tone::Bad, it.role() == "server")));
-    let row = |(name, it): (&str, Host<'_>)| {
-        let (tone, state) = it.state();
+    found.sort_by_key(|(_, host)| Reverse((host.state().0 == Tone::Bad, host.role() == "server")));
+    let row = |(name, host): (&str, Host<'_>)| {
+        let (tone, state) = host.state();
         let mut cells = vec![
             Cell::link(name, named("host", name)),
             Cell::badge(tone, state),
-            Cell::new(it.role()),
-            Cell::code(it.address()),
-            Cell::new(it.tag("portolan")),
-            Cell::new(it.line.map(|it| it.containers.to_string()).unwrap_or_default()),
+            Cell::new(host.role()),
+            Cell::code(host.address()),
+            Cell::new(host.tag("portolan")),
+            Cell::new(host.line.map(|line| line.containers.to_string()).unwrap_or_default()),
         ];
         cells.extend(
-            it.line
-                .filter(|it| it.is_up)
-                .map(|it| shares(it.used, it.capacity))
+            host.line
+                .filter(|line| line.is_up)
+                .map(|line| shares(line.used, line.capacity))
                 .unwrap_or_default(),
         );
-        cells.push(Cell::tags(it.labels()));
+        cells.push(Cell::tags(host.labels()));
         cells
     };
     let columns = &[
@@ -157,7 +157,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         visit.get::<Vec<Check>>("health/node/", name, STALE),
         visit.get::<Option<NodeServices>>("catalog/node/", name, STALE),
     )?;
-    let member = members.iter().find(|it| it.name == name);
+    let member = members.iter().find(|member| member.name == name);
     let (overview, unread) = if_readable(overview);
     if member.is_none() && overview.is_none() && services.is_none() {
         return Err(ApiError::missing(format!("There is no host {name} that you may see.")));
@@ -180,7 +180,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         matches!(state, "no answer" | "down").then(|| Notice::new(Tone::Bad, silent)),
     );
     notices.extend(
-        line.iter().filter_map(|it| it.problem.as_deref()).map(|why| Notice::new(Tone::Bad, why)),
+        line.iter()
+            .filter_map(|line| line.problem.as_deref())
+            .map(|why| Notice::new(Tone::Bad, why)),
     );
     notices.extend(unread);
     page.add("", Body::Notices(notices));
@@ -206,7 +208,7 @@ fn hardware(HostOverview { view, used, .. }: &HostOverview) -> Vec<(&'static str
         "Machine",
         Cell::new(format!("{processors}, {}", bytes(memory))).note(view.host.platform.to_string()),
     )];
-    for disk in used.iter().flat_map(|it| &it.disks) {
+    for disk in used.iter().flat_map(|usage| &usage.disks) {
         let text = format!("{} % full, {} free", disk.percent(), bytes(disk.free));
         facts.push(("Disk", Cell::share(disk.percent(), 100, text).note(&disk.path)));
     }
@@ -219,7 +221,8 @@ fn add_containers(
     HostOverview { view, used, listing }: &HostOverview,
 ) {
     let name = visit.param("name");
-    let stuck = listing.rows.iter().filter_map(|it| Some((&it.container.name, it.stuck.as_ref()?)));
+    let stuck =
+        listing.rows.iter().filter_map(|row| Some((&row.container.name, row.stuck.as_ref()?)));
     let stuck =
         stuck.map(|(name, why)| Notice::new(Tone::Warn, &format!("{name} can't move: {why}")));
     page.add("", Body::Notices(stuck.take(10).collect()));
@@ -258,20 +261,26 @@ fn add_services(page: &mut Page, name: &str, checks: &[Check], services: Option<
     }
     let tone = |id: &str| worst.get(id).max(worst.get("")).copied().unwrap_or_default();
     let mut all: Vec<_> =
-        services.and_then(|it| it.services).unwrap_or_default().into_values().collect();
-    all.sort_by_key(|it| Reverse(tone(&it.id)));
+        services.and_then(|node| node.services).unwrap_or_default().into_values().collect();
+    all.sort_by_key(|service| Reverse(tone(&service.id)));
     let title = if all.len() > ROWS_MAX {
         format!("The first {ROWS_MAX} of {} services", all.len())
     } else {
         "Services".to_owned()
     };
-    let rows = all.iter().take(ROWS_MAX).map(|it| {
-        let (port, tags) = (Cell::code(it.port.to_string()), Cell::tags(it.tags.iter().flatten()));
-        vec![Cell::link(&it.name, named("service", &it.name)), health(tone(&it.id)), port, tags]
+    let rows = all.iter().take(ROWS_MAX).map(|service| {
+        let (port, tags) =
+            (Cell::code(service.port.to_string()), Cell::tags(service.tags.iter().flatten()));
+        vec![
+            Cell::link(&service.name, named("service", &service.name)),
+            health(tone(&service.id)),
+            port,
+            tags,
+        ]
     });
     page.add(title, Body::Table(Table::new(&["Service", "Health", "Port", "Tags"], rows)));
-    let own = || checks.iter().filter(|it| it.service_id.is_empty());
-    let rows = own().take(ROWS_MAX).map(|it| vec![it.cell(), health(it.tone())]);
+    let own = || checks.iter().filter(|check| check.service_id.is_empty());
+    let rows = own().take(ROWS_MAX).map(|check| vec![check.cell(), health(check.tone())]);
     page.add("Checks of the host", Body::Table(Table::new(&["Check", "Health"], rows)));
     add_outputs(page, own().map(|check| (name, check)));
 }

@@ -57,14 +57,21 @@ pub(super) async fn networks(visit: &Visit<'_>) -> Made {
         visit.get::<Vec<Network>>("internal/network/", "", &[]),
         visit.get::<Vec<NetworkProblem>>("internal/network-problems", "", &[]),
     )?;
-    let found = all.iter().filter(|it| visit.finds([it.name.as_str(), &it.subnet])).collect();
-    let row = |it: &Network| {
-        vec![Cell::link(&it.name, named("network", &it.name)), it.subnets(), it.reach()]
+    let found = all
+        .iter()
+        .filter(|network| visit.finds([network.name.as_str(), &network.subnet]))
+        .collect();
+    let row = |network: &Network| {
+        vec![
+            Cell::link(&network.name, named("network", &network.name)),
+            network.subnets(),
+            network.reach(),
+        ]
     };
     let how = "In a network, containers reach each other by name on all hosts. Each project has one, and this makes another:";
     let none = Body::Empty("There is no network", how.into(), "portolan network create shop");
     let mut page = Page::section("Networks");
-    page.add("", problems(wrong.iter().map(|it| format!("{} {}", it.problem, it.cure))));
+    page.add("", problems(wrong.iter().map(|found| format!("{} {}", found.problem, found.cure))));
     page.list(
         visit,
         "Name or subnet",
@@ -82,11 +89,11 @@ pub(super) async fn network(visit: &Visit<'_>) -> Made {
         "",
         Body::Facts(vec![("Subnet", it.subnets()), ("Kind", it.reach()), ("Used by", hosts)]),
     );
-    let row = |it: &NetworkHost| {
+    let row = |host: &NetworkHost| {
         vec![
-            Cell::link(&it.name, named("host", &it.name)),
-            Cell::code(&it.address),
-            Cell::code(list(&it.blocks)),
+            Cell::link(&host.name, named("host", &host.name)),
+            Cell::code(&host.address),
+            Cell::code(list(&host.blocks)),
         ]
     };
     let table = Table::paged(
@@ -101,20 +108,21 @@ pub(super) async fn network(visit: &Visit<'_>) -> Made {
 
 pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
     let all: Vec<VolumeView> = visit.overview("volumes", &[]).await?;
-    let found = all.iter().filter(|it| visit.finds([it.name.as_str(), &it.host])).collect();
-    let row = |it: &VolumeView| {
-        let state = match it.role {
-            _ if !it.is_host_up => Cell::badge(Tone::Bad, "its host is down"),
+    let found =
+        all.iter().filter(|volume| visit.finds([volume.name.as_str(), &volume.host])).collect();
+    let row = |volume: &VolumeView| {
+        let state = match volume.role {
+            _ if !volume.is_host_up => Cell::badge(Tone::Bad, "its host is down"),
             Role::Current => Cell::badge(Tone::Good, "current"),
             Role::Other => Cell::badge(Tone::Off, "not chosen"),
             Role::Old => Cell::badge(Tone::Off, "old"),
             Role::Incoming => Cell::badge(Tone::Busy, "unfinished"),
         };
         vec![
-            Cell::new(&it.name),
+            Cell::new(&volume.name),
             state,
-            Cell::link(&it.host, named("host", &it.host)),
-            Cell::tags(&it.users),
+            Cell::link(&volume.host, named("host", &volume.host)),
+            Cell::tags(&volume.users),
         ]
     };
     let how = "A named volume of a Compose file stays on the host that has its data. This lists and backs up volumes:";
@@ -134,20 +142,20 @@ pub(super) async fn ingress(visit: &Visit<'_>) -> Made {
     let found = view
         .routes
         .iter()
-        .filter(|it| visit.finds([it.url.as_str(), &it.project, &it.service]))
+        .filter(|route| visit.finds([route.url.as_str(), &route.project, &route.service]))
         .collect();
-    let row = |it: &RouteView| {
-        let to = url("project", &[("name", &it.project), ("service", &it.service)]);
-        let hosts = if it.hosts.is_empty() {
+    let row = |route: &RouteView| {
+        let to = url("project", &[("name", &route.project), ("service", &route.service)]);
+        let hosts = if route.hosts.is_empty() {
             Cell::badge(Tone::Warn, "none yet")
         } else {
-            Cell::tags(&it.hosts)
+            Cell::tags(&route.hosts)
         };
         vec![
-            Cell::code(&it.url),
-            Cell::link(format!("{}/{}:{}", it.project, it.service, it.port), to),
+            Cell::code(&route.url),
+            Cell::link(format!("{}/{}:{}", route.project, route.service, route.port), to),
             hosts,
-            Cell::new(&it.certificate),
+            Cell::new(&route.certificate),
         ]
     };
     let how = "This line in a service of a Compose file gives it HTTPS under a host name, with a certificate:";

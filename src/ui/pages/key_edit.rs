@@ -17,8 +17,8 @@ fn hidden(name: &'static str, value: &(impl ToString + ?Sized)) -> Field {
 
 /// The text of a value, and whether its lines end with CR LF. `None` if a browser would not return it unchanged.
 fn editable(value: &[u8]) -> Option<(&str, bool)> {
-    let text = str::from_utf8(value).ok().filter(|it| !it.contains('\0'))?;
-    let [pairs, returns, feeds] = ["\r\n", "\r", "\n"].map(|it| text.matches(it).count());
+    let text = str::from_utf8(value).ok().filter(|text| !text.contains('\0'))?;
+    let [pairs, returns, feeds] = ["\r\n", "\r", "\n"].map(|ending| text.matches(ending).count());
     (returns == 0 || (pairs == returns && pairs == feeds)).then_some((text, returns > 0))
 }
 

@@ -84,7 +84,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
         all.iter().map(String::as_str).filter(|name| visit.finds([*name])).collect();
     found.sort_by_key(|name| !is_folder(name));
     let row = |name: &str| {
-        let own = name.strip_prefix(prefix).filter(|it| !it.is_empty()).unwrap_or(name);
+        let own = name.strip_prefix(prefix).filter(|rest| !rest.is_empty()).unwrap_or(name);
         let (to, kind) = if is_folder(name) {
             (url("keys", &[("prefix", name)]), "folder")
         } else {
@@ -113,7 +113,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let text = str::from_utf8(&value).ok();
     let view = match visit.param("view") {
         view @ ("text" | "json" | "bytes") => view,
-        _ if text.is_none_or(|it| it.contains('\0')) => "bytes",
+        _ if text.is_none_or(|text| text.contains('\0')) => "bytes",
         _ => "text",
     };
     let mut page = page_for(name, last_part(name));

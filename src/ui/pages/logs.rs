@@ -27,10 +27,16 @@ const LINE_BYTES_MAX: usize = 1000;
 const BYTES_MAX: usize = 32 * 1024;
 
 pub(super) async fn add(page: &mut Page, visit: &Visit<'_>, listing: &Listing, title: &str) {
-    let made = listing.rows.iter().map(|row| &row.container).filter(|it| !it.report.id.is_empty());
+    let made = listing
+        .rows
+        .iter()
+        .map(|row| &row.container)
+        .filter(|container| !container.report.id.is_empty());
     let all: Vec<_> = made.take(CONTAINERS_MAX).collect();
-    let read =
-        join_all(all.iter().map(|it| timeout(ENGINE_MAX, read(visit, it, all.len() > 1)))).await;
+    let read = join_all(
+        all.iter().map(|container| timeout(ENGINE_MAX, read(visit, container, all.len() > 1))),
+    )
+    .await;
     let (mut lines, mut notices) = (Vec::new(), Vec::new());
     for (ContainerView { name, host, .. }, read) in all.iter().zip(read) {
         match read.unwrap_or_else(|_late| Err(ApiError::unreachable("there is no answer"))) {
@@ -104,8 +110,10 @@ async fn read(
             }
             let before = lines.back().map_or(0, |line: &LogLine| line.id);
             lines.push_back(LogLine {
-                id: time.and_then(|it| it.timestamp_nanos_opt()).unwrap_or(0).max(before + 1),
-                time: time.map(|it| it.format("%m-%d %H:%M:%S").to_string()).unwrap_or_default(),
+                id: time.and_then(|time| time.timestamp_nanos_opt()).unwrap_or(0).max(before + 1),
+                time: time
+                    .map(|time| time.format("%m-%d %H:%M:%S").to_string())
+                    .unwrap_or_default(),
                 source: if is_named { it.name.as_str() } else { "" }.into(),
                 text: Text::lines(&text, LINE_BYTES_MAX),
                 is_error: matches!(part, LogOutput::StdErr { .. }),

@@ -55,8 +55,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     }
     let mut notices: Vec<_> = problems.iter().map(of_cluster).collect();
     notices.extend(fleet.iter().flat_map(of_projects));
-    let has_leader = report.as_ref().is_ok_and(|it| it.leader().is_some());
-    if let Some(error) = fleet.as_ref().err().filter(|it| !it.is_withheld() && has_leader) {
+    let has_leader = report.as_ref().is_ok_and(|report| report.leader().is_some());
+    if let Some(error) = fleet.as_ref().err().filter(|error| !error.is_withheld() && has_leader) {
         let cause = Cause::ProjectsUnreadable { why: error.to_string() };
         notices.push(Notice::new(Tone::Bad, &cause.to_string()));
     }
@@ -110,8 +110,11 @@ fn headline(notices: &[Notice], unlisted: usize, summary: &str, unchecked: &str)
             format!("{} and {}", count(problems, "problem"), count(warnings, "warning")),
         ),
     };
-    let detail =
-        [summary, unchecked].into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(". ");
+    let detail = [summary, unchecked]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join(". ");
     Body::Verdict(tone, text.into(), detail.into())
 }
 
@@ -140,8 +143,10 @@ fn of_projects(fleet: &FleetOverview) -> impl Iterator<Item = Notice> {
 
 /// The number of failing containers that the list of problems had no room for.
 fn unlisted(fleet: &FleetOverview) -> usize {
-    let failing: usize = fleet.projects.values().map(|it| it.tally.failing).sum();
-    failing.saturating_sub(fleet.problems.iter().filter(|it| !it.container.is_empty()).count())
+    let failing: usize = fleet.projects.values().map(|line| line.tally.failing).sum();
+    failing.saturating_sub(
+        fleet.problems.iter().filter(|finding| !finding.container.is_empty()).count(),
+    )
 }
 
 fn of_project(Finding { text, project, container }: &Finding) -> Notice {
@@ -189,11 +194,12 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
 
 fn events(fleet: &FleetOverview) -> Body {
     let deployed = fleet.projects.iter().filter(|(_, line)| line.version > 0);
-    let deployed = deployed.map(|(name, it)| {
-        (it.changed_at, name, Cell::new(format!("deploy version {}", it.version)))
+    let deployed = deployed.map(|(name, line)| {
+        (line.changed_at, name, Cell::new(format!("deploy version {}", line.version)))
     });
-    let mut all: Vec<_> =
-        deployed.chain(fleet.events.iter().map(|(name, it)| (it.at, name, event(it)))).collect();
+    let mut all: Vec<_> = deployed
+        .chain(fleet.events.iter().map(|(name, entry)| (entry.at, name, event(entry))))
+        .collect();
     all.sort_by_key(|(at, ..)| Reverse(*at));
     let row = |(at, name, what): (u64, &String, Cell)| {
         vec![what, Cell::link(name, named("project", name)), Cell::new(ago(at))]

@@ -123,7 +123,7 @@ fn line(ProjectOverview { view, services, .. }: &ProjectOverview, service: &str)
             .project
             .services
             .iter()
-            .any(|(name, it)| is(name) && it.setback.is_some()),
+            .any(|(name, record)| is(name) && record.setback.is_some()),
         deployment: view
             .project
             .last_deployment()
@@ -145,9 +145,12 @@ fn line(ProjectOverview { view, services, .. }: &ProjectOverview, service: &str)
 fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview) {
     let (view, only) = (&overview.view, visit.param("service"));
     page.add("", Body::Notices(notices::of_project(overview)));
-    let setbacks =
-        view.project.services.iter().filter_map(|(name, it)| Some((name, it.setback.as_ref()?)));
-    for (name, setback) in setbacks.filter(|(_, it)| !it.last_lines.is_empty()).take(3) {
+    let setbacks = view
+        .project
+        .services
+        .iter()
+        .filter_map(|(name, record)| Some((name, record.setback.as_ref()?)));
+    for (name, setback) in setbacks.filter(|(_, setback)| !setback.last_lines.is_empty()).take(3) {
         let lines = without_colours(&setback.last_lines.join("\n"));
         page.add(
             format!("The last lines of the version of {name} that has failed"),
@@ -207,8 +210,10 @@ fn service_row(overview: &ProjectOverview, name: &String, service: &Service) -> 
         let new = tally.wanted.saturating_sub(tally.outdated).min(wanted);
         Cell::share(new as u64, wanted as u64, format!("{new} of {wanted} new"))
     } else {
-        let rule =
-            service.upkeep.autoscale.map(|it| format!("scales from {} to {}", it.min, it.max));
+        let rule = service
+            .upkeep
+            .autoscale
+            .map(|autoscale| format!("scales from {} to {}", autoscale.min, autoscale.max));
         Cell::new(format!("{} of {wanted}", tally.running)).note(rule.unwrap_or_default())
     };
     let action = |text, page| {

@@ -111,7 +111,8 @@ async fn failing(
             .or_default();
         *tone = check.tone().max(*tone);
     };
-    let (of_hosts, own): (Vec<_>, Vec<_>) = checks.iter().partition(|it| it.service_id.is_empty());
+    let (of_hosts, own): (Vec<_>, Vec<_>) =
+        checks.iter().partition(|check| check.service_id.is_empty());
     for check in own {
         note(&check.service_name, &check.service_id, check);
     }
@@ -121,7 +122,7 @@ async fn failing(
         hosts.map(|check| visit.get::<Option<NodeServices>>("catalog/node/", &check.node, STALE));
     for (found, check) in try_join_all(hosts.collect::<Vec<_>>()).await?.into_iter().zip(&of_hosts)
     {
-        for service in found.and_then(|it| it.services).unwrap_or_default().values() {
+        for service in found.and_then(|node| node.services).unwrap_or_default().values() {
             note(&service.name, &service.id, check);
         }
     }
@@ -134,9 +135,8 @@ async fn sees_hosts(visit: &Visit<'_>) -> bool {
     let question =
         Question { method: Method::POST, body, ..Question::read("internal/acl/authorize") };
     match visit.send(question).await {
-        Ok(answer) => {
-            serde_json::from_slice::<Value>(&answer).is_ok_and(|it| it[0]["Allow"] == true)
-        }
+        Ok(answer) => serde_json::from_slice::<Value>(&answer)
+            .is_ok_and(|answers| answers[0]["Allow"] == true),
         Err(error) => error.status == 401, // tokens don't count
     }
 }
@@ -145,7 +145,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
     let all =
         visit.get::<BTreeMap<String, Option<BTreeSet<String>>>>("catalog/services", "", STALE);
     let (all, (failing, is_whole)) = futures::try_join!(all, failing(visit))?;
-    let worst = |name: &String| failing.get(name).and_then(|it| it.values().copied().max());
+    let worst = |name: &String| failing.get(name).and_then(|tones| tones.values().copied().max());
     let mut found: Vec<_> = all
         .iter()
         .filter(|(name, tags)| {
@@ -187,12 +187,13 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             "The service {name} has no instance that you may see. A token needs the right to its hosts too."
         )));
     }
-    let worst = |it: &Instance| it.checks.iter().map(Check::tone).max().unwrap_or(Tone::Good);
-    all.sort_by_key(|it| Reverse(worst(it)));
+    let worst =
+        |instance: &Instance| instance.checks.iter().map(Check::tone).max().unwrap_or(Tone::Good);
+    all.sort_by_key(|instance| Reverse(worst(instance)));
     let mut page = Page::below("Services", name);
-    let passing = all.iter().filter(|it| worst(it) == Tone::Good).count();
+    let passing = all.iter().filter(|instance| worst(instance) == Tone::Good).count();
     page.badge = Some(Cell::badge(worst(&all[0]), format!("{passing} of {} passing", all.len())));
-    if all.iter().any(|it| worst(it) == Tone::Bad) {
+    if all.iter().any(|instance| worst(instance) == Tone::Bad) {
         page.add(
             "",
             Body::Notices(vec![Notice::new(
@@ -201,28 +202,24 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             )]),
         );
     }
-    let is_found = |it: &&Instance| {
-        visit.finds(
-            it.service
-                .tags
-                .iter()
-                .flatten()
-                .chain([&it.service.id, &it.node.node])
-                .map(String::as_str),
-        )
+    let is_found = |Instance { node, service, .. }: &&Instance| {
+        let tags = service.tags.iter().flatten();
+        visit.finds(tags.chain([&service.id, &node.node]).map(String::as_str))
     };
     let found: Vec<_> = all.iter().filter(is_found).collect();
-    let checks = found.iter().flat_map(|it| it.checks.iter().map(move |check| (*it, check)));
+    let checks = found
+        .iter()
+        .flat_map(|instance| instance.checks.iter().map(move |check| (*instance, check)));
     let failing: Vec<_> =
         checks.filter(|(_, check)| check.tone() != Tone::Good).take(OUTPUTS_MAX).collect();
-    let row = |it: &Instance| {
-        let Instance { node, service, checks } = it;
+    let row = |instance: &Instance| {
+        let Instance { node, service, checks } = instance;
         let address = if service.address.is_empty() { &node.address } else { &service.address };
         let address = if address.contains(':') { format!("[{address}]") } else { address.clone() };
         let check = checks.iter().max_by_key(|check| (check.tone(), !check.service_id.is_empty()));
         vec![
             Cell::new(&service.id),
-            health(worst(it)),
+            health(worst(instance)),
             Cell::link(&node.node, named("host", &node.node)),
             Cell::code(format!("{address}:{}", service.port)),
             Cell::tags(service.tags.iter().flatten()),
@@ -241,7 +238,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             row,
         )),
     );
-    add_outputs(&mut page, failing.into_iter().map(|(it, check)| (it.service.id.as_str(), check)));
+    add_outputs(
+        &mut page,
+        failing.into_iter().map(|(instance, check)| (instance.service.id.as_str(), check)),
+    );
     Ok(page)
 }
 

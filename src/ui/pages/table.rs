@@ -129,6 +129,6 @@ pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) ->
 fn subject<'a>(visit: &'a Visit<'_>) -> &'a str {
     [visit.param("name"), visit.param("project")]
         .into_iter()
-        .find(|it| !it.is_empty())
+        .find(|value| !value.is_empty())
         .unwrap_or("Unknown")
 }

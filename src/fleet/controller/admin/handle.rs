@@ -152,9 +152,10 @@ impl Admin {
                     .project
                     .services
                     .iter()
-                    .filter(|(it, _)| deployment.services.contains_key(*it));
-                accepted.templates =
-                    sent.map(|(it, service)| (it.clone(), service.template.clone())).collect();
+                    .filter(|(sent_name, _)| deployment.services.contains_key(*sent_name));
+                accepted.templates = sent
+                    .map(|(sent_name, service)| (sent_name.clone(), service.template.clone()))
+                    .collect();
                 accepted.decisions =
                     self.review_networks(&state, name, &mut changed.project).await?;
                 // The networks of Docker Compose have the same names, so the leader creates ours later.
@@ -168,9 +169,12 @@ impl Admin {
                     .project
                     .services
                     .iter()
-                    .filter(|(_, it)| it.started == accepted.revision);
-                accepted.templates =
-                    restored.map(|(it, service)| (it.clone(), service.template.clone())).collect();
+                    .filter(|(_, service)| service.started == accepted.revision);
+                accepted.templates = restored
+                    .map(|(restored_name, service)| {
+                        (restored_name.clone(), service.template.clone())
+                    })
+                    .collect();
             }
             if is_dry_run {
                 state.projects.insert(name.to_owned(), changed.project);
@@ -205,11 +209,11 @@ impl Admin {
         let (existing, mut new) = (directory.networks().await?, Vec::new());
         project.local_networks.clear();
         for (network, wanted) in &project.networks {
-            let found = existing.iter().find(|it| it.name == *network);
+            let found = existing.iter().find(|known| known.name == *network);
             let is_used = project
                 .services
                 .values()
-                .any(|it| it.placement.external_networks.contains(network));
+                .any(|service| service.placement.external_networks.contains(network));
             match found {
                 Some(_) if wanted.is_external => {}
                 Some(found) => networks::difference(name, wanted, found).map_or(Ok(()), refuse)?,
@@ -223,7 +227,7 @@ impl Admin {
                     });
                 }
                 None if is_used
-                    && !state.hosts.values().any(|it| it.local_networks.contains(network)) =>
+                    && !state.hosts.values().any(|host| host.local_networks.contains(network)) =>
                 {
                     return refuse(format!(
                         "no host has the external network {network}; create it with \"portolan network create {network}\""
@@ -310,7 +314,7 @@ impl Admin {
             let name = state
                 .hosts
                 .keys()
-                .find(|it| it.eq_ignore_ascii_case(name))
+                .find(|host| host.eq_ignore_ascii_case(name))
                 .ok_or_else(missing)?
                 .clone();
             let settings = state.settings.entry(name.clone()).or_default();
@@ -349,6 +353,6 @@ impl Admin {
 /// Whether a command for this project needs a record. The containers of other projects don't matter.
 fn is_for(project: &str, key: &str) -> bool {
     let is_of_containers =
-        [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|it| key.starts_with(it));
+        [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|kind| key.starts_with(kind));
     !is_of_containers || key.rsplit_once('/').is_some_and(|(_, name)| name == project)
 }

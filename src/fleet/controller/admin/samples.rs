@@ -30,7 +30,8 @@ impl Admin {
             match decode(&post) {
                 Some((Ok(mut sample), _)) => {
                     sample.containers.retain(|project, _| wanted(project));
-                    view.problems.extend(sample.problem.clone().map(|it| (post.host.clone(), it)));
+                    view.problems
+                        .extend(sample.problem.clone().map(|why| (post.host.clone(), why)));
                     view.samples.insert(post.host, sample);
                 }
                 Some((Err(problem), _)) => drop(view.problems.insert(post.host, problem)),

@@ -15,7 +15,11 @@ pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectVi
         name: name.to_owned(),
         project: state.projects.get(name)?.clone(),
         progress: state.progress.get(name).cloned().unwrap_or_default(),
-        journal: state.journals.get(name).map(|it| it.entries.clone()).unwrap_or_default(),
+        journal: state
+            .journals
+            .get(name)
+            .map(|journal| journal.entries.clone())
+            .unwrap_or_default(),
         ..ProjectView::default()
     };
     view.project.salt.clear();
@@ -31,15 +35,16 @@ pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
         let address =
             state.hosts.get(host).map(|record| record.address.as_str()).unwrap_or_default();
         let is_host_up = state.standing(host) == Standing::Up;
-        view.errors
-            .extend(status.and_then(|it| it.error.clone()).map(|error| (host.clone(), error)));
+        view.errors.extend(
+            status.and_then(|status| status.error.clone()).map(|error| (host.clone(), error)),
+        );
         view.containers.extend(assignment.instances.iter().map(|(name, instance)| ContainerView {
             name: name.clone(),
             host: host.clone(),
             address: address.to_owned(),
             is_host_up,
             instance: instance.clone(),
-            report: status.and_then(|it| it.reports.get(name)).cloned().unwrap_or_default(),
+            report: status.and_then(|status| status.reports.get(name)).cloned().unwrap_or_default(),
         }));
     }
     view.containers.sort_by(|one, other| {
@@ -64,14 +69,16 @@ pub(crate) fn summary(
 }
 
 fn add_ports(state: &State, view: &mut ProjectView) {
-    for (name, host) in state.hosts.iter().filter(|(it, _)| state.standing(it) == Standing::Up) {
+    for (name, host) in state.hosts.iter().filter(|(name, _)| state.standing(name) == Standing::Up)
+    {
         let problems = host.port_problems(name).filter(|own| own.project() == Some(&view.name));
         view.closed_ports.extend(problems.map(|problem| problem.to_string()));
         if *name == view.project.home {
             let is_closed =
-                |it| host.closed_ports.contains_key(&overlay::service_id(&view.name, it));
+                |service| host.closed_ports.contains_key(&overlay::service_id(&view.name, service));
             let services = view.project.services.iter();
-            let open = services.filter(|(name, it)| !it.reach.ports.is_empty() && !is_closed(name));
+            let open = services
+                .filter(|(name, service)| !service.reach.ports.is_empty() && !is_closed(name));
             view.entrances = open.map(|(name, _)| (name.clone(), host.address.clone())).collect();
         }
     }

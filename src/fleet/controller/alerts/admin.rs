@@ -92,7 +92,7 @@ impl Admin {
             (webhooks(&self.client).list().await?, ledgers(&self.client).get("").await?);
         Ok(AlertsView {
             webhooks: all.iter().map(|(name, stored)| view(name, &stored.value)).collect(),
-            alerts: ledger.map(|it| it.value.open).unwrap_or_default(),
+            alerts: ledger.map(|stored| stored.value.open).unwrap_or_default(),
         })
     }
 
@@ -110,7 +110,7 @@ impl Admin {
         let (records, ledgers) = (webhooks(&self.client), ledgers(&self.client));
         for _ in 0..ATTEMPTS_MAX {
             let (read, all) = (ledgers.get("").await?, records.list().await?);
-            let ledger = read.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+            let ledger = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
             let mut operations: Vec<Operation> =
                 vec![ledgers.save("", read.as_ref(), &ledger).with_new_version()];
             let concerned = match change {
@@ -147,7 +147,7 @@ impl Admin {
         mut all: BTreeMap<String, Stored<Webhook>>,
         only: Option<&str>,
     ) -> Result<Vec<WebhookView>> {
-        all.retain(|name, _| only.is_none_or(|it| it == name));
+        all.retain(|name, _| only.is_none_or(|wanted| wanted == name));
         if all.is_empty() {
             return Err(unknown());
         }
@@ -155,7 +155,8 @@ impl Admin {
         let message = &Message::new(vec![Alert::new(Subject::of(Kind::Test), text, now)], now);
         let tests = all.iter().map(|(name, stored)| async move {
             let mut webhook = stored.value.clone();
-            webhook.outbox.failure = send(&webhook, message).await.err().map(|it| it.to_string());
+            webhook.outbox.failure =
+                send(&webhook, message).await.err().map(|error| error.to_string());
             if webhook != stored.value {
                 // If the leader has changed the record meanwhile, its result is as new as this one.
                 let save = webhooks(&self.client).save(name, Some(stored), &webhook);
@@ -192,14 +193,16 @@ pub(super) fn choose_name(
     new: &Webhook,
     wanted: Option<&str>,
 ) -> Result<String> {
-    let is_sign = |it: char| it.is_ascii_alphanumeric() || "_-".contains(it);
-    let is_name = |it: &str| {
-        it.len() <= NAME_BYTES_MAX
-            && it.starts_with(char::is_alphanumeric)
-            && it.chars().all(is_sign)
+    let is_sign = |sign: char| sign.is_ascii_alphanumeric() || "_-".contains(sign);
+    let is_name = |text: &str| {
+        text.len() <= NAME_BYTES_MAX
+            && text.starts_with(char::is_alphanumeric)
+            && text.chars().all(is_sign)
     };
-    let why = match (known.iter().find(|(_, it)| it.url == new.url), wanted) {
-        (Some((name, same)), _) if same.form == new.form && wanted.is_none_or(|it| it == *name) => {
+    let why = match (known.iter().find(|(_, webhook)| webhook.url == new.url), wanted) {
+        (Some((name, same)), _)
+            if same.form == new.form && wanted.is_none_or(|chosen| chosen == *name) =>
+        {
             return Ok((*name).to_owned());
         }
         (Some((name, _)), _) => format!("the webhook {name} has this URL; remove it first"),
@@ -214,7 +217,9 @@ pub(super) fn choose_name(
         (None, None) => {
             let numbered = (2..=WEBHOOKS_MAX).map(|number| format!("{}-{number}", new.form));
             let mut names = [new.form.to_string()].into_iter().chain(numbered);
-            return Ok(names.find(|it| !known.contains_key(it.as_str())).unwrap_or_default());
+            return Ok(names
+                .find(|candidate| !known.contains_key(candidate.as_str()))
+                .unwrap_or_default());
         }
     };
     Err(AdminError::Refused(why))

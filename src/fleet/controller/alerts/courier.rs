@@ -92,7 +92,7 @@ impl Couriers {
         };
         let pace = self.paces.entry(name.clone()).or_default();
         pace.is_busy = false;
-        match attempt.as_ref().map(|it| &it.result) {
+        match attempt.as_ref().map(|last| &last.result) {
             Some(Ok(())) => *pace = Pace { succeeded: Some(time::now()), ..Pace::default() },
             Some(Err(error)) => {
                 if pace.last_problem.is_new(&error.to_string()) {

@@ -73,8 +73,8 @@ impl Search<'_> {
 
     /// Keeps the open alerts of a kind about which nothing is known.
     pub(super) fn keep(&mut self, kind: Kind, is_unknown: impl Fn(&Subject) -> bool) {
-        let open = self.open.values().filter(|it| it.subject.kind == kind);
-        for alert in open.filter(|it| is_unknown(&it.subject)).copied().collect::<Vec<_>>() {
+        let open = self.open.values().filter(|alert| alert.subject.kind == kind);
+        for alert in open.filter(|alert| is_unknown(&alert.subject)).copied().collect::<Vec<_>>() {
             self.add(alert.subject.clone(), BRIEFLY, &Cause::Recorded(&alert.text));
         }
     }
@@ -129,8 +129,11 @@ fn is_silent(server: &ServerHealth) -> bool {
 
 fn quorum(facts: Facts<'_>, search: &mut Search<'_>) {
     let voters = facts.servers.iter().filter(|server| server.voter);
-    let missing: Vec<_> =
-        voters.clone().filter(|it| is_silent(it)).map(|it| it.name.as_str()).collect();
+    let missing: Vec<_> = voters
+        .clone()
+        .filter(|server| is_silent(server))
+        .map(|server| server.name.as_str())
+        .collect();
     let (count, there) = (voters.clone().count(), voters.count() - missing.len());
     if !missing.is_empty() && there <= count / 2 + 1 {
         let are_away = missing.iter().all(|host| is_away(facts, host));
@@ -143,8 +146,11 @@ fn quorum(facts: Facts<'_>, search: &mut Search<'_>) {
 fn hosts(facts: Facts<'_>, search: &mut Search<'_>) {
     let Facts { state, members, .. } = facts;
     for host in members.keys().chain(state.hosts.keys()).collect::<BTreeSet<_>>() {
-        let is_alive = members.get(host).is_none_or(|it| *it == Some(MemberStatus::Alive))
-            && !facts.servers.iter().any(|it| it.name == *host && it.voter && is_silent(it));
+        let is_alive = members.get(host).is_none_or(|status| *status == Some(MemberStatus::Alive))
+            && !facts
+                .servers
+                .iter()
+                .any(|server| server.name == *host && server.voter && is_silent(server));
         let has_containers = matches!(state.standing(host), Standing::Up | Standing::Removed);
         if is_alive && has_containers {
             continue;
@@ -177,14 +183,15 @@ fn disks(state: &State, search: &mut Search<'_>) {
         }
     }
     search.keep(Kind::DiskFull, |Subject { host, .. }| {
-        let is_measured = state.samples.get(host).is_some_and(|it| !it.host.disks.is_empty());
+        let is_measured =
+            state.samples.get(host).is_some_and(|sample| !sample.host.disks.is_empty());
         !is_measured && state.hosts.contains_key(host)
     });
 }
 
 /// Shortens untrusted text, and takes out what could begin a line or change the direction of one.
 pub(super) fn one_line(text: &str, bytes_max: usize) -> String {
-    let is_layout = |it: char| matches!(it, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_layout = |sign: char| matches!(sign, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let mut line = String::new();
     for sign in text.chars() {
         if line.len() + sign.len_utf8() + '…'.len_utf8() > bytes_max {

@@ -78,7 +78,8 @@ pub(super) fn request(webhook: &Webhook, message: &Message, now: u64) -> Request
         Form::Ntfy => return for_ntfy(message, text(str::to_owned)),
         Form::Alertmanager => {
             // Only the last state of a subject counts there.
-            let last: BTreeMap<_, _> = message.alerts.iter().map(|it| (&it.subject, it)).collect();
+            let last: BTreeMap<_, _> =
+                message.alerts.iter().map(|alert| (&alert.subject, alert)).collect();
             last.values().map(|alert| for_alertmanager(datacenter, alert, now)).collect()
         }
     };
@@ -194,6 +195,8 @@ fn for_alertmanager(datacenter: &str, alert: &Alert, now: u64) -> Value {
 
 /// Writes seconds since 1970 as in RFC 3339.
 fn date(seconds: u64) -> String {
-    let time = i64::try_from(seconds).ok().and_then(|it| chrono::DateTime::from_timestamp(it, 0));
+    let time = i64::try_from(seconds)
+        .ok()
+        .and_then(|seconds| chrono::DateTime::from_timestamp(seconds, 0));
     time.unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
 }

@@ -32,7 +32,11 @@ const SAMPLING: Duration = Duration::from_secs(2);
 pub(super) async fn run(alerter: &Alerter, mut known: Known, mut shutdown: Shutdown) {
     let mut couriers = Couriers::default();
     let work = async {
-        while known.wait_for(|it| it.as_ref().is_some_and(|it| !it.is_empty())).await.is_ok() {
+        while known
+            .wait_for(|read| read.as_ref().is_some_and(|webhooks| !webhooks.is_empty()))
+            .await
+            .is_ok()
+        {
             if let Some(number) = led_term(alerter).await {
                 Term::begin(alerter, number).await.run(&mut known, &mut couriers).await;
             }
@@ -87,7 +91,7 @@ impl<'a> Term<'a> {
         term.follow().await;
         let all = webhooks(&alerter.admin.client).list().await.unwrap_or_default();
         term.inherited =
-            all.into_values().filter_map(|it| Some(it.value.outbox.first?.id)).collect();
+            all.into_values().filter_map(|stored| Some(stored.value.outbox.first?.id)).collect();
         term
     }
 
@@ -95,7 +99,8 @@ impl<'a> Term<'a> {
     async fn follow(&mut self) {
         for change in self.watcher.next().await {
             let stored = self.watcher.records().get(&change.name);
-            self.state.apply(&change.name, stored.map(|it| (&it.value, it.version().0)));
+            self.state
+                .apply(&change.name, stored.map(|stored| (&stored.value, stored.version().0)));
         }
     }
 
@@ -154,9 +159,9 @@ impl<'a> Term<'a> {
         let mut statuses: BTreeMap<_, Option<MemberStatus>> =
             hosts().into_iter().map(|host| (host, None)).collect();
         for member in members() {
-            statuses.entry(member.name.clone()).and_modify(|it| *it = Some(member.status));
+            statuses.entry(member.name.clone()).and_modify(|status| *status = Some(member.status));
         }
-        let ledger = stored.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+        let ledger = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let now = time::wall_seconds();
         let facts = Facts { state: &self.state, members: &statuses, servers: &servers, now };
         let step = self.timing.advance(&ledger, &find(facts, &ledger.open), (time::now(), now));
@@ -199,7 +204,7 @@ async fn deliver(client: Client, name: String) -> Option<Attempt> {
     let message = match &stored.value.outbox.first {
         Some(first) => first.clone(),
         None if stored.value.form == Form::Alertmanager => {
-            let open = ledgers(&client).get("").await.ok()?.map(|it| it.value.open);
+            let open = ledgers(&client).get("").await.ok()?.map(|stored| stored.value.open);
             Message::new(open.unwrap_or_default(), time::wall_seconds())
         }
         None => return None,

@@ -61,8 +61,8 @@ impl Outage {
     pub(super) fn adopt(&mut self, stored: &Webhooks) {
         let mut earlier = std::mem::take(&mut self.webhooks);
         for (name, Webhook { url, form, datacenter, .. }) in stored {
-            let same = earlier.remove(name).filter(|it| it.url == *url);
-            let outbox = same.map_or_else(Outbox::default, |it| it.outbox);
+            let same = earlier.remove(name).filter(|known| known.url == *url);
+            let outbox = same.map_or_else(Outbox::default, |known| known.outbox);
             let (url, form, datacenter) = (url.clone(), *form, datacenter.clone());
             self.webhooks.insert(name.clone(), Webhook { url, form, datacenter, outbox });
         }
@@ -71,7 +71,9 @@ impl Outage {
     /// Raises or ends the alert if that is due. `now` is in seconds since 1970.
     pub(super) fn judge(&mut self, sight: Sight<'_>, now: u64) {
         let Sight { own_name, has_leader, lasted, voters, members } = sight;
-        let alive = members.iter().filter(|it| it.is_server() && it.status == MemberStatus::Alive);
+        let alive = members
+            .iter()
+            .filter(|member| member.is_server() && member.status == MemberStatus::Alive);
         let change = if has_leader && lasted >= END_HOLD {
             self.is_reported = false;
             self.alert.take().map(|alert| alert.ended(now))
@@ -79,10 +81,10 @@ impl Outage {
             None
         } else if alive
             .clone()
-            .min_by_key(|it| (it.generation, &it.name))
-            .is_some_and(|it| it.name == own_name)
+            .min_by_key(|member| (member.generation, &member.name))
+            .is_some_and(|member| member.name == own_name)
         {
-            let is_missing = |name: &&String| !alive.clone().any(|it| it.name == **name);
+            let is_missing = |name: &&String| !alive.clone().any(|member| member.name == **name);
             let missing: Vec<_> = voters.iter().filter(is_missing).map(String::as_str).collect();
             let mut text =
                 format!("the quorum is lost, as {own_name} sees it: nothing can be written");
@@ -138,7 +140,8 @@ pub(super) async fn run(alerter: &Alerter, mut known: Known, mut shutdown: Shutd
             let has_leader = status.leader.is_some();
             let unchanged = seen.filter(|(had_leader, _)| *had_leader == has_leader);
             let lasted = seen.insert(unchanged.unwrap_or((has_leader, time::now()))).1.elapsed();
-            let voters = status.servers.into_iter().filter(|it| it.voter).map(|it| it.name);
+            let voters =
+                status.servers.into_iter().filter(|server| server.voter).map(|server| server.name);
             let voters: &[_] = &voters.collect::<Vec<_>>();
             let members = &if has_leader { Vec::new() } else { (alerter.members)() };
             let sight =

@@ -226,8 +226,9 @@ impl Outbox {
 
     /// Takes the result of an attempt to send the message `id`.
     pub(super) fn settle(&mut self, id: &str, failure: Option<String>, now: u64) {
-        let is_done = |it: &mut Message| {
-            it.id == id && (failure.is_none() || now >= it.at.saturating_add(PATIENCE_SECONDS))
+        let is_done = |message: &mut Message| {
+            message.id == id
+                && (failure.is_none() || now >= message.at.saturating_add(PATIENCE_SECONDS))
         };
         if let Some(done) = self.first.take_if(is_done) {
             self.first = self.rest.take();

@@ -40,7 +40,7 @@ impl Alerter {
                 watcher.next().await;
                 let all = watcher.records().iter();
                 sender.send_replace(Some(
-                    all.map(|(name, it)| (name.clone(), it.value.clone())).collect(),
+                    all.map(|(name, stored)| (name.clone(), stored.value.clone())).collect(),
                 ));
             }
         };

@@ -46,7 +46,7 @@ pub(super) async fn send(webhook: &Webhook, message: &Message) -> Result<(), Sen
         status if status.is_success() => Ok(()),
         status if status.is_redirection() => Err(SendError::Redirected(status)),
         status => {
-            let asked = answer.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok());
+            let asked = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
             let pause = asked.and_then(|text| pause(text, time::wall_seconds()));
             Err(SendError::Refused { status, pause })
         }

@@ -44,7 +44,7 @@ impl Placed<'_> {
     /// Whether it does its work, has done it, or has a predecessor that does.
     fn counts(&self) -> bool {
         let Self { instance, report, .. } = *self;
-        let is_healthy = report.health.is_none_or(|it| it == Health::Healthy);
+        let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
         let runs = report.phase == Phase::Running && is_healthy;
         instance.wanted == Wanted::Keep
             || self.is_reachable && (runs || instance.relieves.is_some())
@@ -73,11 +73,12 @@ struct Review<'a> {
 
 pub(super) fn search(state: &State, search: &mut Search<'_>) {
     let absent = Report::default();
-    for (project, record) in state.projects.iter().filter(|(_, it)| !it.is_ending) {
+    for (project, record) in state.projects.iter().filter(|(_, record)| !record.is_ending) {
         failed_update(project, record, search);
         let (all, jobs) = (containers(state, project, &absent), jobs(record));
-        let runs = |it: &Service| it.goal == Goal::Running && it.one_off_of.is_none();
-        for (name, service) in record.services.iter().filter(|(_, it)| runs(it)) {
+        let runs =
+            |service: &Service| service.goal == Goal::Running && service.one_off_of.is_none();
+        for (name, service) in record.services.iter().filter(|(_, service)| runs(service)) {
             let copies = all.get(name.as_str()).map_or(&[][..], Vec::as_slice);
             let (review, is_job) =
                 (Review { state, project, name, service, copies }, jobs.contains(name.as_str()));
@@ -93,7 +94,7 @@ pub(super) fn search(state: &State, search: &mut Search<'_>) {
 /// The services that are meant to end.
 fn jobs(project: &Project) -> BTreeSet<&str> {
     let all = project.services.iter().flat_map(|(name, service)| {
-        let awaited = service.depends_on.keys().filter(|it| service.awaits_end_of(it));
+        let awaited = service.depends_on.keys().filter(|other| service.awaits_end_of(other));
         awaited.chain(service.cron.as_ref().map(|_| name))
     });
     all.map(String::as_str).collect()
@@ -115,7 +116,7 @@ fn containers<'a>(
         };
         for (name, instance) in &assignment.instances {
             if !matches!(instance.wanted, Wanted::Remove | Wanted::Purge) {
-                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(absent);
+                let report = status.and_then(|status| status.reports.get(name)).unwrap_or(absent);
                 let placed = Placed { project, name, host, is_reachable, instance, report };
                 all.entry(instance.service.as_str()).or_default().push(placed);
             }
@@ -160,7 +161,9 @@ impl Review<'_> {
     }
 
     fn failed_runs(&self, is_job: bool, search: &mut Search<'_>) {
-        for placed in self.copies.iter().filter(|it| is_job || it.instance.wanted == Wanted::Keep) {
+        for placed in
+            self.copies.iter().filter(|copy| is_job || copy.instance.wanted == Wanted::Keep)
+        {
             match placed.trouble() {
                 Some(trouble @ Trouble::Exited(_)) => {
                     search.add(self.subject(Kind::JobFailed), BRIEFLY, &placed.cause(trouble));
@@ -173,8 +176,12 @@ impl Review<'_> {
             }
         }
         let subject = self.subject(Kind::JobFailed);
-        let mark = self.state.journals.get(self.project).and_then(|it| it.schedules.get(self.name));
-        if let Some(why) = mark.and_then(|it| it.stall.as_ref()) {
+        let mark = self
+            .state
+            .journals
+            .get(self.project)
+            .and_then(|journal| journal.schedules.get(self.name));
+        if let Some(why) = mark.and_then(|bookmark| bookmark.stall.as_ref()) {
             let (project, service, why) = (self.project.into(), self.name.into(), why.clone());
             search.add(
                 subject,
@@ -183,8 +190,8 @@ impl Review<'_> {
             );
         } else if let Some(why) = self.unplaced().filter(|_| is_job) {
             search.add(subject, COPIES_HOLD, &why);
-        } else if is_job && self.copies.iter().any(|it| it.instance.wanted.is_active()) {
-            search.keep(Kind::JobFailed, |it| *it == subject);
+        } else if is_job && self.copies.iter().any(|copy| copy.instance.wanted.is_active()) {
+            search.keep(Kind::JobFailed, |open| *open == subject);
         }
     }
 
@@ -192,12 +199,12 @@ impl Review<'_> {
     fn missing_copies(&self, search: &mut Search<'_>) {
         let Self { project, name, service, .. } = *self;
         // A global service has no copy to spare for a host that is down, and that has its own alert.
-        let copies = self.copies.iter().filter(|it| it.is_reachable || !service.is_global);
+        let copies = self.copies.iter().filter(|copy| copy.is_reachable || !service.is_global);
         let numbers = |all: &mut dyn Iterator<Item = &Placed<'_>>| {
-            all.map(|it| it.instance.number).collect::<BTreeSet<_>>().len()
+            all.map(|copy| copy.instance.number).collect::<BTreeSet<_>>().len()
         };
         let (unplaced, working) =
-            (self.unplaced(), numbers(&mut copies.clone().filter(|it| it.counts())));
+            (self.unplaced(), numbers(&mut copies.clone().filter(|copy| copy.counts())));
         let wanted = if service.is_global {
             numbers(&mut copies.clone()) + usize::from(unplaced.is_some())
         } else {
@@ -208,10 +215,11 @@ impl Review<'_> {
         }
         let progress = self.state.progress.get(project);
         // The leader's errors say why an image doesn't arrive.
-        let lacks_image = copies.clone().any(|it| it.report.lacks_image);
-        let blocked = progress
-            .and_then(|it| it.blocked.get(name).or(it.errors.first().filter(|_| lacks_image)));
-        let obstacle = copies.filter(|it| !it.counts()).find_map(Placed::obstacle);
+        let lacks_image = copies.clone().any(|copy| copy.report.lacks_image);
+        let blocked = progress.and_then(|progress| {
+            progress.blocked.get(name).or(progress.errors.first().filter(|_| lacks_image))
+        });
+        let obstacle = copies.filter(|copy| !copy.counts()).find_map(Placed::obstacle);
         let subject = self.subject(Kind::TooFewCopies);
         match obstacle.or(unplaced).or_else(|| blocked.map(|why| Cause::Recorded(why))) {
             Some(why) => {
@@ -219,7 +227,7 @@ impl Review<'_> {
                 let cause = Cause::TooFewCopies { project, service: name, working, wanted, why };
                 search.add(subject, COPIES_HOLD, &cause);
             }
-            None => search.keep(Kind::TooFewCopies, |it| *it == subject),
+            None => search.keep(Kind::TooFewCopies, |open| *open == subject),
         }
     }
 

@@ -59,7 +59,7 @@ impl Timing {
             ledger.open.iter().cloned().partition(|alert| due.contains(&alert.subject));
         let new = findings.iter().filter(|(subject, _)| due.contains(subject));
         let mut changes: Vec<_> = new
-            .map(|(subject, it)| Alert::new(subject.clone(), it.text.clone(), seconds))
+            .map(|(subject, finding)| Alert::new(subject.clone(), finding.text.clone(), seconds))
             .collect();
         open.extend_from_slice(&changes);
         open.sort_by(|one, other| one.subject.cmp(&other.subject));
@@ -85,8 +85,10 @@ impl Timing {
         if !std::mem::replace(&mut self.has_looked, true) {
             for (subject, began) in &ledger.suspected {
                 // Whatever the last leader's clock said, this one looks more than once.
-                let most =
-                    findings.get(subject).map_or(BRIEFLY, |it| it.hold).saturating_sub(BRIEFLY);
+                let most = findings
+                    .get(subject)
+                    .map_or(BRIEFLY, |finding| finding.hold)
+                    .saturating_sub(BRIEFLY);
                 let age = Duration::from_secs(seconds.saturating_sub(*began)).min(most);
                 let at = now.checked_sub(age).unwrap_or(now);
                 known.insert(
@@ -98,7 +100,7 @@ impl Timing {
         for subject in open.symmetric_difference(&found).copied() {
             let is_end = open.contains(subject);
             let since = known.remove(subject).filter(|since| since.is_end == is_end);
-            let hold = findings.get(subject).map_or(END_HOLD, |it| it.hold);
+            let hold = findings.get(subject).map_or(END_HOLD, |finding| finding.hold);
             let since = since.unwrap_or(Since { at: now, seconds, is_end, hold });
             self.differing.insert(subject.clone(), Since { hold: hold.max(since.hold), ..since });
         }

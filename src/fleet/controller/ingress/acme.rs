@@ -141,9 +141,13 @@ impl Job {
     ) -> Result<(Order, String), Error> {
         let names = [Identifier::Dns(self.host.clone())];
         let old = old.filter(|old| old.directory == self.settings.directory);
-        let replaced = old.and_then(|old| inspect(&old.bundle, &self.host).ok()).and_then(|it| {
-            Some(CertificateIdentifier::new(Der::from(it.authority?), Der::from(it.serial)))
-        });
+        let replaced =
+            old.and_then(|old| inspect(&old.bundle, &self.host).ok()).and_then(|facts| {
+                Some(CertificateIdentifier::new(
+                    Der::from(facts.authority?),
+                    Der::from(facts.serial),
+                ))
+            });
         let renewal = match replaced {
             Some(replaced) => account.new_order(&NewOrder::new(&names).replaces(replaced)).await,
             None => Err(Error::Unsupported("a first certificate")),
@@ -220,7 +224,9 @@ async fn validate(order: &mut Order) -> Result<(), Error> {
     }
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
-        if let Some(problem) = authorization?.challenges.iter().find_map(|it| it.error.clone()) {
+        if let Some(problem) =
+            authorization?.challenges.iter().find_map(|challenge| challenge.error.clone())
+        {
             return Err(problem.into());
         }
     }

@@ -58,7 +58,7 @@ impl Admin {
     /// If a setting is invalid, or if the renewal would come near the authority's limits.
     pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
         let settings = store::records::<Settings>(&self.client, SETTINGS);
-        let directory = settings.update("", &[], |it| change.apply(it)).await?;
+        let directory = settings.update("", &[], |record| change.apply(record)).await?;
         if let Some(host) = &change.renew {
             if !sites(&self.state().await?).get(host).is_some_and(Site::needs_acme) {
                 return Err(AdminError::NotFound(format!(
@@ -107,7 +107,8 @@ impl IngressChange {
             text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
         };
         let is_url = reqwest::Url::parse(directory).is_ok_and(|url| url.scheme() == "https");
-        let is_email = is_plain(email) && email.split('@').filter(|it| !it.is_empty()).count() == 2;
+        let is_email =
+            is_plain(email) && email.split('@').filter(|part| !part.is_empty()).count() == 2;
         let roots = reqwest::Certificate::from_pem_bundle(root.as_bytes()).unwrap_or_default();
         let is_root =
             !roots.is_empty() && root.len() <= ROOT_BYTES_MAX && !root.contains("PRIVATE KEY");

@@ -92,7 +92,7 @@ pub(super) fn thumbprint<'a>(state: &'a State, site: &Site) -> &'a str {
 pub(super) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&'a String> {
     let is_ready = |host: &&String| {
         let answer = state.ingress.served.get(*host).and_then(|served| served.names.get(name));
-        state.live.contains(*host) && answer.is_some_and(|it| it == thumbprint(state, site))
+        state.live.contains(*host) && answer.is_some_and(|served| served == thumbprint(state, site))
     };
     site.hosts().into_iter().filter(is_ready).collect()
 }
@@ -114,10 +114,10 @@ pub(super) fn entries(
                 entry.names.insert(name.clone(), thumbprint(state, site).to_owned());
             }
         }
-        let issued = state.ingress.names.get(name).and_then(|it| it.certificate.as_ref());
+        let issued = state.ingress.names.get(name).and_then(|record| record.certificate.as_ref());
         let bundle = match site.own() {
             Some((_, blob)) => stored(&blob),
-            None => issued.filter(|_| site.needs_acme()).map(|it| Raw::of(&it.bundle)),
+            None => issued.filter(|_| site.needs_acme()).map(|issued| Raw::of(&issued.bundle)),
         };
         for host in site.hosts() {
             records.extend(bundle.clone().map(|bundle| (format!("{host}/{KEY}{name}"), bundle)));

@@ -119,8 +119,9 @@ impl Lead {
         } else {
             self.waiting.entry(name.to_owned()).or_insert(time::now()).elapsed() < PATIENCE
         };
-        let has_problem =
-            |host: &&String| state.ingress.served.get(*host).is_some_and(|it| it.problem.is_some());
+        let has_problem = |host: &&String| {
+            state.ingress.served.get(*host).is_some_and(|served| served.problem.is_some())
+        };
         let (client, guard) = (self.client.clone(), self.guard.clone());
         let job = || Job {
             client: client.clone(),
@@ -131,12 +132,14 @@ impl Lead {
         };
         if settings.probes && (!is_patient || late.iter().all(has_problem)) {
             self.start((Kind::Probe, name), || {
-                let known = site.hosts().into_iter().filter_map(|it| state.hosts.get_key_value(it));
-                let hosts = known.map(|(host, it)| (host.clone(), it.address.clone())).collect();
+                let known =
+                    site.hosts().into_iter().filter_map(|host| state.hosts.get_key_value(host));
+                let hosts =
+                    known.map(|(host, record)| (host.clone(), record.address.clone())).collect();
                 test_name(job(), hosts, record.finding.clone()).boxed()
             });
         }
-        let issued = record.certificate.as_ref().filter(|it| it.renew_at > now);
+        let issued = record.certificate.as_ref().filter(|issued| issued.renew_at > now);
         if is_patient || !site.needs_acme() {
             return;
         }
@@ -144,7 +147,8 @@ impl Lead {
             if !is_crowded(&state.ingress.names, name, &settings.directory, now) {
                 self.start((Kind::Order, name), || order(job()).boxed());
             }
-        } else if let Some(issued) = issued.filter(|it| it.directory == settings.directory) {
+        } else if let Some(issued) = issued.filter(|issued| issued.directory == settings.directory)
+        {
             self.start((Kind::Advice, name), || {
                 let (job, issued) = (job(), issued.clone());
                 async move { job.ask_for_advice(issued).await.map(|()| ADVICE_INTERVAL) }.boxed()
@@ -164,7 +168,8 @@ impl Lead {
             // Other entry hosts and the servers are the most likely ones to have it.
             let likely = state.ingress.served.keys().chain(&state.servers);
             let mut seen = BTreeSet::from([host]);
-            let others = likely.chain(state.hosts.keys()).filter(|it| is_up(it) && seen.insert(it));
+            let others =
+                likely.chain(state.hosts.keys()).filter(|host| is_up(host) && seen.insert(host));
             let others = others.take(CANDIDATES_MAX).cloned().collect();
             self.start((Kind::Image, host), || {
                 deliver(Arc::clone(&engines), settings.image.clone(), host.clone(), others).boxed()
@@ -199,7 +204,9 @@ pub(super) fn differences(
 ) -> Vec<(String, Option<Raw>)> {
     let (records, mut writes) = (&state.ingress, Vec::new());
     if !sites.is_empty() && records.account.is_none() {
-        writes.extend(new_account().ok().map(|it| (ACCOUNT.to_owned(), Some(Raw::of(&it)))));
+        writes.extend(
+            new_account().ok().map(|account| (ACCOUNT.to_owned(), Some(Raw::of(&account)))),
+        );
     }
     let Some(settings) = &records.settings else {
         let first = (SETTINGS.to_owned(), Some(Raw::of(&Settings::default())));
@@ -213,8 +220,10 @@ pub(super) fn differences(
     let gone = records.entries.keys().filter(|rest| !wanted.contains_key(*rest));
     writes.extend(gone.map(|rest| (key(rest), None)));
     let now = wall_seconds();
-    let spent =
-        records.names.iter().filter(|(it, name)| !sites.contains_key(*it) && name.is_spent(now));
+    let spent = records
+        .names
+        .iter()
+        .filter(|(host_name, name)| !sites.contains_key(*host_name) && name.is_spent(now));
     writes.extend(spent.map(|(name, _)| (format!("{NAME}{name}"), None)));
     writes
 }

@@ -16,11 +16,13 @@ const ADDRESSES_MAX: usize = 8;
 /// Returns what is wrong with a name. `hosts` has the address of each of its entry hosts.
 pub(super) async fn probe(name: &str, hosts: &BTreeMap<String, String>) -> Option<String> {
     let found = timeout(ANSWER_MAX * 3, tokio::net::lookup_host(format!("{name}.:80"))).await;
-    let found: BTreeSet<_> = found.into_iter().flatten().flatten().map(|it| it.ip()).collect();
+    let found: BTreeSet<_> =
+        found.into_iter().flatten().flatten().map(|address| address.ip()).collect();
     // A leader without IPv6 must not blame the name.
     let has_ipv4 = found.iter().any(IpAddr::is_ipv4);
     let asked = found.into_iter().take(ADDRESSES_MAX);
-    let mut answers = join_all(asked.map(|it| async move { (it, ask(it, name).await) })).await;
+    let mut answers =
+        join_all(asked.map(|address| async move { (address, ask(address, name).await) })).await;
     answers
         .retain(|(address, answer)| address.is_ipv4() || !has_ipv4 || *answer != Answer::Nothing);
     finding(name, &answers, hosts)

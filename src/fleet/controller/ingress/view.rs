@@ -15,7 +15,7 @@ pub(crate) fn view(state: &State, now: u64) -> IngressView {
     let mut routes = Vec::new();
     for (name, site) in &sites(state) {
         let ready = ready(state, name, site);
-        let issued = state.ingress.names.get(name).and_then(|it| it.certificate.as_ref());
+        let issued = state.ingress.names.get(name).and_then(|record| record.certificate.as_ref());
         for Claim { project, service, route, hosts } in site.claims.clone() {
             let certificate = match (site.own(), issued) {
                 _ if route.tls == Tls::Off => "off".to_owned(),

@@ -33,7 +33,10 @@ impl Addresses {
         let state = &mirror.state;
         let version = |name: &String| mirror.version(&format!("{}{name}", keys::PROJECT));
         let is_current = self.stored.as_ref().is_some_and(|stored| {
-            mirror.dirty.iter().all(|it| stored.get(it).copied().unwrap_or(Index(0)) == version(it))
+            mirror
+                .dirty
+                .iter()
+                .all(|project| stored.get(project).copied().unwrap_or(Index(0)) == version(project))
         });
         // The services of an unreadable project would lose their addresses.
         if is_current || !state.unreadable.is_empty() {
@@ -62,7 +65,9 @@ impl Addresses {
 fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
     let mut wanted = WantedServices::default();
     for (project_name, project) in projects {
-        for (name, service) in project.services.iter().filter(|(_, it)| it.one_off_of.is_none()) {
+        for (name, service) in
+            project.services.iter().filter(|(_, service)| service.one_off_of.is_none())
+        {
             let (id, reach) = (service_id(project_name, name), &service.reach);
             for (network, presence) in &reach.networks {
                 let in_network = WantedService {

@@ -111,7 +111,8 @@ impl Chores {
             let (name, wanted, home) =
                 (plan.project.clone(), project.networks.clone(), project.home.clone());
             let former = project.taken_over.as_ref().and_then(|host| state.hosts.get(host));
-            let is_free = |host: &Host| !wanted.keys().any(|it| host.local_networks.contains(it));
+            let is_free =
+                |host: &Host| !wanted.keys().any(|network| host.local_networks.contains(network));
             if plan.has_ended {
                 let work = async move { networks::remove(&directory, &name, &wanted).await };
                 needed.insert(Chore::RemoveNetworks(project.revision), work.boxed());
@@ -125,10 +126,12 @@ impl Chores {
         let is_up = |host: &&String| state.standing(host) == Standing::Up;
         let assignments = state.assignments.get(&plan.project);
         for (host, status) in state.statuses.get(&plan.project).into_iter().flatten() {
-            for (name, _) in status.reports.iter().filter(|(_, it)| it.lacks_image && is_up(&host))
+            for (name, _) in
+                status.reports.iter().filter(|(_, report)| report.lacks_image && is_up(&host))
             {
                 let instance = assignments.and_then(|all| all.get(host)?.instances.get(name));
-                let Some(service) = instance.and_then(|it| project.services.get(&it.service))
+                let Some(service) =
+                    instance.and_then(|instance| project.services.get(&instance.service))
                 else {
                     continue;
                 };

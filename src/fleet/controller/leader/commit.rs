@@ -71,7 +71,8 @@ impl<'a> Writes<'a> {
         for (host, assignment) in assignments {
             let is_still_gone =
                 plan.abandoned.contains(host).then(|| self.unchanged(keys::HOST, host));
-            let assignment = Some(assignment).filter(|it| **it != Assignment::default());
+            let assignment =
+                Some(assignment).filter(|assignment| **assignment != Assignment::default());
             self.put(&format!("{}{host}/{project}", keys::ASSIGN), assignment, is_still_gone);
         }
         let key = format!("{}{project}", keys::PROGRESS);
@@ -81,7 +82,7 @@ impl<'a> Writes<'a> {
             let record = self.all.remove(&format!("{}{project}", keys::PROJECT));
             let rest = [self.unchanged(keys::PROJECT, project), record, self.all.remove(&key)];
             let others =
-                [journal, format!("{}{project}", keys::IMAGES)].map(|it| self.all.remove(&it));
+                [journal, format!("{}{project}", keys::IMAGES)].map(|key| self.all.remove(&key));
             self.batch.add_together(rest.into_iter().chain(others).chain(blobs), 0);
         } else if self.mirror.state.progress.get(project) != Some(&plan.progress) {
             self.put(&key, Some(&plan.progress), None);
@@ -91,12 +92,15 @@ impl<'a> Writes<'a> {
     /// Deletes the templates and credentials that nothing refers to. They have old secrets.
     pub(super) fn add_garbage(&mut self, project: &str) {
         let state = &self.mirror.state;
-        let services = state.projects.get(project).into_iter().flat_map(|it| it.services.values());
+        let services =
+            state.projects.get(project).into_iter().flat_map(|record| record.services.values());
         let assignments = state.assignments.get(project).into_iter().flat_map(BTreeMap::values);
         let instances = assignments.flat_map(|assignment| assignment.instances.values());
-        let of_containers =
-            instances.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
-        let of_history = state.projects.get(project).into_iter().flat_map(|it| &it.kept_blobs);
+        let of_containers = instances.flat_map(|instance| {
+            [Some(instance.template.as_str()), instance.credentials.as_deref()]
+        });
+        let of_history =
+            state.projects.get(project).into_iter().flat_map(|record| &record.kept_blobs);
         let used = services.flat_map(Service::blobs).chain(of_containers.flatten());
         let used: BTreeSet<_> = used.chain(of_history.map(String::as_str)).collect();
         // A blob that is newer than the project belongs to an `up` that is under way.

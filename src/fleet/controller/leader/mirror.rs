@@ -36,7 +36,8 @@ impl Mirror {
         let mut concerns_all = false;
         for Change { name, .. } in self.watcher.next().await {
             let stored = self.watcher.records().get(&name);
-            match self.state.apply(&name, stored.map(|it| (&it.value, it.version().0))) {
+            match self.state.apply(&name, stored.map(|stored| (&stored.value, stored.version().0)))
+            {
                 Concerns::Nothing => {}
                 Concerns::All => concerns_all = true,
                 Concerns::Project(project) => drop(self.dirty.insert(project)),

@@ -224,9 +224,12 @@ impl<'a> Term<'a> {
         self.mirror.dirty.extend(self.outcomes.take_due(time::now()));
         let losses = find_losses(&self.mirror.state);
         let transfers = self.volumes.review(&self.mirror.state);
-        self.mirror
-            .dirty
-            .extend(transfers.iter().flat_map(|it| &it.decisions).map(|it| it.0.clone()));
+        self.mirror.dirty.extend(
+            transfers
+                .iter()
+                .flat_map(|update| &update.decisions)
+                .map(|decision| decision.0.clone()),
+        );
         let mut plans = self.plans();
         let mut writes = Writes::new(&self.all, &self.mirror);
         if let Some(update) = &transfers {
@@ -283,7 +286,8 @@ impl<'a> Term<'a> {
                 .or_else(|| check(state, plan).first().map(ToString::to_string));
             if let Some(fault) = fault {
                 let (project, mut progress) = (plan.project.clone(), plan.progress.clone());
-                if state.progress.get(&project).is_none_or(|it| !it.errors.contains(&fault)) {
+                if state.progress.get(&project).is_none_or(|stored| !stored.errors.contains(&fault))
+                {
                     tracing::error!(project, fault, "the scheduler leaves a project as it is");
                 }
                 progress.errors.insert(fault);
@@ -303,8 +307,10 @@ impl<'a> Term<'a> {
 
 fn log(plan: &Plan) {
     const LINES_MAX: usize = 50;
-    let news =
-        plan.decisions.iter().filter(|it| !matches!(it.action, Action::Unplaced | Action::Stuck));
+    let news = plan
+        .decisions
+        .iter()
+        .filter(|decision| !matches!(decision.action, Action::Unplaced | Action::Stuck));
     for decision in news.take(LINES_MAX) {
         let model::api::Decision { action, name, host, reason } = decision;
         tracing::info!(

@@ -24,13 +24,14 @@ pub(super) fn of<'a>(
     number: u64,
     blob: &dyn Fn(&str) -> Option<&'a Raw>,
 ) -> Option<Vec<Difference>> {
-    let at = history.iter().position(|it| it.number == number)?;
+    let at = history.iter().position(|version| version.number == number)?;
     let services = |version: &Version| Some(edition(blob(&version.blob)?)?.services);
     let (new, old) = (services(&history[at])?, history[..at].last().and_then(services));
     let old = old.unwrap_or_default();
     let mut all = Vec::new();
     for name in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
-        let [before, after] = [&old, &new].map(|it| it.get(name).map(|it| settings(it, blob)));
+        let [before, after] =
+            [&old, &new].map(|services| services.get(name).map(|service| settings(service, blob)));
         let is_whole = before.is_none() || after.is_none();
         let [before, after] = [before, after].map(Option::unwrap_or_default);
         for what in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
@@ -41,7 +42,7 @@ pub(super) fn of<'a>(
             let shown = |(text, is_open): &(String, bool)| {
                 if *is_open { text.clone() } else { "(hidden)".to_owned() }
             };
-            let [before, after] = both.map(|it| it.map(shown).unwrap_or_default());
+            let [before, after] = both.map(|setting| setting.map(shown).unwrap_or_default());
             all.push(Difference { service: name.clone(), what: what.clone(), before, after });
         }
     }
@@ -65,17 +66,20 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
         ("volumes", list(placement.volumes.iter().cloned().collect())),
         ("networks", list(reach.networks.keys().cloned().collect())),
         ("depends on", list(service.depends_on.keys().cloned().collect())),
-        ("ingress", list(routes.iter().map(|it| format!("{}{}", it.host, it.path)).collect())),
-        ("schedule", service.cron.iter().map(|it| it.schedule.as_str()).collect()),
+        (
+            "ingress",
+            list(routes.iter().map(|route| format!("{}{}", route.host, route.path)).collect()),
+        ),
+        ("schedule", service.cron.iter().map(|cron| cron.schedule.as_str()).collect()),
     ];
     let mut all: Settings =
-        open.into_iter().map(|(what, it)| (what.to_owned(), (it, true))).collect();
+        open.into_iter().map(|(what, value)| (what.to_owned(), (value, true))).collect();
     let mut hide = |what: String, value: String| drop(all.insert(what, (value, false)));
     hide("rules for updates".to_owned(), format!("{:?}", (&service.update, &service.rollback)));
     hide("autoscaling and healing".to_owned(), format!("{:?}", service.upkeep));
     hide("reservations".to_owned(), format!("{:?}", placement.reserved));
     hide("published ports".to_owned(), format!("{:?}", reach.ports));
-    let template = blob(&service.template).and_then(|it| Template::decode(&it.0).ok());
+    let template = blob(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
     let Template { request, deliveries, .. } = template.unwrap_or_default();
     for delivery in deliveries {
         hide(

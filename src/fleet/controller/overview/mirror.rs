@@ -114,7 +114,7 @@ impl Mirror {
         store::records::<Raw>(&self.admin.client, keys::LEADER).list().await?;
         let copy = self.copy();
         let mut is_ready = copy.is_ready.subscribe();
-        if timeout(FIRST_READ_MAX, is_ready.wait_for(|it| it.0 && it.1)).await.is_err() {
+        if timeout(FIRST_READ_MAX, is_ready.wait_for(|parts| parts.0 && parts.1)).await.is_err() {
             return Err(
                 Unavailable::NotApplied("the projects are still being read".to_owned()).into()
             );
@@ -151,14 +151,15 @@ impl Mirror {
             let (state, rest) = &mut *copy.records.lock().await;
             for name in changes.into_iter().map(|change| change.name) {
                 let stored = watcher.records().get(&name);
-                state.apply(&name, stored.map(|it| (&it.value, it.version().0)));
-                let is_decoded = [keys::ASSIGN, keys::STATUS].iter().any(|it| name.starts_with(it));
+                state.apply(&name, stored.map(|stored| (&stored.value, stored.version().0)));
+                let is_decoded =
+                    [keys::ASSIGN, keys::STATUS].iter().any(|kind| name.starts_with(kind));
                 match stored.filter(|_| !is_decoded) {
                     Some(stored) => rest.insert(name, stored.clone()),
                     None => rest.remove(&name),
                 };
             }
-            copy.is_ready.send_modify(|it| it.0 = true);
+            copy.is_ready.send_modify(|parts| parts.0 = true);
         }
     }
 }
@@ -169,7 +170,7 @@ impl Kept {
             // Samples also become outdated while none arrive.
             let _ = timeout(SAMPLE_INTERVAL, feed.arrived()).await;
             feed.take(&mut self.records.lock().await.0.samples);
-            self.is_ready.send_modify(|it| it.1 = true);
+            self.is_ready.send_modify(|parts| parts.1 = true);
         }
     }
 }

@@ -62,7 +62,7 @@ fn containers<'a>(
             let status = state.statuses.get(project).and_then(|all| all.get(host));
             let is_host_up = state.standing(host) == Standing::Up;
             assignment.instances.iter().map(move |(name, instance)| {
-                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(&ABSENT);
+                let report = status.and_then(|status| status.reports.get(name)).unwrap_or(&ABSENT);
                 Placed { project, host, name, is_host_up, instance, report }
             })
         },
@@ -72,16 +72,18 @@ fn containers<'a>(
 pub(super) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
     let mut overview = FleetOverview::default();
     for (name, project) in &state.projects {
-        let (progress, last) =
-            (state.progress.get(name), project.history.iter().rfind(|it| it.failure.is_none()));
+        let (progress, last) = (
+            state.progress.get(name),
+            project.history.iter().rfind(|version| version.failure.is_none()),
+        );
         let mut line = ProjectLine {
-            unplaced: progress.map_or(0, |it| it.unplaced_count),
+            unplaced: progress.map_or(0, |progress| progress.unplaced_count),
             services: project.services.len(),
-            version: last.map_or(0, |it| it.number),
-            changed_at: last.map_or(0, |it| it.at),
-            is_busy: progress.is_none_or(|it| it.is_busy),
-            is_blocked: progress.is_some_and(|it| !it.blocked.is_empty()),
-            has_setback: project.services.values().any(|it| it.setback.is_some()),
+            version: last.map_or(0, |version| version.number),
+            changed_at: last.map_or(0, |version| version.at),
+            is_busy: progress.is_none_or(|progress| progress.is_busy),
+            is_blocked: progress.is_some_and(|progress| !progress.blocked.is_empty()),
+            has_setback: project.services.values().any(|service| service.setback.is_some()),
             deployment: project.last_deployment().unwrap_or_default(),
             ..ProjectLine::default()
         };
@@ -92,11 +94,12 @@ pub(super) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
     }
     overview.problems = problems.iter().map(finding).collect();
     let journals = state.journals.iter();
-    let mut events: Vec<_> =
-        journals.flat_map(|(name, it)| it.entries.iter().map(move |it| (name, it))).collect();
-    events.sort_by_key(|(_, it)| Reverse((it.at, it.number)));
+    let mut events: Vec<_> = journals
+        .flat_map(|(name, journal)| journal.entries.iter().map(move |entry| (name, entry)))
+        .collect();
+    events.sort_by_key(|(_, entry)| Reverse((entry.at, entry.number)));
     let events = events.into_iter().take(EVENTS_MAX);
-    overview.events = events.map(|(name, it)| (name.clone(), it.clone())).collect();
+    overview.events = events.map(|(name, entry)| (name.clone(), entry.clone())).collect();
     overview
 }
 
@@ -111,7 +114,7 @@ fn finding(problem: &Problem) -> Finding {
 pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
     let mut view = admin::outline(state, &focus.project, 0)?;
     let statuses = state.statuses.get(&focus.project).into_iter().flatten();
-    let errors = statuses.filter_map(|(host, it)| Some((host.clone(), it.error.clone()?)));
+    let errors = statuses.filter_map(|(host, status)| Some((host.clone(), status.error.clone()?)));
     view.errors = errors.take(PAGE_ROWS).collect();
     let mut services: BTreeMap<_, _> =
         view.project.services.keys().map(|name| (name.clone(), Tally::default())).collect();
@@ -119,7 +122,8 @@ pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
         let Instance { service, template, wanted, .. } = container.instance;
         let Some(tally) = services.get_mut(service) else { continue };
         container.count(tally);
-        let is_old = view.project.services.get(service).is_some_and(|it| it.template != *template);
+        let is_old =
+            view.project.services.get(service).is_some_and(|record| record.template != *template);
         tally.outdated += usize::from(is_old && wanted.is_active());
         if let Some(used) = container.used(state) {
             tally.used.millicpus = tally.used.millicpus.saturating_add(used.millicpus);
@@ -134,27 +138,35 @@ fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Foc
     let is = |wanted: &String, own: &String| wanted.is_empty() || wanted == own;
     let has =
         |text: &String| focus.search.is_empty() || text.to_lowercase().contains(&focus.search);
-    let is_selected = |it: &Placed<'_>| {
-        is(&focus.service, &it.instance.service)
-            && is(&focus.container, it.name)
-            && (has(it.name) || has(it.host))
+    let is_selected = |placed: &Placed<'_>| {
+        is(&focus.service, &placed.instance.service)
+            && is(&focus.container, placed.name)
+            && (has(placed.name) || has(placed.host))
     };
     let mut all: Vec<_> = all.filter(is_selected).collect();
-    all.sort_by_cached_key(|it| {
-        let Instance { service, number, wanted, .. } = it.instance;
-        (!it.is_failing(), it.project, service, *number, wanted.is_leaving())
+    all.sort_by_cached_key(|placed| {
+        let Instance { service, number, wanted, .. } = placed.instance;
+        (!placed.is_failing(), placed.project, service, *number, wanted.is_leaving())
     });
-    let row = |it: &Placed<'_>| Row {
-        project: it.project.clone(),
-        used: it.used(state).cloned(),
-        stuck: state.progress.get(it.project).and_then(|all| all.stuck.get(it.name)).cloned(),
+    let row = |placed: &Placed<'_>| Row {
+        project: placed.project.clone(),
+        used: placed.used(state).cloned(),
+        stuck: state
+            .progress
+            .get(placed.project)
+            .and_then(|all| all.stuck.get(placed.name))
+            .cloned(),
         container: ContainerView {
-            name: it.name.clone(),
-            host: it.host.clone(),
-            address: state.hosts.get(it.host).map(|it| it.address.clone()).unwrap_or_default(),
-            is_host_up: it.is_host_up,
-            instance: it.instance.clone(),
-            report: it.report.clone(),
+            name: placed.name.clone(),
+            host: placed.host.clone(),
+            address: state
+                .hosts
+                .get(placed.host)
+                .map(|host| host.address.clone())
+                .unwrap_or_default(),
+            is_host_up: placed.is_host_up,
+            instance: placed.instance.clone(),
+            report: placed.report.clone(),
         },
     };
     let rows = all.iter().skip(focus.page.saturating_mul(PAGE_ROWS)).take(PAGE_ROWS);
@@ -162,18 +174,19 @@ fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Foc
 }
 
 pub(super) fn hosts(state: &State) -> BTreeMap<String, HostLine> {
-    let lines = admin::fleet(state, "").hosts.into_iter().map(|(name, it)| {
-        let sampled = state.samples.get(&name).map(|it| &it.host);
-        let used = sampled.map(|it| Resources { millicpus: it.millicpus, memory: it.memory });
+    let lines = admin::fleet(state, "").hosts.into_iter().map(|(name, view)| {
+        let sampled = state.samples.get(&name).map(|sample| &sample.host);
+        let used =
+            sampled.map(|usage| Resources { millicpus: usage.millicpus, memory: usage.memory });
         let line = HostLine {
-            is_up: it.is_up,
-            is_drained: it.settings.is_drained,
-            containers: it.containers,
-            address: it.host.address,
-            capacity: it.host.capacity,
-            used: used.unwrap_or(it.host.used),
-            labels: it.settings.labels,
-            problem: it.host.problem,
+            is_up: view.is_up,
+            is_drained: view.settings.is_drained,
+            containers: view.containers,
+            address: view.host.address,
+            capacity: view.host.capacity,
+            used: used.unwrap_or(view.host.used),
+            labels: view.settings.labels,
+            problem: view.host.problem,
         };
         (name, line)
     });
@@ -183,6 +196,6 @@ pub(super) fn hosts(state: &State) -> BTreeMap<String, HostLine> {
 pub(super) fn host(state: &State, focus: &Focus) -> Option<HostOverview> {
     let view = admin::fleet(state, "").hosts.remove(&focus.host)?;
     let all = state.projects.keys().flat_map(|project| containers(state, project, &focus.host));
-    let used = state.samples.get(&focus.host).map(|it| it.host.clone());
+    let used = state.samples.get(&focus.host).map(|sample| sample.host.clone());
     Some(HostOverview { view, used, listing: listing(state, all, focus) })
 }

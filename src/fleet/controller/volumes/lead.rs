@@ -86,13 +86,13 @@ impl Lead {
     }
 
     fn facts(&mut self, state: &State) -> Facts {
-        self.heard.retain(|id, _| state.transfers.open().any(|it| it.id == *id));
+        self.heard.retain(|id, _| state.transfers.open().any(|transfer| transfer.id == *id));
         self.stopping.retain(|id, _| self.heard.contains_key(id));
         let mut facts = Facts::default();
         for transfer @ Transfer { id, renewals, step, .. } in state.transfers.open() {
             if *step == Step::Stopping {
                 let waited = self.stopping.entry(*id).or_insert_with(time::now).elapsed();
-                let grace = users(state, transfer).iter().map(|it| it.stop_seconds).max();
+                let grace = users(state, transfer).iter().map(|service| service.stop_seconds).max();
                 let grace = Duration::from_secs(grace.unwrap_or(0).into());
                 facts.late.extend((waited > 2 * grace + STOPPING_MAX).then_some(id));
             }
@@ -113,7 +113,11 @@ impl Lead {
                     let mut open = state.transfers.open();
                     let is_lost = result.is_ok()
                         && at.elapsed() > LISTING_MAX
-                        && open.any(|it| it.id == *id && it.relocates() && !has_arrived(state, it));
+                        && open.any(|transfer| {
+                            transfer.id == *id
+                                && transfer.relocates()
+                                && !has_arrived(state, transfer)
+                        });
                     let lost = || Err("the new host doesn't list the volume".to_owned());
                     facts.results.insert(*id, if is_lost { lost() } else { result.clone() });
                 }
@@ -149,10 +153,12 @@ impl Lead {
             Chore::SetAside(host, name) => ask(host, Request::SetAside(name.clone())),
             Chore::Work(id) => {
                 let is_up = |host: &String| state.standing(host) == Standing::Up;
-                let is_ready = |it: &&Transfer| {
-                    is_up(&it.to) && (it.kind != Kind::Move || it.from.iter().all(is_up))
+                let is_ready = |transfer: &&Transfer| {
+                    is_up(&transfer.to)
+                        && (transfer.kind != Kind::Move || transfer.from.iter().all(is_up))
                 };
-                let transfer = state.transfers.open().find(|it| it.id == *id).filter(is_ready);
+                let transfer =
+                    state.transfers.open().find(|transfer| transfer.id == *id).filter(is_ready);
                 let Some(transfer) = transfer else { return };
                 carry_out(engines, transfer.clone()).boxed()
             }
@@ -172,8 +178,12 @@ impl Lead {
             Ok((task, result)) => (task, result.map_err(|error| error.to_string())),
             Err(error) => (error.id(), Err(error.to_string())),
         };
-        let is_its = |it: &Attempts| it.running.as_ref().is_some_and(|it| it.id() == task);
-        if let Some((chore, attempts)) = self.chores.iter_mut().find(|(_, it)| is_its(it)) {
+        let is_its = |attempts: &Attempts| {
+            attempts.running.as_ref().is_some_and(|handle| handle.id() == task)
+        };
+        if let Some((chore, attempts)) =
+            self.chores.iter_mut().find(|(_, attempts)| is_its(attempts))
+        {
             let last = attempts.last.as_ref().map(|(_, result)| result);
             if let Some(error) = result.as_ref().err().filter(|_| last != Some(&result)) {
                 tracing::warn!(?chore, error, "the work on a volume has failed");
@@ -201,14 +211,16 @@ fn needed(state: &State) -> BTreeSet<Chore> {
     if transfers.list.is_empty() && transfers.leftovers.is_empty() {
         return needed;
     }
-    let working = transfers.open().filter(|it| it.step == Step::Working && it.kind != Kind::Backup);
-    needed.extend(working.map(|it| Chore::Work(it.id)));
+    let working = transfers
+        .open()
+        .filter(|transfer| transfer.step == Step::Working && transfer.kind != Kind::Backup);
+    needed.extend(working.map(|transfer| Chore::Work(transfer.id)));
     for (host, record) in &state.hosts {
         let mut leftovers = transfers.leftovers.get(host).cloned().unwrap_or_default();
         let is_up = || state.standing(host) == Standing::Up;
         for name in record.volumes.keys() {
             let Some((volume, id)) = incoming_for(name) else { continue };
-            if transfers.open().all(|it| it.id != id) && is_up() {
+            if transfers.open().all(|transfer| transfer.id != id) && is_up() {
                 needed.insert(Chore::Discard(host.clone(), name.clone()));
                 // A late request could still give this copy the volume's name.
                 leftovers.remove(volume);

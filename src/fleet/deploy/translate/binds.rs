@@ -42,7 +42,8 @@ impl Draft<'_> {
             Ok(entries) if mount.read_only || Path::new(source).is_file() => {
                 let kind =
                     if mount.read_only { DeliveryKind::ReadOnly } else { DeliveryKind::Writable };
-                let selinux = mount.bind.as_ref().map(|it| it.selinux.clone()).unwrap_or_default();
+                let selinux =
+                    mount.bind.as_ref().map(|bind| bind.selinux.clone()).unwrap_or_default();
                 let (target, original) = (mount.target.clone(), self.original(source));
                 let delivery = Delivery { name, target, kind, selinux, original, entries };
                 self.template.deliveries.push(delivery);
@@ -72,7 +73,7 @@ impl Draft<'_> {
         } else if mount
             .bind
             .as_ref()
-            .is_some_and(|it| !it.propagation.is_empty() || !it.recursive.is_empty())
+            .is_some_and(|bind| !bind.propagation.is_empty() || !bind.recursive.is_empty())
         {
             return Err("its options concern the mounts of a host".to_owned());
         }
@@ -113,7 +114,9 @@ impl Draft<'_> {
     /// A path as the file has it, which is the same wherever the project's folder is.
     pub(super) fn shown(&self, path: &str) -> String {
         let mut folders = self.project.working_dir.ancestors().enumerate();
-        match folders.find_map(|(up, it)| Some((up, Path::new(path).strip_prefix(it).ok()?))) {
+        match folders
+            .find_map(|(up, folder)| Some((up, Path::new(path).strip_prefix(folder).ok()?)))
+        {
             Some((0, rest)) => format!("./{}", rest.display()),
             Some((up, rest)) => format!("{}{}", "../".repeat(up), rest.display()),
             None => path.to_owned(),

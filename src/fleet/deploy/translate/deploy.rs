@@ -71,8 +71,8 @@ impl<'a> Draft<'a> {
         };
         (self.record.replicas, self.record.is_global) = (copies, is_global(self.service));
         let mut networks = self.service.networks.values().flatten();
-        let has_address =
-            networks.any(|it| !it.ipv4_address.is_empty() || !it.ipv6_address.is_empty());
+        let has_address = networks
+            .any(|network| !network.ipv4_address.is_empty() || !network.ipv6_address.is_empty());
         let single = [
             ("container_name", self.record.container_name.is_some(), "container_name"),
             ("x-singleton", self.record.is_singleton, "x-singleton"),
@@ -111,7 +111,7 @@ impl<'a> Draft<'a> {
                 return Err(self.refuse(key, &why));
             }
         };
-        let Some(mut attempts) = attempts.and_then(|it| i32::try_from(it).ok()) else {
+        let Some(mut attempts) = attempts.and_then(|count| i32::try_from(count).ok()) else {
             return Err(self.refuse(key, "the limit for restarts must be a number, such as 3"));
         };
         if attempts > 0 && (restart == Restart::Always || self.record.is_singleton) {
@@ -148,8 +148,9 @@ impl<'a> Draft<'a> {
 
     /// Whether the service is written for Swarm. In other files, `{{…}}` is plain text.
     pub(super) fn is_for_swarm(&self) -> bool {
-        let has_keys =
-            |it: &Deploy| !it.mode.is_empty() || it.placement != compose::Placement::default();
+        let has_keys = |deploy: &Deploy| {
+            !deploy.mode.is_empty() || deploy.placement != compose::Placement::default()
+        };
         self.service.deploy.as_ref().is_some_and(has_keys)
     }
 
@@ -165,7 +166,7 @@ impl<'a> Draft<'a> {
         let has_unknown = |text: &&String| {
             let rest = Placeholders::default().fill(text);
             rest.contains("{{")
-                && [".Node.", ".Service.", ".Task."].iter().any(|it| rest.contains(it))
+                && [".Node.", ".Service.", ".Task."].iter().any(|prefix| rest.contains(prefix))
         };
         if texts.iter().any(has_unknown) {
             self.warn(
@@ -182,7 +183,7 @@ pub(super) fn find_extension<'a>(
     name: &str,
 ) -> Option<(String, &'a Value)> {
     let own = service.extensions.get(name).map(|value| (name.to_owned(), value));
-    let under_deploy = service.deploy.as_ref().and_then(|it| it.extensions.get(name));
+    let under_deploy = service.deploy.as_ref().and_then(|deploy| deploy.extensions.get(name));
     own.or_else(|| under_deploy.map(|value| (format!("deploy.{name}"), value)))
 }
 

@@ -57,8 +57,9 @@ impl Draft<'_> {
         for (key, item) in items {
             let route = self.route(&key, item)?;
             let place = |route: &Route| format!("{}{}", route.host, route.path);
-            let others = self.whole.deployment.services.values().map(|it| &it.service);
-            let all = others.chain([&self.record]).flat_map(|it| &it.routes);
+            let others =
+                self.whole.deployment.services.values().map(|definition| &definition.service);
+            let all = others.chain([&self.record]).flat_map(|service| &service.routes);
             if all.map(place).any(|other| other == place(&route)) {
                 return Err(self.refuse(&key, &format!("the project has {} twice", place(&route))));
             }
@@ -102,10 +103,11 @@ impl Draft<'_> {
             let port = text.parse().ok().filter(|port| *port != 0);
             return port.ok_or_else(|| self.refuse(key, &format!("{text:?} is no port")));
         }
-        let published = self.service.ports.iter().filter(|it| matches!(&*it.protocol, "" | "tcp"));
-        let exposed = self.service.expose.iter().map(|it| it.trim_end_matches("/tcp").parse());
+        let published =
+            self.service.ports.iter().filter(|port| matches!(&*port.protocol, "" | "tcp"));
+        let exposed = self.service.expose.iter().map(|port| port.trim_end_matches("/tcp").parse());
         let mut ports: BTreeSet<u16> =
-            published.map(|it| it.target).chain(exposed.flatten()).collect();
+            published.map(|port| port.target).chain(exposed.flatten()).collect();
         if ports.is_empty() {
             ports.clone_from(&self.record.image.ports);
         }
@@ -130,8 +132,9 @@ impl Draft<'_> {
     fn target(&mut self, key: &str) -> Result<(String, String)> {
         let prefix = format!("{}_", self.project.name);
         let endpoints = &mut self.template.endpoints;
-        if let Some(own) =
-            endpoints.iter().find(|it| !it.is_external && it.network.starts_with(&prefix))
+        if let Some(own) = endpoints
+            .iter()
+            .find(|endpoint| !endpoint.is_external && endpoint.network.starts_with(&prefix))
         {
             return Ok((own.network.clone(), format!("{}.{}", self.name, own.network)));
         }
@@ -143,7 +146,7 @@ impl Draft<'_> {
         // Another project in this network may have a service with the same name.
         let alias = format!("{}-{}", self.project.name, self.name);
         if let Some(Value::Array(aliases)) = shared.settings.get_mut("Aliases")
-            && !aliases.iter().any(|it| *it == alias)
+            && !aliases.iter().any(|known| *known == alias)
         {
             aliases.push(alias.clone().into());
         }
@@ -192,7 +195,7 @@ impl Draft<'_> {
         };
         let (path, mut text) = (self.project.working_dir.join(&file), String::new());
         let read = std::fs::File::open(path)
-            .and_then(|it| it.take(FILE_BYTES_MAX).read_to_string(&mut text));
+            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
         read.map_err(|error| self.refuse(key, &format!("{file} can't be read as PEM: {error}")))?;
         Ok(text)
     }
@@ -201,9 +204,9 @@ impl Draft<'_> {
 /// A host name as DNS has it: in lower case, and an international one in Punycode.
 fn ascii_name(text: &str) -> Option<String> {
     let is_plain =
-        |it: char| !it.is_ascii() || it.is_ascii_alphanumeric() || matches!(it, '.' | '-');
+        |sign: char| !sign.is_ascii() || sign.is_ascii_alphanumeric() || matches!(sign, '.' | '-');
     let text =
-        Some(text.strip_suffix('.').unwrap_or(text)).filter(|it| it.chars().all(is_plain))?;
+        Some(text.strip_suffix('.').unwrap_or(text)).filter(|name| name.chars().all(is_plain))?;
     let url = reqwest::Url::parse(&format!("http://{text}/")).ok()?;
     url.domain().filter(|name| is_host(name)).map(str::to_owned)
 }

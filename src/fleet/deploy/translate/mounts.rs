@@ -79,7 +79,7 @@ impl Draft<'_> {
         if is_short {
             let access = if *read_only { "ro" } else { "rw" };
             let options = [access, &selinux, &propagation, if nocopy { "nocopy" } else { "" }];
-            let options: Vec<_> = options.into_iter().filter(|it| !it.is_empty()).collect();
+            let options: Vec<_> = options.into_iter().filter(|option| !option.is_empty()).collect();
             self.push("Binds", format!("{source}:{target}:{}", options.join(",")));
             return Ok(());
         } else if !selinux.is_empty() {
@@ -114,8 +114,9 @@ impl Draft<'_> {
         let compose::Volume { name, driver, driver_opts, external, labels: mut all, extensions: _ } =
             self.project.volumes.get(key).cloned().unwrap_or_default();
         let name = if name.is_empty() { format!("{}_{key}", self.project.name) } else { name };
-        let is_remote = driver_opts.get("type").is_some_and(|it| REMOTE.contains(&it.as_str()));
-        if let Some(path) = driver_opts.get("device").filter(|it| !is_remote && it.starts_with('/'))
+        let is_remote = driver_opts.get("type").is_some_and(|kind| REMOTE.contains(&kind.as_str()));
+        if let Some(path) =
+            driver_opts.get("device").filter(|device| !is_remote && device.starts_with('/'))
         {
             if !self.context.is_folder_on_home && self.is_in_project(path) {
                 let why = self.needs_folder(&self.shown(path), "the volume is bound to it");

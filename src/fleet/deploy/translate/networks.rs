@@ -83,7 +83,7 @@ impl Draft<'_> {
         let mut joined: Vec<_> = service
             .networks
             .iter()
-            .map(|(key, it)| (key, it.clone().unwrap_or_default()))
+            .map(|(key, settings)| (key, settings.clone().unwrap_or_default()))
             .collect();
         joined.sort_by_key(|(_, settings)| Reverse(settings.priority));
         let mut mode = service.network_mode.clone();

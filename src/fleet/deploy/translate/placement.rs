@@ -38,14 +38,15 @@ impl Draft<'_> {
         for (name, other) in self.others().into_iter().filter(|(_, other)| !is_global(other)) {
             let is_on_host = other.network_mode == "host";
             if is_on_host
-                && texts(service).any(|it| HOST_NAMES.iter().any(|name| it.contains(name)))
+                && texts(service).any(|text| HOST_NAMES.iter().any(|name| text.contains(name)))
             {
                 self.use_host(format!("reaches {name} at the host's address"));
             }
             let mut ports = self.record.placement.ports.iter().map(|port| port.number.to_string());
             let is_named = |port: String| {
-                texts(other)
-                    .any(|text| text.split(|it: char| !it.is_ascii_digit()).any(|it| it == port))
+                texts(other).any(|text| {
+                    text.split(|sign: char| !sign.is_ascii_digit()).any(|number| number == port)
+                })
             };
             if (is_on_host || has_host_gateway(other)) && ports.any(is_named) {
                 self.use_host(format!("{name} reaches it at the host's address"));

@@ -103,11 +103,11 @@ impl Draft<'_> {
             "UTSMode": uts,
         });
         // For these, an empty value differs from none.
-        let grace = stop_grace_period.map(|it| u32::try_from(it.to_std().as_secs()).unwrap_or(u32::MAX));
-        self.template.request.extend(command.as_ref().map(|it| ("Cmd".to_owned(), json!(it))));
-        self.template.request.extend(entrypoint.as_ref().map(|it| ("Entrypoint".to_owned(), json!(it))));
-        self.template.request.extend(grace.map(|it| ("StopTimeout".to_owned(), json!(it))));
-        self.host.extend(init.map(|it| ("Init".to_owned(), json!(it))));
+        let grace = stop_grace_period.map(|period| u32::try_from(period.to_std().as_secs()).unwrap_or(u32::MAX));
+        self.template.request.extend(command.as_ref().map(|words| ("Cmd".to_owned(), json!(words))));
+        self.template.request.extend(entrypoint.as_ref().map(|words| ("Entrypoint".to_owned(), json!(words))));
+        self.template.request.extend(grace.map(|seconds| ("StopTimeout".to_owned(), json!(seconds))));
+        self.host.extend(init.map(|flag| ("Init".to_owned(), json!(flag))));
 
         self.template.post_start = self.hooks("post_start", post_start)?;
         self.template.pre_stop = self.hooks("pre_stop", pre_stop)?;
@@ -123,7 +123,8 @@ impl Draft<'_> {
 
     /// Swarm keeps `deploy.labels` with the service. Here only containers have labels.
     fn labels(&self, own: &Mapping) -> Mapping {
-        let mut all = self.service.deploy.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
+        let mut all =
+            self.service.deploy.as_ref().map(|deploy| deploy.labels.clone()).unwrap_or_default();
         all.extend(own.clone());
         let mut set = |name: &str, value: &str| all.insert(name.to_owned(), value.to_owned());
         set(labels::COMPOSE_PROJECT, &self.project.name);

@@ -27,7 +27,7 @@ impl Draft<'_> {
             ),
             (
                 "deploy.resources.reservations.generic_resources",
-                reservations.is_some_and(|it| !it.generic_resources.is_empty()),
+                reservations.is_some_and(|reserved| !reserved.generic_resources.is_empty()),
                 "is not supported; label the hosts that have the resource, and use a constraint",
             ),
         ];

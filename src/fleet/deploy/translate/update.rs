@@ -19,19 +19,19 @@ impl Draft<'_> {
     fn why_exclusive(&self) -> Option<&'static str> {
         let service = self.service;
         let networks = || service.networks.values().flatten();
-        let is_storage = |it: &compose::Mount| {
-            matches!(it.r#type, MountType::Bind | MountType::Volume) && !it.read_only
+        let is_storage = |mount: &compose::Mount| {
+            matches!(mount.r#type, MountType::Bind | MountType::Volume) && !mount.read_only
         };
         let reservations =
-            service.deploy.as_ref().and_then(|it| it.resources.reservations.as_ref());
+            service.deploy.as_ref().and_then(|deploy| deploy.resources.reservations.as_ref());
         let has_devices = !service.devices.is_empty()
             || !service.gpus.is_empty()
-            || reservations.is_some_and(|it| !it.devices.is_empty());
+            || reservations.is_some_and(|reserved| !reserved.devices.is_empty());
         let has_address = !service.mac_address.is_empty()
-            || networks().any(|it| {
-                [&it.ipv4_address, &it.ipv6_address, &it.mac_address]
+            || networks().any(|network| {
+                [&network.ipv4_address, &network.ipv6_address, &network.mac_address]
                     .iter()
-                    .any(|it| !it.is_empty())
+                    .any(|address| !address.is_empty())
             });
         let mode = service.network_mode.as_str();
         let reasons = [
@@ -43,7 +43,7 @@ impl Draft<'_> {
             (has_address, "it has a fixed address"),
             (mode == "host" || mode.contains(':'), "it shares the ports of another network"),
             (
-                service.ports.iter().any(|it| it.published.contains('-')),
+                service.ports.iter().any(|port| port.published.contains('-')),
                 "it publishes a range of ports",
             ),
         ];
@@ -86,9 +86,9 @@ impl Draft<'_> {
             reason = "it is from 0 to 1"
         )]
         let policy = Policy {
-            parallelism: parallelism.map_or(1, |it| u32::try_from(it).unwrap_or(0)),
+            parallelism: parallelism.map_or(1, |count| u32::try_from(count).unwrap_or(0)),
             delay_ms: millis("delay", delay)?,
-            monitor_ms: Some(millis("monitor", monitor)?).filter(|it| *it > 0),
+            monitor_ms: Some(millis("monitor", monitor)?).filter(|time| *time > 0),
             on_failure,
             failures_a_million: (max_failure_ratio * 1e6).round() as u32,
             stops_first: order == "stop-first",

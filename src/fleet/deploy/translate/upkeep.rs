@@ -53,7 +53,9 @@ impl Draft<'_> {
                 self.cron(value).map_err(|why| self.refuse(&key, &format!("x-cron: {why}")))?;
             (self.record.cron, self.record.replicas) = (Some(cron), 0);
             let deploy = self.service.deploy.as_ref();
-            if deploy.is_some_and(|it| it.update_config.is_some() || it.rollback_config.is_some()) {
+            if deploy.is_some_and(|deploy| {
+                deploy.update_config.is_some() || deploy.rollback_config.is_some()
+            }) {
                 self.warn(&key, "with x-cron, update_config and rollback_config have no effect");
             }
         }
@@ -83,10 +85,13 @@ impl Draft<'_> {
     /// Any key may begin with `x-`, so a mistyped one is no error.
     fn warn_of_typos(&mut self) {
         let service = self.service;
-        let under_deploy = service.deploy.iter().flat_map(|it| it.extensions.keys());
+        let under_deploy = service.deploy.iter().flat_map(|deploy| deploy.extensions.keys());
         let ours = || KEYS.iter().map(|(key, _)| *key).filter(|key| key.starts_with("x-"));
-        for key in
-            service.extensions.keys().chain(under_deploy).filter(|key| ours().all(|it| it != *key))
+        for key in service
+            .extensions
+            .keys()
+            .chain(under_deploy)
+            .filter(|key| ours().all(|known| known != *key))
         {
             let plain = format!(
                 "x-{}",
@@ -112,7 +117,9 @@ impl Draft<'_> {
             _ if self.record.cron.is_some() => {
                 return Err(self.refuse("x-heal", "x-heal would start a run of x-cron twice"));
             }
-            Some(check) if check.disable || check.test.first().is_some_and(|it| it == "NONE") => {
+            Some(check)
+                if check.disable || check.test.first().is_some_and(|word| word == "NONE") =>
+            {
                 return Err(
                     self.refuse("x-heal", "x-heal needs a health check, and this one is disabled")
                 );
@@ -128,8 +135,9 @@ impl Draft<'_> {
         let (record, placement) = (&self.record, &self.record.placement);
         let is_awaited = self.others().iter().any(|(_, other)| {
             let dependency = other.depends_on.get(self.name);
-            dependency
-                .is_some_and(|it| it.condition == compose::Condition::ServiceCompletedSuccessfully)
+            dependency.is_some_and(|entry| {
+                entry.condition == compose::Condition::ServiceCompletedSuccessfully
+            })
         });
         let volume =
             placement.volumes.first().map(|name| format!("it has storage: the volume {name}"));
@@ -163,31 +171,33 @@ impl Draft<'_> {
             return Err(format!("the number of its copies can't follow the load, because {why}"));
         }
         let count = |name: &str, value: &Value| {
-            let number = text(value).trim().parse::<u32>().ok().filter(|it| *it > 0);
+            let number = text(value).trim().parse::<u32>().ok().filter(|number| *number > 0);
             number.ok_or_else(|| format!("{name} must be a whole number from 1, not {value}"))
         };
-        let (min, max) = (min.map_or(Ok(1), |it| count("min", &it))?, count("max", &max)?);
+        let (min, max) = (min.map_or(Ok(1), |value| count("min", &value))?, count("max", &max)?);
         if min > max {
             return Err(format!("min is {min}, which is more than max"));
         }
         if cpu.is_none() && memory.is_none() && connections.is_none() {
             return Err("it needs cpu, memory or connections".to_owned());
         }
-        let setting = |key| self.host.get(key).and_then(Value::as_u64).filter(|it| *it > 0);
+        let setting = |key| self.host.get(key).and_then(Value::as_u64).filter(|number| *number > 0);
         let of_quota = setting("CpuQuota")
-            .map(|it| it.saturating_mul(1000) / setting("CpuPeriod").unwrap_or(100_000));
-        let millicpus_max = setting("NanoCpus").map(|it| it / 1_000_000).or(of_quota);
+            .map(|quota| quota.saturating_mul(1000) / setting("CpuPeriod").unwrap_or(100_000));
+        let millicpus_max = setting("NanoCpus").map(|nanos| nanos / 1_000_000).or(of_quota);
         let reserved = self.record.placement.reserved;
         let of_cpu = |value: Value| {
-            let whole =
-                millicpus_max.or(Some(reserved.millicpus).filter(|it| *it > 0)).unwrap_or(1000);
+            let whole = millicpus_max
+                .or(Some(reserved.millicpus).filter(|amount| *amount > 0))
+                .unwrap_or(1000);
             let percent = percent(&value)
                 .ok_or_else(|| format!("cpu must be a share such as 60%, not {value}"))?;
             below_limit("cpu", whole.saturating_mul(percent) / 100, millicpus_max)
         };
         let of_memory = |value: Value| {
-            let whole = setting("Memory").or(Some(reserved.memory).filter(|it| *it > 0));
-            let size = compose::Bytes::parse(&text(&value)).and_then(|it| u64::try_from(it.0).ok());
+            let whole = setting("Memory").or(Some(reserved.memory).filter(|amount| *amount > 0));
+            let size =
+                compose::Bytes::parse(&text(&value)).and_then(|bytes| u64::try_from(bytes.0).ok());
             let bytes = match (percent(&value), whole, size) {
                 (Some(percent), Some(whole), _) => whole.saturating_mul(percent) / 100,
                 (Some(_), None, _) => {
@@ -212,7 +222,7 @@ impl Draft<'_> {
             millicpus_max,
             memory: memory.map(of_memory).transpose()?,
             connections: connections
-                .map(|it| count("connections", &it))
+                .map(|value| count("connections", &value))
                 .transpose()?
                 .map(u64::from),
         })
@@ -258,7 +268,7 @@ impl Draft<'_> {
 
 /// Reads `60%`.
 fn percent(value: &Value) -> Option<u64> {
-    value.as_str()?.trim().strip_suffix('%')?.trim().parse().ok().filter(|it| *it > 0)
+    value.as_str()?.trim().strip_suffix('%')?.trim().parse().ok().filter(|percent| *percent > 0)
 }
 
 fn below_limit(name: &str, target: u64, limit: Option<u64>) -> std::result::Result<u64, String> {

@@ -78,7 +78,7 @@ fn a_url_is_added_once_under_a_free_name() {
     let name = |new, wanted| choose_name(&[("json", &one)].into(), new, wanted).ok();
     assert_eq!(
         [name(&one, None), name(&other, None)],
-        ["json", "json-2"].map(|it| Some(it.to_owned()))
+        ["json", "json-2"].map(|name| Some(name.to_owned()))
     );
     let refused =
         [name(&one, Some("x")), name(&other, Some("json")), name(&other, Some("http://b/"))];
@@ -118,7 +118,7 @@ fn alertmanager_gets_the_last_state_of_each_subject() {
     let (one, other) = (alert(1, "a"), alert(2, "b"));
     let sent = body(Form::Alertmanager, vec![one.clone(), other, one.ended(90)]);
     let sent: Vec<Value> = serde_json::from_str(&sent).unwrap();
-    let ends: Vec<_> = sent.iter().map(|it| &it["endsAt"]).collect();
+    let ends: Vec<_> = sent.iter().map(|alert| &alert["endsAt"]).collect();
     assert_eq!(ends, ["1970-01-01T00:01:30Z", "1970-01-01T01:02:00Z"]);
     let labels = json!({ "alertname": "host_down", "severity": "critical", "host": "h1", "job": "portolan", "datacenter": "dc1" });
     assert_eq!(sent[0]["labels"], labels);
@@ -161,7 +161,7 @@ async fn failures_are_explained_without_the_url_and_pauses_grow() {
             "{said}"
         );
         assert_eq!(
-            [0, 3, 99].map(|it| courier::pause(it, &error)),
+            [0, 3, 99].map(|failures| courier::pause(failures, &error)),
             pauses.map(Duration::from_secs)
         );
     }

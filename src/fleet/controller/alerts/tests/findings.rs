@@ -24,10 +24,15 @@ impl Watch {
     fn look(&mut self, state: &State) -> String {
         let facts = Facts { state, members: &self.members, servers: &self.servers, now: 0 };
         let found = find(facts, &self.open);
-        self.open =
-            found.iter().map(|(it, found)| Alert::new(it.clone(), found.text.clone(), 0)).collect();
-        let lines = found.iter().map(|(it, found)| {
-            format!("{} {}{}{} {:?}", it.kind, it.service, it.host, it.name, found.hold)
+        self.open = found
+            .iter()
+            .map(|(subject, found)| Alert::new(subject.clone(), found.text.clone(), 0))
+            .collect();
+        let lines = found.iter().map(|(subject, found)| {
+            format!(
+                "{} {}{}{} {:?}",
+                subject.kind, subject.service, subject.host, subject.name, found.hold
+            )
         });
         lines.collect::<Vec<_>>().join(", ")
     }

@@ -37,10 +37,9 @@ fn messages(problems: &[Problem], gap: Range<u64>) -> Vec<String> {
         let now = start + Duration::from_secs(second);
         let step = timing.advance(&ledger, &findings.collect(), (now, second));
         timing.stored(step.changes.len(), now);
-        let signs = step
-            .changes
-            .iter()
-            .map(|it| format!(" {}{}", if it.until.is_some() { '-' } else { '+' }, it.text));
+        let signs = step.changes.iter().map(|alert| {
+            format!(" {}{}", if alert.until.is_some() { '-' } else { '+' }, alert.text)
+        });
         sent.extend(
             (!step.changes.is_empty()).then(|| format!("{second}{}", signs.collect::<String>())),
         );
@@ -70,7 +69,7 @@ fn a_new_leader_neither_repeats_nor_waits_anew() {
 fn what_happens_together_is_one_message_and_a_storm_is_followed_by_calm() {
     let trickle = [problem("a", 2, 0..999), problem("b", 2, 2..999), problem("c", 2, 4..999)];
     assert_eq!(messages(&trickle, 0..0), ["4 +a +b", "6 +c"]);
-    let mut storm: Vec<_> = (0..11).map(|it| problem(&it.to_string(), 2, 0..999)).collect();
+    let mut storm: Vec<_> = (0..11).map(|number| problem(&number.to_string(), 2, 0..999)).collect();
     storm.extend([problem("a", 2, 5..999), problem("b!", 2, 10..999), problem("c", 2, 15..999)]);
     assert_eq!(messages(&storm, 0..0)[1..], ["12 +b! +a", "32 +c"]);
 }
@@ -111,7 +110,7 @@ fn one_survivor_reports_the_loss_of_the_quorum_and_its_end() {
             outage.adopt(&[("hook".to_owned(), Webhook::default())].into());
             outage.judge(Sight { own_name, has_leader, lasted, voters: &voters, members }, second);
             let message = outage.webhooks.get_mut("hook").unwrap().outbox.first.take();
-            sent.extend(message.into_iter().flat_map(|it| it.alerts));
+            sent.extend(message.into_iter().flat_map(|message| message.alerts));
             outage = serde_json::from_value(serde_json::to_value(&outage).unwrap()).unwrap();
         }
         sent

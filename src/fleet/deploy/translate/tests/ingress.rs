@@ -31,7 +31,7 @@ fn each_form_gives_routes_and_leaves_the_template_alone() {
     ] {
         let translated = folder.translate(keys, rest, &context).unwrap();
         let routes = translated.deployment.services["a"].service.routes.iter();
-        let routes: Vec<_> = routes.map(|it| format!("{} {}:{}", it.url(), it.target, it.port)).collect();
+        let routes: Vec<_> = routes.map(|route| format!("{} {}:{}", route.url(), route.target, route.port)).collect();
         assert_eq!(routes.join(" "), expected);
     }
     assert_eq!(folder.template("x-ingress: a.b", ""), folder.template("", ""));

@@ -17,9 +17,15 @@ fn ties(translated: &Translated) -> String {
     all.extend(placement.with.iter().map(|(other, why)| format!("with {other}: {why}")));
     all.extend(placement.volumes.iter().map(|name| format!("volume {name}")));
     all.extend(placement.external_networks.iter().map(|name| format!("network {name}")));
-    all.extend(placement.ports.iter().map(|it| format!("port {}/{}", it.number, it.protocol)));
     all.extend(
-        definition.template.deliveries.iter().map(|it| format!("{:?} {}", it.kind, it.name)),
+        placement.ports.iter().map(|port| format!("port {}/{}", port.number, port.protocol)),
+    );
+    all.extend(
+        definition
+            .template
+            .deliveries
+            .iter()
+            .map(|delivery| format!("{:?} {}", delivery.kind, delivery.name)),
     );
     all.join("; ")
 }

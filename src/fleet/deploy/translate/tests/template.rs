@@ -65,7 +65,7 @@ pub(super) fn assert_survives_bollard(template: &Template) {
         assert_eq!(json!(T::deserialize(object).unwrap()), json!(object));
     }
     check::<ContainerCreateBody>(&template.request);
-    template.endpoints.iter().for_each(|it| check::<EndpointSettings>(&it.settings));
+    template.endpoints.iter().for_each(|endpoint| check::<EndpointSettings>(&endpoint.settings));
     template.post_start.iter().for_each(check::<ExecConfig>);
 }
 
