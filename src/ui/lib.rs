@@ -21,6 +21,7 @@
 
 mod api;
 mod door;
+mod ids;
 mod pace;
 mod pages;
 mod plots;

@@ -3,7 +3,8 @@
 use askama::Template;
 
 use super::api::Visit;
-use super::text::{Text, digest, url};
+use super::ids::Ids;
+use super::text::{Text, url};
 
 /// The number of rows of a long list on one page.
 pub(crate) const ROWS_MAX: usize = model::overview::PAGE_ROWS;
@@ -125,6 +126,12 @@ impl Cell {
         Self { note: note.into(), ..self }
     }
 
+    /// Where its first link or button leads.
+    fn target(&self) -> Option<&str> {
+        let own = Some(self.href.as_str()).filter(|href| !href.is_empty());
+        own.or_else(|| self.actions.first().map(|link| link.href.as_str()))
+    }
+
     fn is_empty(&self) -> bool {
         self.text.is_empty()
             && self.note.is_empty()
@@ -133,10 +140,17 @@ impl Cell {
     }
 }
 
+#[derive(Debug)]
+struct Row {
+    /// See [`Ids`]. A row without a link has none.
+    id: Option<String>,
+    cells: Vec<Cell>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     columns: &'static [&'static str],
-    rows: Vec<Vec<Cell>>,
+    rows: Vec<Row>,
     /// Which rows these are, if there are more.
     range: String,
     turns: Vec<Link>,
@@ -158,12 +172,8 @@ impl Table {
         columns: &'static [&'static str],
         rows: impl IntoIterator<Item = Vec<Cell>>,
     ) -> Self {
-        Self { columns, rows: rows.into_iter().collect(), ..Self::default() }
-    }
-
-    /// Lets a row keep its focus when the order changes.
-    fn id(row: &[Cell]) -> Option<String> {
-        row.first().filter(|cell| !cell.href.is_empty()).map(|cell| digest(&cell.href))
+        let rows = rows.into_iter().map(|cells| Row { id: None, cells }).collect();
+        Self { columns, rows, ..Self::default() }
     }
 
     /// Marks the rows as one page of so many.
@@ -186,11 +196,13 @@ pub(crate) struct Notice {
     pub(crate) tone: Tone,
     pub(crate) text: Text,
     pub(crate) link: Option<Link>,
+    /// See [`Ids`]. [`Page::add`] sets it for a notice with a link.
+    pub(crate) id: Option<String>,
 }
 
 impl Notice {
     pub(crate) fn new(tone: Tone, text: &str) -> Self {
-        Self { tone, text: Text::lines(text, 600), link: None }
+        Self { tone, text: Text::lines(text, 600), link: None, id: None }
     }
 
     fn word(&self) -> &'static str {
@@ -285,6 +297,7 @@ pub(crate) struct Page {
     pub(crate) actions: Vec<Link>,
     pub(crate) tabs: Vec<Link>,
     blocks: Vec<Block>,
+    ids: Ids,
     /// What a form sends back to show that it is ours.
     pub(crate) proof: String,
 }
@@ -307,6 +320,7 @@ impl Page {
         if let Body::Facts(facts) = &mut body {
             facts.retain(|(_, cell)| !cell.is_empty());
         }
+        self.give_ids(&mut body);
         let is_empty = match &body {
             Body::Notices(all) => all.is_empty(),
             Body::Plots(all) => all.is_empty(),
@@ -315,6 +329,24 @@ impl Page {
         };
         self.blocks.extend((!is_empty).then(|| Block { title: title.into(), body }));
         self
+    }
+
+    fn give_ids(&mut self, body: &mut Body) {
+        match body {
+            Body::Notices(notices) => {
+                for Notice { id, link, .. } in notices {
+                    *id = link.as_ref().map(|link| self.ids.take("notices", &link.href));
+                }
+            }
+            Body::Table(Table { columns, rows, .. }) => {
+                let list = columns.join(",");
+                for Row { id, cells } in rows {
+                    *id =
+                        cells.iter().find_map(Cell::target).map(|href| self.ids.take(&list, href));
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Adds a table with a search above it, or else `empty`.

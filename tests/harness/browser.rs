@@ -29,6 +29,22 @@ const FLAGS: [&str; 8] = [
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ];
 
+/// Cancels a click that doesn't hit the first element of the XPath in `arguments[0]`. The driver clicks at the place
+/// where it has last seen an element, and a live page may have moved another one there since.
+const AIM: &str = "
+    window.aim = arguments[0];
+    window.guard ??= (event) => {
+        if (!window.aim) return;
+        const meant = document.evaluate(window.aim, document, null, XPathResult.FIRST_ORDERED_NODE_TYPE).singleNodeValue;
+        if (meant?.contains(event.target)) {
+            window.aim = null;
+        } else {
+            event.preventDefault();
+            event.stopPropagation();
+        }
+    };
+    addEventListener('click', window.guard, true)";
+
 /// A screen.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Look {
@@ -154,32 +170,47 @@ impl Browser {
         self.until(text, || self.text().contains(text).then_some(self))
     }
 
+    /// The path of the first element of an XPath.
+    fn find(&self, xpath: &str) -> Option<String> {
+        let found = self.try_post("/element", &json!({"using": "xpath", "value": xpath})).ok()?;
+        Some(format!("/element/{}", found[ELEMENT].as_str()?))
+    }
+
     /// Does something with the first element of an XPath, as soon as there is one.
     #[track_caller]
     fn act(&self, xpath: &str, action: &str, body: &Value) -> &Self {
         self.until(xpath, || {
-            let found =
-                self.try_post("/element", &json!({"using": "xpath", "value": xpath})).ok()?;
-            self.try_post(&format!("/element/{}/{action}", found[ELEMENT].as_str()?), body)
-                .ok()
-                .map(|_| self)
+            self.try_post(&format!("{}/{action}", self.find(xpath)?), body).ok().map(|_| self)
+        })
+    }
+
+    /// Clicks the first element of an XPath, as soon as there is one. A click that misses it has no effect, and is repeated.
+    #[track_caller]
+    fn click_at(&self, xpath: &str) -> &Self {
+        let run =
+            |script| self.try_post("/execute/sync", &json!({"script": script, "args": [xpath]}));
+        self.until(xpath, || {
+            let element = self.find(xpath)?;
+            run(AIM).ok()?;
+            self.try_post(&format!("{element}/click"), &json!({})).ok()?;
+            // After a hit there may be another page, which has no aim either.
+            let has_missed = run("return Boolean(window.aim)") == Ok(json!(true));
+            (!has_missed).then_some(self)
         })
     }
 
     /// Clicks the first link or button with this text.
     #[track_caller]
     pub(crate) fn click(&self, text: &str) -> &Self {
-        self.act(
-            &format!("(//a|//button)[normalize-space()='{text}' or @aria-label='{text}']"),
-            "click",
-            &json!({}),
-        )
+        self.click_at(&format!(
+            "(//a|//button)[normalize-space()='{text}' or @aria-label='{text}']"
+        ))
     }
 
     /// Clicks the link in the line of a list that has this text.
     #[track_caller]
     pub(crate) fn click_beside(&self, text: &str) -> &Self {
-        self.act(&format!("//li[contains(., '{text}')]/a"), "click", &json!({}))
+        self.click_at(&format!("//li[contains(., '{text}')]/a"))
     }
 
     /// Replaces the text of the field with this label. `\u{e007}` is the key Enter.

@@ -8,6 +8,16 @@ const PAUSE = 500;
 const PATIENCE = 12000;
 const STALE = 5000;
 
+/** Changes the page in place. @param {HTMLElement} page @param {string} html */
+function update(page, html) {
+  const targets = new Map([...page.querySelectorAll("a")].map((link) => [link, link.href]));
+  /** @param {Element} old */
+  const beforeNodeMorphed = (old) => old.id !== "search";
+  Idiomorph.morph(page, html, { morphStyle: "innerHTML", callbacks: { beforeNodeMorphed } });
+  // A link that now leads elsewhere becomes a new element. It loses the focus, and a click that has begun on it does nothing.
+  for (const [link, target] of targets) if (link.href !== target) link.replaceWith(link.cloneNode(true));
+}
+
 /** @param {HTMLElement} page @param {HTMLElement} banner @param {HTMLElement} button */
 async function follow(page, banner, button) {
   let confirmed = Date.now();
@@ -40,9 +50,7 @@ async function follow(page, banner, button) {
         continue;
       }
       if (seen !== page.dataset.seen) {
-        /** @param {Element} old */
-        const beforeNodeMorphed = (old) => old.id !== "search";
-        Idiomorph.morph(page, await answer.text(), { morphStyle: "innerHTML", callbacks: { beforeNodeMorphed } });
+        update(page, await answer.text());
         page.dataset.seen = seen;
       }
       confirmed = Date.now();

@@ -68,7 +68,7 @@ fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
     Project::new(h1, "billing", BILLING).try_shell("compose up -d");
     Project::new(h1, "reports", REPORTS).try_shell("timeout 3 portolan compose up -d");
     h2.run("docker run -d -p 80 -e SERVICE_NAME=search -e SERVICE_CHECK_HTTP=/health -e SERVICE_CHECK_INTERVAL=1s box:1 httpd -f");
-    h3.power_off();
+    keep_the_focus(&browser, &web, || h3.power_off());
     find_the_problems(&browser, &web);
     visit_the_other_pages(&browser, &web);
 
@@ -189,6 +189,16 @@ fn change_the_fleet(browser: &Browser, web: &Web, shop: &Project<'_>, hosts: &[H
         .click("Overview")
         .click_beside("update of shop has failed")
         .see("FATAL DB_URL is not set");
+}
+
+/// A link keeps its focus and its target while the problem of a lost host appears above it.
+fn keep_the_focus(browser: &Browser, web: &Web, lose_h3: impl FnOnce()) {
+    browser.open(&web.url(""));
+    browser.see("reports-render-1 has no place");
+    browser.script("document.querySelector('.notices a[href$=\"name=reports\"]').focus()");
+    lose_h3();
+    let target = browser.see("host h3 (").script("return document.activeElement.search");
+    assert_eq!(target, "?name=reports");
 }
 
 fn find_the_problems(browser: &Browser, web: &Web) {
