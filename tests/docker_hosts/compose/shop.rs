@@ -30,6 +30,8 @@ fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
         start_cluster(&[h1, h2, h3], 3);
     });
     let yaml = README.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    // The Engine starts a process for each health check. Six of them a second would keep a processor busy.
+    let yaml = &yaml.replace("interval: 1s", "interval: 5s");
     let prelude = format!(
         "export HOME=/run/home XDG_CONFIG_HOME= PORTOLAN_HOST=ssh://admin@{}",
         h1.address()

@@ -21,7 +21,7 @@ services:
     command: sh -c 'echo version $$VERSION; sleep $${DELAY:-0}; [ -e /broken ] && exec sleep 999; exec httpd -f -h /etc'
     environment: {VERSION: '${VERSION:-1}', DELAY: '${DELAY:-0}'}
     init: true
-    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: 1s, retries: 3, disable: '${UNCHECKED:-false}'}
+    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: '${INTERVAL:-5s}', retries: 3, disable: '${UNCHECKED:-false}'}
     deploy: {replicas: '${COPIES:-10}'}
 ";
 
@@ -61,6 +61,10 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     start_cluster(&all.each_ref(), 3);
     let site = Project::new(h1, "site", PROJECT);
     site.write("proxy.conf", PROXY);
+    // Ten health checks a second keep a processor busy, which only a benchmark has to spare.
+    if is_benchmark() {
+        site.write(".env", "INTERVAL=1s");
+    }
     site.shell("compose up -d --wait");
     // A benchmark has both processors for its load.
     let (clients, requests_min) = if is_benchmark() { (4, 20_000) } else { (1, 2_000) };
@@ -109,7 +113,7 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
     let before = site.field("web", "ID");
     let texts =
         ["site-web-1  | version 9", " is unhealthy", "so the update of web was rolled back"];
-    site.fails("IMAGE=bad:1 VERSION=9 compose up -d", &texts);
+    site.fails("IMAGE=bad:1 INTERVAL=1s VERSION=9 compose up -d", &texts);
     assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(10)));
     for host in hosts {
         host.wait_for_success("[ -z \"$(docker ps -aq --filter ancestor=bad:1)\" ]", seconds(10));

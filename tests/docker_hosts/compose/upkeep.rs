@@ -29,7 +29,7 @@ services:
     image: box:1
     command: sleep 1000
     init: true
-    healthcheck: {test: [CMD, test, '!', -e, /broken], interval: 1s, retries: 1}
+    healthcheck: {test: [CMD, test, '!', -e, /broken], interval: 4s, retries: 1}
     x-heal: true
 ";
 /// The requests of one client in a second.

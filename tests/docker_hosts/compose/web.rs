@@ -14,7 +14,7 @@ services:
     environment: {VERSION: '${VERSION:-1.0}', DB_PASSWORD: 'hunter2-${VERSION:-1.0}'}
     init: true
     ports: ['80']
-    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: 2s}
+    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: 30s, start_period: 2m, start_interval: 1s}
     deploy: {replicas: 3, update_config: &fast {parallelism: 3, monitor: 1s}, rollback_config: *fast}
   db:
     image: box:1
@@ -35,7 +35,7 @@ services:
     image: box:1
     command: httpd -f
     init: true
-    healthcheck: {test: 'echo the database refuses the password; exit 1', interval: 2s, retries: 1}
+    healthcheck: {test: 'echo the database refuses the password; exit 1', interval: 10s, retries: 1}
     deploy: {placement: {constraints: [node.hostname == h1]}}
 "#;
 const REPORTS: &str = "
