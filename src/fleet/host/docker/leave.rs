@@ -23,6 +23,8 @@ use super::runtime::Docker;
 const STORE_MAX: Duration = Duration::from_secs(2);
 /// The least time for the other hosts to follow the store.
 const FOLLOW_MIN: Duration = Duration::from_millis(400);
+/// In an overloaded fleet they need longer. They get this many times as long as the store has taken.
+const FOLLOW_FACTOR: u32 = 8;
 /// The most time for that. Clients that know the copy's own address never stop connecting.
 const FOLLOW_MAX: Duration = Duration::from_secs(2);
 /// After this time without a new connection, no more is expected.
@@ -68,12 +70,13 @@ impl Docker {
             return Some(absence);
         }
         let finished = async {
-            let ids = std::slice::from_ref(&absence.id);
+            let (ids, began) = (std::slice::from_ref(&absence.id), time::now());
             if timeout(STORE_MAX, overlay.copy_stored(ids)).await.is_err() {
                 return;
             }
             let sockets = &observed.wiring.sockets;
-            drop(timeout(FOLLOW_MAX, no_more_connections(sockets)).await);
+            let least = FOLLOW_MIN.max(began.elapsed() * FOLLOW_FACTOR);
+            drop(timeout(FOLLOW_MAX, no_more_connections(sockets, least)).await);
             let Some(sandbox) = &copy.sandbox else { return };
             if let Ok(Err(error)) = timeout(grace, finish(sandbox, sockets, grace)).await {
                 tracing::debug!(%error, container.instance, "cannot wait for open requests");
@@ -87,8 +90,8 @@ impl Docker {
     }
 }
 
-async fn no_more_connections(sockets: &Path) {
-    let (mut count, mut until) = (accepted_connections(sockets), time::now() + FOLLOW_MIN);
+async fn no_more_connections(sockets: &Path, least: Duration) {
+    let (mut count, mut until) = (accepted_connections(sockets), time::now() + least);
     while time::now() < until {
         sleep(PAUSE).await;
         let before = std::mem::replace(&mut count, accepted_connections(sockets));
