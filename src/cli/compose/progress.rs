@@ -123,7 +123,7 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
         let (states, hosts) = services.entry(&container.instance.service).or_default();
         let service = view.project.services.get(&container.instance.service);
         let is_old = service.is_some_and(|record| {
-            record.is_changing() && record.template != container.instance.template
+            record.is_changing() && record.template != container.instance.spec.template
         }) && container.instance.wanted == Wanted::Run;
         *states
             .entry(if is_old { "to replace".to_owned() } else { container.state() })

@@ -171,7 +171,7 @@ fn is_wanted(container: &ContainerView) -> bool {
 
 fn status(container: &ContainerView) -> Status {
     match container.report.phase {
-        _ if container.instance.ended.is_some() && !container.report.phase.is_alive() => {
+        _ if container.instance.history.ended.is_some() && !container.report.phase.is_alive() => {
             Status::Exited
         }
         _ if !container.is_host_up => Status::Dead,
@@ -227,7 +227,7 @@ fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
         "State": status_name(container),
         "Status": container.state(),
         "Health": report.health.map_or_else(|| json!(""), |health| json!(health)),
-        "ExitCode": container.instance.ended.unwrap_or(report.exit_code),
+        "ExitCode": container.instance.history.ended.unwrap_or(report.exit_code),
         "Ports": view.ports(container),
         "Publishers": report.ports.iter().filter_map(publisher).collect::<Vec<_>>(),
         "StartedAt": report.started_at,

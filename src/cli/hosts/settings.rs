@@ -166,7 +166,7 @@ pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) 
             let has_failed = report.error.is_some() && !report.lacks_image;
             let has_arrived = report.order == instance.order
                 && report.health != Some(Health::Starting)
-                && !(instance.wanted == Wanted::Prepare && instance.has_run);
+                && !(instance.wanted == Wanted::Prepare && instance.history.has_run);
             // A container of "run" ends by itself, and is not ordered to run.
             let runs = instance.wanted == Wanted::Run || instance.wanted.is_leaving();
             if is_here && runs {

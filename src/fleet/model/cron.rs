@@ -41,7 +41,7 @@ impl Timetable {
         let parser = parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
         let pattern =
             parser.parse(schedule).map_err(|why| CronError::Schedule(schedule.clone(), why))?;
-        let found = TimeZone::get(zone).ok().filter(|it| !it.is_unknown());
+        let found = TimeZone::get(zone).ok().filter(|zone| !zone.is_unknown());
         Ok(Self { pattern, zone: found.ok_or_else(|| CronError::Zone(zone.clone()))? })
     }
 
@@ -53,7 +53,7 @@ impl Timetable {
 
     /// A time as the clocks of the zone show it.
     pub fn show(&self, time: u64) -> String {
-        self.zoned(time).map(|it| it.strftime("%F %T %Z").to_string()).unwrap_or_default()
+        self.zoned(time).map(|zoned| zoned.strftime("%F %T %Z").to_string()).unwrap_or_default()
     }
 
     fn zoned(&self, time: u64) -> Option<ZonedDateTime> {
@@ -108,8 +108,8 @@ mod tests {
             let cron = Cron { schedule: schedule.to_owned(), zone: "europe/berlin".to_owned() };
             let table = Timetable::of(&cron).unwrap();
             let times = std::iter::successors(table.after(from), |last| table.after(*last));
-            let shown: Vec<_> = times.take(3).map(|it| table.show(it)).collect();
-            assert_eq!(shown, expected.map(|it| format!("2026-{it}")), "{schedule}");
+            let shown: Vec<_> = times.take(3).map(|time| table.show(time)).collect();
+            assert_eq!(shown, expected.map(|time| format!("2026-{time}")), "{schedule}");
         }
     }
 }

@@ -42,15 +42,15 @@ pub mod volumes;
 mod words;
 
 pub use cron::{CronError, Timetable};
-pub use load::{Demand, Occasion, Strain};
+pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};
 pub use placeholders::Placeholders;
 pub use problem::{IngressProblem, Problem, date};
 pub use records::{
-    Assignment, Attribute, Autoscale, Bookmark, Condition, Constraint, Cron, Dependency, Entry,
-    Goal, Healing, Health, Host, HostSettings, Image, Instance, JobRun, Journal, Loss, Move,
-    Network, OnFailure, Options, Phase, Placement, Platform, Policy, Port, Presence, Progress,
-    Project, Reach, Report, Resources, Restart, RolloutCheck, RolloutStatus, Service, Setback,
-    Status, Upkeep, Version, Volume, VolumeHost, Wanted,
+    Assignment, Attribute, Autoscale, Basis, Bookmark, Condition, Constraint, Cron, Dependency,
+    Entry, Goal, Healing, Health, History, Host, HostSettings, Image, Instance, JobRun, Journal,
+    Loss, Move, Network, OnFailure, Options, OrderOptions, Phase, Placement, Platform, Policy,
+    Port, Presence, Progress, Project, Reach, Report, Resources, Restart, Rollout, RolloutCheck,
+    RolloutStatus, Service, Setback, Spec, Status, Upkeep, Version, Volume, VolumeHost, Wanted,
 };
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,

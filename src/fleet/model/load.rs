@@ -14,10 +14,53 @@ pub enum Demand {
         /// The new number.
         to: u32,
         /// Why.
-        reason: String,
+        reason: ScalingReason,
     },
-    /// Nothing, because samples are missing. The text says where.
-    Unknown(String),
+    /// Nothing, because samples are missing.
+    Unknown {
+        /// A host that sends none.
+        host: String,
+    },
+}
+
+/// Why a service needs another number of copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScalingReason {
+    /// Its copies use more than they should.
+    Busy(Excess),
+    /// Its load has been low for a while.
+    Quiet {
+        /// For how long.
+        minutes: u64,
+        /// The most copies that it has needed in that time.
+        needed: u32,
+    },
+}
+
+/// A load that is above its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Excess {
+    /// The number of copies that were measured.
+    pub copies: u64,
+    /// What was measured.
+    pub metric: Metric,
+    /// What they use together.
+    pub total: u64,
+    /// What each should use.
+    pub target: u64,
+    /// Whether they are at their limit, so that the real load may be higher.
+    pub is_throttled: bool,
+}
+
+/// What a service can scale by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Metric {
+    /// Thousandths of a processor.
+    Processors,
+    /// Bytes of memory.
+    Memory,
+    /// Open connections.
+    Connections,
 }
 
 /// What may be rebalanced now.

@@ -42,7 +42,7 @@ impl Sample {
     /// The time until the host's next sample.
     pub fn interval(&self) -> Duration {
         let all = self.containers.values().flat_map(BTreeMap::values);
-        let work: usize = all.map(|it| it.connections.map_or(1, |_| COUNTING_WEIGHT)).sum();
+        let work: usize = all.map(|used| used.connections.map_or(1, |_| COUNTING_WEIGHT)).sum();
         let intervals = u32::try_from(work.div_ceil(CONTAINERS_AN_INTERVAL)).unwrap_or(u32::MAX);
         SAMPLE_INTERVAL * intervals.clamp(1, INTERVALS_MAX)
     }

@@ -159,7 +159,7 @@ impl State {
 
     /// Whether a host has a volume of this name that is not known to be out of date.
     pub fn has_volume(&self, host: &str, volume: &str) -> bool {
-        self.hosts.get(host).is_some_and(|it| it.volumes.contains_key(volume))
+        self.hosts.get(host).is_some_and(|record| record.volumes.contains_key(volume))
             && !self.transfers.is_leftover(host, volume)
     }
 

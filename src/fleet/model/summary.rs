@@ -61,11 +61,13 @@ impl Trouble {
             return report.error.clone().filter(|_| !report.lacks_image).map(Self::Error);
         }
         match (instance.wanted, report.phase) {
-            (Wanted::Keep, phase) if !phase.is_alive() => {
-                instance.ended.filter(|code| *code != 0 && instance.has_run).map(Self::Exited)
-            }
+            (Wanted::Keep, phase) if !phase.is_alive() => instance
+                .history
+                .ended
+                .filter(|code| *code != 0 && instance.history.has_run)
+                .map(Self::Exited),
             (Wanted::Run, Phase::Exited)
-                if report.exit_code != 0 || instance.restart == Restart::Always =>
+                if report.exit_code != 0 || instance.spec.restart == Restart::Always =>
             {
                 Some(Self::Exited(report.exit_code))
             }

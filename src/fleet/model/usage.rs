@@ -47,7 +47,8 @@ impl Usage {
         for (project, assignments) in &state.assignments {
             let mut sums = BTreeMap::<&str, (u64, ContainerUse)>::new();
             let measured = assignments.iter().flat_map(|(host, assignment)| {
-                let sample = state.samples.get(host).and_then(|it| it.containers.get(project));
+                let sample =
+                    state.samples.get(host).and_then(|sample| sample.containers.get(project));
                 let all = sample.into_iter().flatten();
                 all.filter_map(|(name, used)| Some((assignment.instances.get(name)?, used)))
             });

@@ -40,7 +40,7 @@ impl ContainerView {
         let is_done = report.order == instance.order;
         let word = match (instance.wanted, report.phase, report.health) {
             (Wanted::Keep, phase, _) if !phase.is_alive() => {
-                return format!("exited ({})", instance.ended.unwrap_or(report.exit_code));
+                return format!("exited ({})", instance.history.ended.unwrap_or(report.exit_code));
             }
             _ if !is_host_up => "host is down",
             _ if report.lacks_image => "getting the image",
@@ -82,7 +82,7 @@ impl ProjectView {
         };
         let why =
             container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
-        why.or_else(waiting).unwrap_or_else(|| instance.reason.clone())
+        why.or_else(waiting).unwrap_or_else(|| instance.history.reason.clone())
     }
 
     /// The published ports, with a host's address in place of "all addresses": that of the home host for the
@@ -111,7 +111,7 @@ impl ProjectView {
 
     /// What has become of a version.
     pub fn fate(&self, version: &Version) -> Fate {
-        let changing = || self.project.services.iter().filter(|(_, it)| it.is_changing());
+        let changing = || self.project.services.iter().filter(|(_, service)| service.is_changing());
         let is_last = self.project.history.last() == Some(version);
         if is_last && changing().any(|(name, _)| self.progress.blocked.contains_key(name)) {
             Fate::Paused
@@ -128,8 +128,9 @@ impl ProjectView {
 
     /// Whether the leader has rolled all later versions back.
     fn is_back(&self, version: &Version) -> bool {
-        let mut setbacks = self.project.services.values().filter_map(|it| it.setback.as_ref());
-        self.project.history.iter().rfind(|it| it.failure.is_none()) == Some(version)
-            && setbacks.any(|it| !it.has_gone_on)
+        let mut setbacks =
+            self.project.services.values().filter_map(|service| service.setback.as_ref());
+        self.project.history.iter().rfind(|version| version.failure.is_none()) == Some(version)
+            && setbacks.any(|setback| !setback.has_gone_on)
     }
 }

@@ -37,13 +37,17 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
     for (host, after) in &plan.assignments {
         let before = before.get(host).unwrap_or(&no_assignment);
         for (name, old) in &before.instances {
-            let renamed =
-                || after.instances.values().find(|it| it.former_name.as_ref() == Some(name));
+            let renamed = || {
+                after
+                    .instances
+                    .values()
+                    .find(|instance| instance.options.former_name.as_ref() == Some(name))
+            };
             let new = after.instances.get(name).or_else(renamed);
             checker.of_old(host, name, old, new).unwrap_or_else(|rule| report(name, host, rule));
         }
         for (name, new) in &after.instances {
-            let former = || before.instances.get(new.former_name.as_ref()?);
+            let former = || before.instances.get(new.options.former_name.as_ref()?);
             let old = before.instances.get(name).or_else(former);
             checker.of_new(host, old, new).unwrap_or_else(|rule| report(name, host, rule));
             if old.is_none_or(|old| old.wanted.is_leaving())
@@ -53,7 +57,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
             }
         }
         for volume in &after.delete_volumes {
-            let is_own = project.volumes.get(volume).is_some_and(|it| !it.is_external);
+            let is_own = project.volumes.get(volume).is_some_and(|record| !record.is_external);
             if !(is_own && project.deletes_volumes && project.is_ending) {
                 report(volume, host, "a volume would be deleted without down -v");
             }
@@ -66,7 +70,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
             let may_run = matches!(instance.wanted, Wanted::Run | Wanted::Retire);
             if !instance.wanted.is_leaving() && !names.insert(name) {
                 report(name, host, "it would be on two hosts");
-            } else if instance.is_singleton && may_run && !singletons.insert(name) {
+            } else if instance.spec.is_singleton && may_run && !singletons.insert(name) {
                 report(name, host, "a singleton could run twice");
             } else if instance.run.is_some() && may_run && !jobs.insert(&instance.service) {
                 report(name, host, "two runs of a job could overlap");
@@ -98,14 +102,14 @@ impl Checker<'_> {
         let (state, standing) = (self.state, self.state.standing(host));
         let report = self.report(host, name);
         let is_removed = matches!(old.wanted, Wanted::Remove | Wanted::Purge);
-        let is_gone = is_removed && report.is_some_and(|it| it.order == old.order);
+        let is_gone = is_removed && report.is_some_and(|report| report.order == old.order);
         if new.is_none() && !is_gone {
             let is_lost = matches!(standing, Standing::Lost | Standing::Removed);
             require(is_lost, "it would be forgotten while its host is not lost")?;
             require(self.plan.abandoned.contains(host), "its host may be back by then")?;
-            let needed = SINGLETON_DELAY + Duration::from_secs(old.stop_seconds.into());
-            let has_stopped = state.down_for.get(host).is_some_and(|it| *it >= needed);
-            let may_run = old.is_singleton && (!has_stopped || state.is_unattended(host));
+            let needed = SINGLETON_DELAY + Duration::from_secs(old.spec.stop_seconds.into());
+            let has_stopped = state.down_for.get(host).is_some_and(|duration| *duration >= needed);
+            let may_run = old.spec.is_singleton && (!has_stopped || state.is_unattended(host));
             require(!may_run, "a singleton could run twice")?;
         }
         let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
@@ -113,9 +117,9 @@ impl Checker<'_> {
             && old.run.is_none()
             && (service.is_global || old.number <= service.replicas);
         let leaves = !old.wanted.is_leaving() && new.is_none_or(|new| new.wanted.is_leaving());
-        let has_data = old.has_run
+        let has_data = old.history.has_run
             && (service.placement.stays.is_some()
-                || report.is_some_and(|it| it.keeps_data.is_some()));
+                || report.is_some_and(|report| report.keeps_data.is_some()));
         let moves = is_wanted && leaves && !service.is_global && standing != Standing::Removed;
         require(!(moves && has_data), "it would leave its data behind")
     }
@@ -132,7 +136,7 @@ impl Checker<'_> {
         )?;
         let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
         let service = self.project.services.get(&new.service).filter(|_| starts);
-        let mut volumes = service.into_iter().flat_map(|it| &it.placement.volumes);
+        let mut volumes = service.into_iter().flat_map(|service| &service.placement.volumes);
         let is_held = volumes.any(|name| self.state.transfers.holding(name).is_some());
         require(!is_held, "it would start while its volume is transferred")?;
         if old.is_some_and(|old| old.incarnation == new.incarnation) {
@@ -142,8 +146,12 @@ impl Checker<'_> {
         require(self.state.standing(host) == Standing::Up, "its host is not up")?;
         let has_storage =
             !service.placement.volumes.is_empty() || service.placement.stays.is_some();
-        let is_alone = has_storage || new.is_singleton || old.is_some_and(|it| it.is_singleton);
-        require(new.relieves.is_none() || !is_alone, "it would run beside its predecessor")?;
+        let is_alone =
+            has_storage || new.spec.is_singleton || old.is_some_and(|old| old.spec.is_singleton);
+        require(
+            new.rollout.predecessor.is_none() || !is_alone,
+            "it would run beside its predecessor",
+        )?;
         if !service.is_global {
             self.has_its_data(host, service)?;
         }
@@ -169,11 +177,15 @@ impl Checker<'_> {
             }
             let stored = self.state.volumes.get(name);
             let recorded = self.plan.volumes.get(name).map_or(stored, Option::as_ref);
-            require(recorded.is_some_and(|it| it.host == host), "its volume is on another host")?;
+            require(
+                recorded.is_some_and(|record| record.host == host),
+                "its volume is on another host",
+            )?;
             let is_old = self.state.transfers.is_leftover(host, name);
             require(!is_old, "its host has old data of its volume")?;
-            let former =
-                stored.filter(|it| it.host != host).and_then(|it| self.state.hosts.get(&it.host));
+            let former = stored
+                .filter(|record| record.host != host)
+                .and_then(|record| self.state.hosts.get(&record.host));
             let is_left = former.is_some_and(|record| record.volumes.contains_key(name));
             require(!is_left, "its volume's data is on another host")?;
         }

@@ -11,17 +11,19 @@
 //! | the samples over time | [`usage_history`] | how many copies a load needs, and when copies may move |
 //! | a command for volumes, or time | [`transfers`] | the next step of a move, a restore or a backup |
 //!
-//! Start reading at `plan`. `check` shares no code with it, so that one mistake can't be in both.
+//! Start reading at `plan`. `check` shares no code with it, so that one mistake can't be in both. `reasons` has the
+//! sentences with which plans explain themselves.
 //!
 //! # Invariants
 //!
 //! - **All users of a volume are on the host that has it**, and wait for that host.
-//! - **A name has one container**, except on a host that is lost, and while a new one relieves an old one. A
+//! - **A name has one container**, except on a host that is lost, and while a new one takes over from an old one. A
 //!   singleton has one even then, and so has a service with storage.
 
 mod check;
 pub mod commands;
 mod plan;
+mod reasons;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -30,4 +32,5 @@ pub mod transfers;
 pub mod usage_history;
 
 pub use check::{Violation, check};
-pub use plan::{Plan, User, dry_run, find_losses, plan, tell, users};
+pub use plan::{Plan, User, dry_run, find_losses, log_transfer, plan, users};
+pub use reasons::WhyWait;

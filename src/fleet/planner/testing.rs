@@ -54,7 +54,11 @@ impl Fleet {
             let mut template = Template::default();
             template.image.id = record["version"].to_string();
             deployment.volumes.extend(
-                service.placement.volumes.iter().map(|it| (it.clone(), model::Volume::default())),
+                service
+                    .placement
+                    .volumes
+                    .iter()
+                    .map(|volume| (volume.clone(), model::Volume::default())),
             );
             deployment
                 .services
@@ -92,10 +96,17 @@ impl Fleet {
         let mut orders = Vec::new();
         for (host, assignment) in &plan.assignments {
             let before = self.state.assignments.get("p").and_then(|all| all.get(host));
-            let order = |name| before.and_then(|it| it.instances.get(name)).map(|it| it.order);
-            let new =
-                assignment.instances.iter().filter(|(name, it)| order(*name) != Some(it.order));
-            orders.extend(new.map(|(name, it)| format!("{:?} {name}@{host}", it.wanted)));
+            let order = |name| {
+                before
+                    .and_then(|assignment| assignment.instances.get(name))
+                    .map(|instance| instance.order)
+            };
+            let new = assignment
+                .instances
+                .iter()
+                .filter(|(name, instance)| order(*name) != Some(instance.order));
+            orders
+                .extend(new.map(|(name, instance)| format!("{:?} {name}@{host}", instance.wanted)));
         }
         self.steps.extend((!orders.is_empty()).then_some(orders));
         let has_changed = !plan.assignments.is_empty()
@@ -105,7 +116,7 @@ impl Fleet {
         plan.apply_to(&mut self.state);
         for (name, volume) in &self.state.volumes {
             if let Some(host) =
-                self.state.hosts.get_mut(&volume.host).filter(|it| it.id == volume.id)
+                self.state.hosts.get_mut(&volume.host).filter(|host| host.id == volume.id)
             {
                 host.volumes.insert(name.clone(), None);
             }
@@ -147,8 +158,10 @@ impl Fleet {
 
     /// `SECOND ACTION NAME` for each entry of the journal.
     pub fn journal(&self) -> Vec<String> {
-        let entries = self.state.journals.get("p").into_iter().flat_map(|it| &it.entries);
-        entries.map(|it| format!("{} {} {}", it.at - MIDNIGHT, it.action, it.name)).collect()
+        let entries = self.state.journals.get("p").into_iter().flat_map(|journal| &journal.entries);
+        entries
+            .map(|entry| format!("{} {} {}", entry.at - MIDNIGHT, entry.action, entry.name))
+            .collect()
     }
 
     /// An administrator drains a host.
@@ -170,8 +183,11 @@ impl Fleet {
     /// The hosts of a service's containers, sorted.
     pub fn hosts(&self, service: &str) -> String {
         let all = self.state.assignments.get("p").into_iter().flatten();
-        let of = |(host, it): (&String, &model::Assignment)| {
-            vec![host.clone(); it.instances.values().filter(|it| it.service == service).count()]
+        let of = |(host, assignment): (&String, &model::Assignment)| {
+            vec![
+                host.clone();
+                assignment.instances.values().filter(|instance| instance.service == service).count()
+            ]
         };
         all.flat_map(of).collect::<Vec<_>>().join(" ")
     }
@@ -180,7 +196,8 @@ impl Fleet {
     pub fn ordered(&self, wanted: Wanted) -> Vec<String> {
         let prefix = format!("{wanted:?} p-");
         let names = |step: &Vec<String>| {
-            let names = step.iter().filter_map(|it| it.strip_prefix(&prefix)?.split('@').next());
+            let names =
+                step.iter().filter_map(|order| order.strip_prefix(&prefix)?.split('@').next());
             let mut names: Vec<_> = names.collect();
             names.sort_unstable();
             names.join(" ")

@@ -117,7 +117,7 @@ fn facts(
     let present = view.project.services.get(&it.instance.service);
     let mut versions =
         present.into_iter().chain(present.and_then(|service| service.previous.as_deref()));
-    let own = versions.find(|service| service.template == it.instance.template);
+    let own = versions.find(|service| service.template == it.instance.spec.template);
     let own = own.or(present.filter(|service| !service.is_changing()));
     let image = own.map_or("of an earlier version", |service| &service.image.name);
     let started = chrono::DateTime::parse_from_rfc3339(&report.started_at).ok();
@@ -133,7 +133,7 @@ fn facts(
         .filter(|bytes| *bytes > 0);
     let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
     vec![
-        ("Host", Cell::link(&it.host, named("host", &it.host)).note(&it.instance.reason)),
+        ("Host", Cell::link(&it.host, named("host", &it.host)).note(&it.instance.history.reason)),
         ("Image", Cell::code(image)),
         ("Started", Cell::new(started.unwrap_or_default())),
         ("Restarts in a row", when(report.restarts > 0, report.restarts.to_string())),

@@ -238,7 +238,7 @@ fn add_containers(
     let rows = listing.rows.iter().map(|row| {
         let mut cells = container::cells(row);
         cells.insert(2, Cell::link(&row.project, named("project", &row.project)));
-        cells.push(Cell::default().note(&row.container.instance.reason));
+        cells.push(Cell::default().note(&row.container.instance.history.reason));
         cells
     });
     let table =

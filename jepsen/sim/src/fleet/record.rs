@@ -59,8 +59,10 @@ pub(super) async fn note_stored_ends(client: Client, record: SharedRecord) {
                     (it.order, it.phase, it.exit_code) == (instance.order, Phase::Exited, 0)
                 });
             let is_live = watcher.records().contains_key(&format!("live/{host}"));
-            let (key, mut record) = ((instance.incarnation, instance.revision), record.lock());
-            if instance.ended == Some(0) || instance.wanted == Wanted::Run && is_reported && is_live
+            let (key, mut record) =
+                ((instance.incarnation, instance.basis.revision), record.lock());
+            if instance.history.ended == Some(0)
+                || instance.wanted == Wanted::Run && is_reported && is_live
             {
                 record.stored_ends.entry(key).or_insert_with(portolan::time::now);
             } else if instance.wanted.is_leaving() {

@@ -230,7 +230,7 @@ impl Scenario {
             && view.progress.revision == view.project.revision
             && !view.progress.is_busy
             && view.progress.errors.is_empty()
-            && migrations.any(|it| it.instance.ended == Some(0))
+            && migrations.any(|it| it.instance.history.ended == Some(0))
     }
 
     async fn explain(&self, why: &str) -> String {

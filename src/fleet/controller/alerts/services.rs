@@ -47,7 +47,7 @@ impl Placed<'_> {
         let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
         let runs = report.phase == Phase::Running && is_healthy;
         instance.wanted == Wanted::Keep
-            || self.is_reachable && (runs || instance.relieves.is_some())
+            || self.is_reachable && (runs || instance.rollout.predecessor.is_some())
     }
 
     /// Why it will not work by itself. A crash loop has its own alert.

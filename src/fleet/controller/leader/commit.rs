@@ -97,7 +97,7 @@ impl<'a> Writes<'a> {
         let assignments = state.assignments.get(project).into_iter().flat_map(BTreeMap::values);
         let instances = assignments.flat_map(|assignment| assignment.instances.values());
         let of_containers = instances.flat_map(|instance| {
-            [Some(instance.template.as_str()), instance.credentials.as_deref()]
+            [Some(instance.spec.template.as_str()), instance.spec.credentials.as_deref()]
         });
         let of_history =
             state.projects.get(project).into_iter().flat_map(|record| &record.kept_blobs);

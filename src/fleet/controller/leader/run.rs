@@ -40,7 +40,7 @@ const ECHO_MAX: Duration = Duration::from_secs(5);
 pub struct Leader {
     /// The store, this server's name, and what else the server knows.
     pub admin: Admin,
-    /// The way to the hosts' Engines. A simulation has none.
+    /// The way to the hosts' Engines.
     pub engines: Option<Arc<dyn Engines>>,
     /// Gets the figures of the fleet while this server leads.
     pub summary: watch::Sender<Option<Summary>>,

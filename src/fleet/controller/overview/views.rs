@@ -119,7 +119,8 @@ pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
     let mut services: BTreeMap<_, _> =
         view.project.services.keys().map(|name| (name.clone(), Tally::default())).collect();
     for container in containers(state, &focus.project, "") {
-        let Instance { service, template, wanted, .. } = container.instance;
+        let Instance { service, spec, wanted, .. } = container.instance;
+        let template = &spec.template;
         let Some(tally) = services.get_mut(service) else { continue };
         container.count(tally);
         let is_old =

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use model::volumes::{Kind, Step, Transfer, Update, incoming_for, old_name};
 use model::{Standing, State};
 use planner::transfers::{Facts, advance, has_arrived};
-use planner::{Plan, tell, users};
+use planner::{Plan, log_transfer, users};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
@@ -199,7 +199,7 @@ pub(crate) fn explain(update: &Update, state: &State, plans: &mut [Plan]) {
     for plan in plans {
         for (project, decision) in &update.decisions {
             if *project == plan.project {
-                tell(state, plan, decision);
+                log_transfer(state, plan, decision);
             }
         }
     }

@@ -91,8 +91,8 @@ pub async fn list(docker: &Docker) -> Result<BTreeMap<String, ImageSummary>, Eng
     let options = ListImagesOptions { all: true, digests: true, ..Default::default() };
     let all = docker.list_images(Some(options)).await?.into_iter().map(|mut image| {
         // Older Engines write this in place of an empty list.
-        image.repo_tags.retain(|it| !it.starts_with("<none>"));
-        image.repo_digests.retain(|it| !it.starts_with("<none>"));
+        image.repo_tags.retain(|tag| !tag.starts_with("<none>"));
+        image.repo_digests.retain(|digest| !digest.starts_with("<none>"));
         (image.id.clone(), image)
     });
     Ok(all.collect())
@@ -113,8 +113,10 @@ pub fn steps_of<'a>(
     all: &'a BTreeMap<String, ImageSummary>,
     id: &str,
 ) -> impl Iterator<Item = &'a ImageSummary> + use<'a> {
-    let ancestors = std::iter::successors(all.get(id), |it| all.get(&it.parent_id)).skip(1);
-    ancestors.take_while(|it| it.repo_tags.is_empty() && it.repo_digests.is_empty()).take(STEPS_MAX)
+    let ancestors = std::iter::successors(all.get(id), |child| all.get(&child.parent_id)).skip(1);
+    ancestors
+        .take_while(|ancestor| ancestor.repo_tags.is_empty() && ancestor.repo_digests.is_empty())
+        .take(STEPS_MAX)
 }
 
 /// An image that is about to be pulled, built or loaded.

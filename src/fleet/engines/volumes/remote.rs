@@ -33,13 +33,13 @@ impl Remote {
 
     async fn open(&self, request: &Request) -> Result<Box<dyn Socket>> {
         let mut stream = self.engines.volumes(&self.host).await?;
-        send(&mut stream, request).await.map_err(|it| self.failed(it))?;
+        send(&mut stream, request).await.map_err(|error| self.failed(error))?;
         Ok(stream)
     }
 
     async fn answer<T: DeserializeOwned>(&self, from: &mut (impl AsyncRead + Unpin)) -> Result<T> {
-        let answer: Result<T> = receive(from).await.map_err(|it| self.failed(it))?;
-        answer.map_err(|it| self.failed(it))
+        let answer: Result<T> = receive(from).await.map_err(|error| self.failed(error))?;
+        answer.map_err(|error| self.failed(error))
     }
 
     /// Sends a request whose answer is no archive.

@@ -119,7 +119,7 @@ impl<R: Runtime> Templates<R> {
 }
 
 fn key(project: &str, instance: &Instance) -> Key {
-    (project.to_owned(), instance.template.clone(), instance.credentials.clone())
+    (project.to_owned(), instance.spec.template.clone(), instance.spec.credentials.clone())
 }
 
 struct Loader<R> {

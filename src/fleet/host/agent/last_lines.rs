@@ -27,9 +27,10 @@ impl LastLines {
     ) {
         let (mut known, mut has_read) = (std::mem::take(&mut self.0), false);
         for status in statuses.values_mut() {
-            let mut reports = status.reports.values_mut().filter(|it| !it.id.is_empty());
-            let failed =
-                reports.find(|it| matches!(it.rollout_status, Some((_, RolloutStatus::Failed(_)))));
+            let mut reports = status.reports.values_mut().filter(|report| !report.id.is_empty());
+            let failed = reports.find(|report| {
+                matches!(report.rollout_status, Some((_, RolloutStatus::Failed(_))))
+            });
             let Some(report) = failed else { continue };
             report.last_lines = match known.remove(&report.id) {
                 Some(lines) => lines,

@@ -34,7 +34,7 @@ pub(super) type Assignments = BTreeMap<String, Option<Assignment>>;
 
 /// What the store wants of this host.
 #[derive(Clone, Debug)]
-pub(super) struct Orders {
+pub(super) struct Desired {
     /// `None` until they were read under the present lease.
     pub assignments: Option<Arc<Assignments>>,
     /// When singletons have to stop, unless the lease is renewed.
@@ -43,22 +43,24 @@ pub(super) struct Orders {
 
 /// What the store should have of this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Findings {
+pub(super) struct Observed {
     /// `None` until the Engine has answered once.
     pub host: Option<Host>,
     /// By project; `None` while the assignments or the containers are unknown.
     pub statuses: Option<BTreeMap<String, Status>>,
 }
 
-impl Findings {
+impl Observed {
     /// Whether no order is in the middle of its steps.
     fn is_settled(&self) -> bool {
         let mut reports =
             self.statuses.iter().flatten().flat_map(|(_, status)| status.reports.values());
         reports.all(|report| {
-            let is_judged =
-                report.rollout_status.as_ref().is_some_and(|(_, it)| *it != RolloutStatus::Pending);
-            report.order != 0 || report.error.is_some() || is_judged
+            let has_result = report
+                .rollout_status
+                .as_ref()
+                .is_some_and(|(_, status)| *status != RolloutStatus::Pending);
+            report.order != 0 || report.error.is_some() || has_result
         })
     }
 }
@@ -92,23 +94,23 @@ impl HostAgent {
     /// Runs until the shutdown. The containers and the lease go on then, for the next start.
     pub async fn run(self, runtime: impl Runtime, mut shutdown: Shutdown) {
         let first =
-            Orders { assignments: None, singletons_until: time::now() + SINGLETON_PATIENCE };
-        let (orders, findings) =
-            (watch::Sender::new(first), watch::Sender::new(Findings::default()));
+            Desired { assignments: None, singletons_until: time::now() + SINGLETON_PATIENCE };
+        let (desired, observed) =
+            (watch::Sender::new(first), watch::Sender::new(Observed::default()));
         let runtime = Arc::new(runtime);
         let reconciler = Reconciler::new(Arc::clone(&runtime), self.client.clone());
         let mut has_lease = false;
         tokio::select! {
-            () = Box::pin(reconciler.run(orders.subscribe(), &findings)) => {}
-            () = Box::pin(self.stay_linked(&orders, &findings, &mut has_lease)) => {}
-            never = Box::pin(self.post_samples(&*runtime, orders.subscribe())) => match never {},
-            never = Box::pin(self.sweep_images(&*runtime, orders.subscribe())) => match never {},
+            () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => {}
+            () = Box::pin(self.stay_linked(&desired, &observed, &mut has_lease)) => {}
+            never = Box::pin(self.post_samples(&*runtime, desired.subscribe())) => match never {},
+            never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
             () = shutdown.wait() => {}
         }
         // At a shutdown of the machine, the Engine has stopped first, and no container runs.
         let farewell = async {
             let is_away = runtime.containers().await.is_ok();
-            let host = findings.borrow().host.clone().unwrap_or_default();
+            let host = observed.borrow().host.clone().unwrap_or_default();
             let host = Host { is_away, ..self.complete(host) };
             self.client
                 .transact([store::records(&self.client, keys::HOST).set(&self.name, &host)])
@@ -125,16 +127,16 @@ impl HostAgent {
 
     async fn stay_linked(
         &self,
-        orders: &watch::Sender<Orders>,
-        findings: &watch::Sender<Findings>,
+        desired: &watch::Sender<Desired>,
+        observed: &watch::Sender<Observed>,
         has_lease: &mut bool,
     ) {
         // A host without Docker takes no part.
-        drop(findings.subscribe().wait_for(|findings| findings.host.is_some()).await);
+        drop(observed.subscribe().wait_for(|observed| observed.host.is_some()).await);
         let mut last_problem = LastProblem::default();
         loop {
-            let Err(why) = self.link(orders, findings.subscribe(), has_lease).await;
-            orders.send_modify(|orders| orders.assignments = None);
+            let Err(why) = self.link(desired, observed.subscribe(), has_lease).await;
+            desired.send_modify(|desired| desired.assignments = None);
             if last_problem.is_new(&why.to_string()) {
                 tracing::info!(%why, "cannot take orders of the scheduler; trying again");
             }
@@ -145,8 +147,8 @@ impl HostAgent {
     /// Works under one lease.
     async fn link(
         &self,
-        orders: &watch::Sender<Orders>,
-        findings: watch::Receiver<Findings>,
+        desired: &watch::Sender<Desired>,
+        observed: watch::Receiver<Observed>,
         has_lease: &mut bool,
     ) -> Result<Infallible, LinkError> {
         let (client, name) = (&self.client, &self.name);
@@ -156,7 +158,7 @@ impl HostAgent {
         let options =
             LeaseOptions { purpose: "containers of projects", node: name, ttl: LEASE_TTL };
         let lease = Lease::resume(client, earlier, options).await?;
-        let host = self.complete(findings.borrow().host.clone().unwrap_or_default());
+        let host = self.complete(observed.borrow().host.clone().unwrap_or_default());
         // The new version voids each plan that counts on this host being gone. The assignments are read
         // after it, so they have all such plans that took effect.
         let record = store::records(client, keys::HOST).set(name, &host).with_new_version();
@@ -170,20 +172,20 @@ impl HostAgent {
         *has_lease = true;
         let renewed = |sent| {
             // A renewal gives the reconciler nothing to do, unless it has stopped singletons.
-            orders.send_if_modified(|orders| {
-                std::mem::replace(&mut orders.singletons_until, sent + SINGLETON_PATIENCE)
+            desired.send_if_modified(|desired| {
+                std::mem::replace(&mut desired.singletons_until, sent + SINGLETON_PATIENCE)
                     < time::now() + super::reconcile::START_MARGIN
             });
         };
         renewed(asked);
         tokio::select! {
             () = lease.keep_alive(LEASE_TTL * 2, renewed) => Err(LeaseError::Ended.into()),
-            never = self.follow(orders) => match never {},
-            failed = self.publish(&lease, host, findings) => failed,
+            never = self.follow(desired) => match never {},
+            failed = self.publish(&lease, host, observed) => failed,
         }
     }
 
-    async fn follow(&self, orders: &watch::Sender<Orders>) -> Infallible {
+    async fn follow(&self, desired: &watch::Sender<Desired>) -> Infallible {
         let mut watcher = store::records_of::<Raw>(&self.client, keys::ASSIGN, &self.name).watch();
         let mut assignments = Assignments::new();
         loop {
@@ -193,7 +195,8 @@ impl HostAgent {
                     None => assignments.remove(&change.name),
                 };
             }
-            orders.send_modify(|orders| orders.assignments = Some(Arc::new(assignments.clone())));
+            desired
+                .send_modify(|desired| desired.assignments = Some(Arc::new(assignments.clone())));
         }
     }
 
@@ -203,7 +206,7 @@ impl HostAgent {
         &self,
         lease: &Lease,
         mut host: Host,
-        mut findings: watch::Receiver<Findings>,
+        mut observed: watch::Receiver<Observed>,
     ) -> Result<Infallible, LinkError> {
         let (client, name) = (&self.client, &self.name);
         let hosts = store::records::<Host>(client, keys::HOST);
@@ -214,14 +217,14 @@ impl HostAgent {
         let mut stored = values(statuses.list().await?);
         let mut compare_at = time::now() + time::jitter(COMPARISON_INTERVAL, 1, time::random());
         loop {
-            let Findings { host: found, statuses: wanted } = findings.borrow_and_update().clone();
+            let Observed { host: found, statuses: wanted } = observed.borrow_and_update().clone();
             let (mut batch, found) = (Batch::default(), self.complete(found.unwrap_or_default()));
             if found != host {
                 batch.add(hosts.set(name, &found), 0);
             }
             if let Some(wanted) = wanted {
                 for (project, status) in
-                    wanted.iter().filter(|(it, new)| stored.get(*it) != Some(new))
+                    wanted.iter().filter(|(project, new)| stored.get(*project) != Some(new))
                 {
                     batch.add(statuses.set(project, status), status.reports.len() * 1024);
                 }
@@ -234,8 +237,8 @@ impl HostAgent {
             for part in batch.parts {
                 client.transact(part).await?;
             }
-            if tokio::time::timeout_at(compare_at, findings.changed()).await.is_ok() {
-                drop(timeout(LINGER, findings.wait_for(Findings::is_settled)).await);
+            if tokio::time::timeout_at(compare_at, observed.changed()).await.is_ok() {
+                drop(timeout(LINGER, observed.wait_for(Observed::is_settled)).await);
                 continue;
             }
             compare_at = time::now() + COMPARISON_INTERVAL;

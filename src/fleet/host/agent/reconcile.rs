@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::images::{Readiness, Templates};
-use super::link::{Assignments, Findings, Orders};
-use super::rollout_check::{Evidence, Judge};
+use super::link::{Assignments, Desired, Observed};
+use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, next_step, split_spares};
-use super::work::{Key, Means, Work};
+use super::work::{Key, StepInput, Work};
 use crate::runtime::{Container, Runtime, RuntimeError};
 
 /// A singleton starts only if the lease has at least this time left.
@@ -46,8 +46,8 @@ impl<R: Runtime> Reconciler<R> {
 
     pub(super) async fn run(
         mut self,
-        mut orders: watch::Receiver<Orders>,
-        findings: &watch::Sender<Findings>,
+        mut desired: watch::Receiver<Desired>,
+        observed: &watch::Sender<Observed>,
     ) {
         let mut last_lines = super::last_lines::LastLines::default();
         loop {
@@ -59,32 +59,32 @@ impl<R: Runtime> Reconciler<R> {
             let found = match timeout(LISTING_MAX, listing).await.unwrap_or_else(|_| no_answer()) {
                 Ok((containers, host)) => {
                     self.wake_at = time::now() + PAUSE_MAX;
-                    let orders = orders.borrow_and_update().clone();
-                    let mut statuses = self.compare(&orders, containers);
+                    let desired = desired.borrow_and_update().clone();
+                    let mut statuses = self.compare(&desired, containers);
                     if let Some(statuses) = &mut statuses {
                         last_lines.add(&*self.runtime, statuses).await;
                     }
-                    Findings { host: Some(host), statuses }
+                    Observed { host: Some(host), statuses }
                 }
                 Err(error) => {
-                    let mut host = findings.borrow().host.clone();
+                    let mut host = observed.borrow().host.clone();
                     // Most hosts that never had an Engine never get one.
                     self.wake_at =
                         time::now() + if host.is_some() { ENGINE_PAUSE } else { ENGINE_PAUSE * 4 };
                     if let Some(host) = &mut host {
                         host.problem.get_or_insert_with(|| error.to_string());
                     }
-                    Findings { host, statuses: None }
+                    Observed { host, statuses: None }
                 }
             };
-            findings.send_if_modified(|known| {
+            observed.send_if_modified(|known| {
                 let differs = *known != found;
                 *known = found;
                 differs
             });
             tokio::select! {
                 () = self.runtime.changed() => {}
-                _ = orders.changed() => {}
+                _ = desired.changed() => {}
                 () = self.templates.changed() => {}
                 () = self.work.finished() => {}
                 () = sleep_until(self.wake_at) => {}
@@ -98,11 +98,11 @@ impl<R: Runtime> Reconciler<R> {
 
     fn compare(
         &mut self,
-        orders: &Orders,
+        desired: &Desired,
         mut containers: Vec<Container>,
     ) -> Option<BTreeMap<String, Status>> {
-        self.fence(orders.singletons_until, &containers);
-        let assignments: &Assignments = orders.assignments.as_ref()?;
+        self.fence(desired.singletons_until, &containers);
+        let assignments: &Assignments = desired.assignments.as_ref()?;
         containers.extend(self.work.foreign(assignments));
         follow_new_names(assignments, &mut containers);
         let mut found = Found::new();
@@ -110,7 +110,7 @@ impl<R: Runtime> Reconciler<R> {
             let of_project = found.entry(&container.project).or_default();
             of_project.entry(&container.instance).or_default().push(container);
         }
-        let may_start_singletons = time::now() + START_MARGIN < orders.singletons_until;
+        let may_start_singletons = time::now() + START_MARGIN < desired.singletons_until;
         let (none, no_assignment) = (BTreeMap::new(), Assignment::default());
         let projects: BTreeSet<_> =
             found.keys().copied().chain(assignments.keys().map(String::as_str)).collect();
@@ -143,8 +143,9 @@ impl<R: Runtime> Reconciler<R> {
 
     /// Stops the singletons if the leader may soon start them elsewhere.
     fn fence(&mut self, until: Instant, containers: &[Container]) {
-        for container in
-            containers.iter().filter(|it| it.is_singleton && it.report.phase.is_alive())
+        for container in containers
+            .iter()
+            .filter(|container| container.is_singleton && container.report.phase.is_alive())
         {
             if time::now() < until {
                 self.wake_by(until);
@@ -170,7 +171,7 @@ impl<R: Runtime> Reconciler<R> {
             if let Some(step) =
                 next_step(None, containers, Notes::default()).filter(|_| self.work.is_free(&key, 0))
             {
-                self.work.start(key, step, Means::default());
+                self.work.start(key, step, StepInput::default());
             }
         }
         // Docker Compose's containers run until all images are here.
@@ -180,15 +181,15 @@ impl<R: Runtime> Reconciler<R> {
             let containers = found.get(name.as_str()).map_or(&[][..], Vec::as_slice);
             let (spares, containers) = split_spares(instance, containers);
             let (key, containers) = (Key::new(project, name), containers.as_slice());
-            let rollout_status = self.judge(&key, instance, containers);
-            let is_unproven = rollout_status.as_ref().is_some_and(|(_, it)| !it.works());
+            let rollout_status = self.check_rollout(&key, instance, containers);
+            let is_unproven = rollout_status.as_ref().is_some_and(|(_, status)| !status.works());
             let notes = Notes { was_fenced: self.work.was_fenced(&key), is_unproven };
             let step = next_step(Some(instance), containers, notes);
             // A replacement that has failed is as far as it will get.
             let has_failed = matches!(rollout_status, Some((_, RolloutStatus::Failed(_))));
             let step = step.filter(|step| !(has_failed && *step == Step::Wait));
             let step = if waits && instance.wanted.is_active() { Some(Step::Pull) } else { step };
-            let is_held = instance.is_singleton && !may_start_singletons;
+            let is_held = instance.spec.is_singleton && !may_start_singletons;
             let is_at_rest = step.is_none() && instance.wanted == Wanted::Run;
             let mut report = self.advance(key.clone(), (instance, containers), step, is_held);
             if is_at_rest && report.order == instance.order {
@@ -217,49 +218,52 @@ impl<R: Runtime> Reconciler<R> {
 
     /// Creates the upcoming replacement, and removes those that will not come. The report doesn't show this.
     fn prepare(&mut self, key: Key, instance: &Instance, report: &Report, spares: &[&Container]) {
-        let upcoming = instance.upcoming.as_deref();
-        let readiness = upcoming.map(|it| self.templates.get(&key.project, it));
+        let upcoming = instance.rollout.upcoming.as_deref();
+        let readiness = upcoming.map(|next| self.templates.get(&key.project, next));
         let is_upcoming =
-            |spare: &Container| upcoming.is_some_and(|it| it.incarnation == spare.incarnation);
-        if let Some(stale) = spares.iter().find(|it| !is_upcoming(it)) {
+            |spare: &Container| upcoming.is_some_and(|next| next.incarnation == spare.incarnation);
+        if let Some(stale) = spares.iter().find(|spare| !is_upcoming(spare)) {
             let (id, with_volumes) = (stale.report.id.clone(), false);
             self.work.try_once(
                 key,
                 &stale.report.id,
                 Step::Remove { id, with_volumes },
-                Means::default(),
+                StepInput::default(),
             );
         } else if let Some((upcoming, Readiness::Ready(template))) = upcoming.zip(readiness)
             && spares.is_empty()
             && report.phase == Phase::Running
-            && instance.relieves.is_none()
+            && instance.rollout.predecessor.is_none()
         {
-            let means = Means { with: Some((upcoming.clone(), template)), timeout: None };
+            let input = StepInput { with: Some((upcoming.clone(), template)), timeout: None };
             let step = Step::Create { predecessor: Some(report.id.clone()) };
-            self.work.try_once(key, &upcoming.incarnation, step, means);
+            self.work.try_once(key, &upcoming.incarnation, step, input);
         }
     }
 
-    fn judge(
+    fn check_rollout(
         &mut self,
         key: &Key,
         instance: &Instance,
         containers: &[&Container],
     ) -> Option<(u64, RolloutStatus)> {
-        let rollout_check = instance.rollout_check?;
+        let rollout_check = instance.rollout.check?;
         if instance.wanted != Wanted::Run {
-            *self.work.judge(key) = Judge::default();
+            *self.work.checker(key) = RolloutChecker::default();
             return None;
         }
         // The failures of an earlier order don't count, and a start has not ended before its hooks have.
         self.work.is_free(key, instance.order);
         // A container that a reboot or the end of the lease has stopped has not failed.
-        let is_halted = |it: &&Container| it.was_interrupted || self.work.was_fenced(key);
-        let report = current(instance, containers).filter(|it| !is_halted(it)).map(|it| &it.report);
+        let is_halted =
+            |container: &&Container| container.was_interrupted || self.work.was_fenced(key);
+        let report = current(instance, containers)
+            .filter(|container| !is_halted(container))
+            .map(|container| &container.report);
         let report = report.filter(|_| !self.work.is_starting(key));
-        let evidence = Evidence { instance, report, error: self.work.refusal(key) };
+        let observation = Observation { instance, report, error: self.work.refusal(key) };
         let (rollout_status, due) =
-            self.work.judge(key).judge(rollout_check, evidence, time::now());
+            self.work.checker(key).check(rollout_check, observation, time::now());
         self.wake_by(due.unwrap_or(self.wake_at));
         Some((rollout_check.id, rollout_status))
     }
@@ -274,9 +278,10 @@ impl<R: Runtime> Reconciler<R> {
     ) -> Report {
         // An outdated container that still runs says more than a replacement that was not yet started.
         let own = current(instance, containers);
-        let started =
-            own.filter(|it| instance.wanted == Wanted::Run && it.report.phase != Phase::Created);
-        let alive = containers.iter().copied().find(|it| it.report.phase.is_alive());
+        let started = own.filter(|container| {
+            instance.wanted == Wanted::Run && container.report.phase != Phase::Created
+        });
+        let alive = containers.iter().copied().find(|container| container.report.phase.is_alive());
         let shown = started.or(alive).or(own).or(containers.first().copied());
         let mut report = shown.map(|container| container.report.clone()).unwrap_or_default();
         let is_free = self.work.is_free(&key, instance.order);
@@ -318,7 +323,11 @@ impl<R: Runtime> Reconciler<R> {
             }
         };
         if is_free && step != Step::Wait && !(is_start && is_held) {
-            self.work.start(key, step, Means { with: template, timeout: instance.timeout });
+            self.work.start(
+                key,
+                step,
+                StepInput { with: template, timeout: instance.options.timeout },
+            );
         }
         report
     }
@@ -329,13 +338,17 @@ fn follow_new_names(assignments: &Assignments, containers: &mut [Container]) {
     for (project, assignment) in assignments {
         let Some(Assignment { instances, .. }) = assignment else { continue };
         for (name, instance) in instances {
-            let Some(former) =
-                instance.former_name.as_ref().filter(|it| !instances.contains_key(*it))
+            let Some(former) = instance
+                .options
+                .former_name
+                .as_ref()
+                .filter(|former| !instances.contains_key(*former))
             else {
                 continue;
             };
-            let old =
-                containers.iter_mut().filter(|it| it.project == *project && it.instance == *former);
+            let old = containers
+                .iter_mut()
+                .filter(|candidate| candidate.project == *project && candidate.instance == *former);
             old.for_each(|container| container.instance.clone_from(name));
         }
     }

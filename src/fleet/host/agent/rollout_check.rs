@@ -1,4 +1,4 @@
-//! Judges whether a new or restarted container works (pure).
+//! Checks whether a new or restarted container works (pure).
 
 use std::time::Duration;
 
@@ -18,18 +18,30 @@ const LAST_LOOK: Duration = Duration::from_secs(1);
 /// The exit code of a program that the signal to stop has ended.
 const TERMINATED: i64 = 143;
 
-/// What a host remembers of one rollout check. An agent that starts again begins the rollout check anew.
+/// Why a container has failed its check. The text follows its name.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("{0}")]
+    Trouble(Trouble),
+    #[error(
+        "listens on no port after two minutes, although the version before it did; if that is right, add a \
+         healthcheck, or stop the service before the update"
+    )]
+    NoPort,
+}
+
+/// What a host remembers of one rollout check. An agent that starts again begins the check again.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct RolloutChecker {
     id: u64,
     started: Option<Instant>,
     worked: Option<Instant>,
-    failed: Option<(Instant, String)>,
+    failed: Option<(Instant, Failure)>,
     has_passed: bool,
 }
 
-/// What the host sees of a container on rollout check.
-pub(super) struct Evidence<'a> {
+/// What the host sees of a container during its check.
+pub(super) struct Observation<'a> {
     pub instance: &'a Instance,
     /// `None` if it does not exist yet.
     pub report: Option<&'a Report>,
@@ -37,80 +49,78 @@ pub(super) struct Evidence<'a> {
     pub error: Option<String>,
 }
 
-impl Judge {
+impl RolloutChecker {
     /// Returns the status, and when it may change although nothing else does.
-    pub(super) fn judge(
+    pub(super) fn check(
         &mut self,
-        rollout_check: RolloutCheck,
-        Evidence { instance, report, error }: Evidence<'_>,
+        check: RolloutCheck,
+        Observation { instance, report, error }: Observation<'_>,
         now: Instant,
     ) -> (RolloutStatus, Option<Instant>) {
-        if self.id != rollout_check.id {
-            *self = Self { id: rollout_check.id, ..Self::default() };
+        if self.id != check.id {
+            *self = Self { id: check.id, ..Self::default() };
         }
         if self.has_passed {
             return (RolloutStatus::Passed, None);
         }
-        let is_this_run = |it: &&Report| {
+        let is_this_run = |report: &&Report| {
             // An earlier agent has stopped it for lack of a lease, and this one starts it again.
-            let is_fenced = instance.is_singleton
-                && instance.restart != Restart::Never
+            let is_fenced = instance.spec.is_singleton
+                && instance.spec.restart != Restart::Never
                 && self.started.is_none()
-                && (it.phase, it.exit_code) == (Phase::Exited, TERMINATED);
-            it.phase != Phase::Created
-                && instance.stale_start.as_ref() != Some(&it.started_at)
+                && (report.phase, report.exit_code) == (Phase::Exited, TERMINATED);
+            report.phase != Phase::Created
+                && instance.options.restart_if_started_at.as_ref() != Some(&report.started_at)
                 && !is_fenced
         };
         let report = report.filter(is_this_run);
         let started =
             *self.started.insert(self.started.filter(|_| report.is_some()).unwrap_or(now));
         let is_late = now >= started + LISTENING_MAX && self.worked.is_none();
-        let trouble = error.map(|it| Trouble::Error(it).to_string()).or_else(|| {
+        let trouble = error.map(|error| Failure::Trouble(Trouble::Error(error))).or_else(|| {
             let report = report?;
             let trouble =
                 Trouble::of(instance, &Report { order: instance.order, ..report.clone() });
-            let has_left = rollout_check.must_run && report.phase == Phase::Exited;
+            let has_left = check.must_run && report.phase == Phase::Exited;
             let trouble = trouble.or(has_left.then_some(Trouble::Exited(report.exit_code)));
-            let is_deaf = is_late
-                && rollout_check.needs_port
-                && report.health.is_none()
-                && !report.is_serving;
-            trouble.map(|it| it.to_string()).or_else(|| is_deaf.then(|| DEAF.to_owned()))
+            let lacks_port =
+                is_late && check.needs_port && report.health.is_none() && !report.is_serving;
+            trouble.map(Failure::Trouble).or(lacks_port.then_some(Failure::NoPort))
         });
-        if self.failed.is_none() || trouble.is_none() && !rollout_check.is_update {
+        if self.failed.is_none() || trouble.is_none() && !check.is_update {
             self.failed = trouble.map(|why| (now, why));
         }
         match (&self.failed, report) {
             (Some((at, _)), _) if now < *at + LAST_LOOK => {
                 (RolloutStatus::Failing, Some(*at + LAST_LOOK))
             }
-            (Some((_, why)), _) => (RolloutStatus::Failed(why.clone()), None),
+            (Some((_, why)), _) => (RolloutStatus::Failed(why.to_string()), None),
             (None, None) => {
                 self.started = None;
                 (RolloutStatus::Pending, None)
             }
-            (None, Some(report)) => self.watch(rollout_check, report, (started, now)),
+            (None, Some(report)) => self.watch(check, report, (started, now)),
         }
     }
 
-    /// The status on a container that was started and has not failed.
+    /// The status of a container that was started and has not failed.
     fn watch(
         &mut self,
-        rollout_check: RolloutCheck,
+        check: RolloutCheck,
         report: &Report,
         (started, now): (Instant, Instant),
     ) -> (RolloutStatus, Option<Instant>) {
         let is_checked = report.health.is_some();
-        let limit = started + if rollout_check.needs_port { LISTENING_MAX } else { SETTLING };
-        let is_settled = !is_checked && !rollout_check.needs_port && now >= limit;
+        let limit = started + if check.needs_port { LISTENING_MAX } else { SETTLING };
+        let is_settled = !is_checked && !check.needs_port && now >= limit;
         let has_finished = report.phase == Phase::Exited;
         if self.worked.is_none() && !(report.is_serving || is_settled || has_finished) {
             return (RolloutStatus::Pending, Some(limit).filter(|at| *at > now));
         }
         let worked = *self.worked.get_or_insert(now);
-        let usual = if is_checked || !rollout_check.is_update { Duration::ZERO } else { MONITOR };
-        let rested = worked + Duration::from_millis(rollout_check.delay_ms);
-        let watched = worked + rollout_check.monitor_ms.map_or(usual, Duration::from_millis);
+        let usual = if is_checked || !check.is_update { Duration::ZERO } else { MONITOR };
+        let rested = worked + Duration::from_millis(check.delay_ms);
+        let watched = worked + check.monitor_ms.map_or(usual, Duration::from_millis);
         if now < rested {
             (RolloutStatus::Resting, Some(rested))
         } else if now < watched && !has_finished {
@@ -122,13 +132,10 @@ impl Judge {
     }
 }
 
-const DEAF: &str = "listens on no port after two minutes, although the version before it did; if that is \
-                    right, add a healthcheck, or stop the service before the update";
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::{Health, Wanted};
+    use model::{Health, Spec, Wanted};
 
     fn report(word: &str) -> Option<Report> {
         let running =
@@ -149,21 +156,20 @@ mod tests {
 
     #[test]
     fn a_singleton_that_was_stopped_before_the_agent_began_has_not_failed() {
-        let instance = Instance {
-            wanted: Wanted::Run,
-            is_singleton: true,
-            restart: Restart::Always,
-            ..Instance::default()
-        };
-        let (rollout_check, mut judge) =
-            (RolloutCheck { id: 1, is_update: true, ..RolloutCheck::default() }, Judge::default());
+        let spec = Spec { is_singleton: true, restart: Restart::Always, ..Spec::default() };
+        let instance = Instance { wanted: Wanted::Run, spec, ..Instance::default() };
+        let (check, mut checker) = (
+            RolloutCheck { id: 1, is_update: true, ..RolloutCheck::default() },
+            RolloutChecker::default(),
+        );
         let stopped = Report { exit_code: TERMINATED, ..report("crashed").unwrap() };
-        let verdicts = [&stopped, &report("runs").unwrap(), &stopped].map(|it| {
-            let evidence = Evidence { instance: &instance, report: Some(it), error: None };
-            judge.judge(rollout_check, evidence, base::time::now()).0
+        let statuses = [&stopped, &report("runs").unwrap(), &stopped].map(|report| {
+            let observation =
+                Observation { instance: &instance, report: Some(report), error: None };
+            checker.check(check, observation, base::time::now()).0
         });
         assert_eq!(
-            verdicts,
+            statuses,
             [RolloutStatus::Pending, RolloutStatus::Pending, RolloutStatus::Failing]
         );
     }
@@ -174,7 +180,7 @@ mod tests {
         let restart = RolloutCheck { is_update: false, ..update };
         let server = RolloutCheck { needs_port: true, must_run: true, ..update };
         let slow = RolloutCheck { delay_ms: 3000, monitor_ms: Some(9000), ..update };
-        for (rollout_check, story) in [
+        for (check, story) in [
             (
                 update,
                 "0 absent Pending, 50 starting Pending, 500 starting Pending, 501 healthy Passed",
@@ -194,9 +200,10 @@ mod tests {
                 "0 starting Pending, 5 healthy Resting, 13 healthy Monitored, 14 healthy Passed",
             ),
         ] {
-            let (mut judge, began, mut due) = (Judge::default(), base::time::now(), None);
-            let stale_start = Some("morning".to_owned());
-            let instance = Instance { wanted: Wanted::Run, stale_start, ..Instance::default() };
+            let (mut checker, began, mut due) =
+                (RolloutChecker::default(), base::time::now(), None);
+            let mut instance = Instance { wanted: Wanted::Run, ..Instance::default() };
+            instance.options.restart_if_started_at = Some("morning".to_owned());
             let mut last = ("", "");
             for step in story.split(", ") {
                 let [seconds, seen, expected] = step.split(' ').collect::<Vec<_>>()[..] else {
@@ -204,13 +211,10 @@ mod tests {
                 };
                 let (now, report) =
                     (began + Duration::from_secs(seconds.parse().unwrap()), report(seen));
-                let evidence =
-                    Evidence { instance: &instance, report: report.as_ref(), error: None };
-                let (rollout_status, next) = judge.judge(rollout_check, evidence, now);
-                assert!(
-                    format!("{rollout_status:?}").starts_with(expected),
-                    "{story}: {step}: {rollout_status:?}"
-                );
+                let observation =
+                    Observation { instance: &instance, report: report.as_ref(), error: None };
+                let (status, next) = checker.check(check, observation, now);
+                assert!(format!("{status:?}").starts_with(expected), "{story}: {step}: {status:?}");
                 let is_by_time = last.0 == seen && last.1 != expected;
                 assert!(
                     !is_by_time || due.is_some_and(|at| at <= now),

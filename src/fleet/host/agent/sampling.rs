@@ -10,7 +10,7 @@ use model::{Measurement, SAMPLE_INTERVAL, Sample};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 
-use super::link::{HostAgent, Orders};
+use super::link::{Desired, HostAgent};
 use crate::runtime::Runtime;
 
 impl HostAgent {
@@ -18,11 +18,11 @@ impl HostAgent {
     pub(super) async fn post_samples(
         &self,
         runtime: &impl Runtime,
-        orders: watch::Receiver<Orders>,
+        desired: watch::Receiver<Desired>,
     ) -> Infallible {
         let (mut of_sample, mut of_post) = (LastProblem::default(), LastProblem::default());
         loop {
-            let (began, counted) = (time::now(), counted(&orders.borrow()));
+            let (began, counted) = (time::now(), counted(&desired.borrow()));
             let Some(taken) = runtime.sample(&counted).await.transpose() else {
                 sleep_until(began + SAMPLE_INTERVAL).await;
                 continue;
@@ -48,10 +48,13 @@ impl HostAgent {
 }
 
 /// The instances whose connections are counted.
-fn counted(orders: &Orders) -> BTreeSet<String> {
-    let assignments = orders.assignments.iter().flat_map(|all| all.values().flatten());
+fn counted(desired: &Desired) -> BTreeSet<String> {
+    let assignments = desired.assignments.iter().flat_map(|all| all.values().flatten());
     let instances = assignments.flat_map(|assignment| &assignment.instances);
-    instances.filter(|(_, it)| it.counts_connections).map(|(name, _)| name.clone()).collect()
+    instances
+        .filter(|(_, instance)| instance.spec.counts_connections)
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// The post for a measurement.

@@ -45,11 +45,12 @@ pub(super) fn split_spares<'a>(
     containers: &[&'a Container],
 ) -> (Vec<&'a Container>, Vec<&'a Container>) {
     let is_settled = instance.wanted == Wanted::Run
-        && current(instance, containers)
-            .is_some_and(|it| !it.has_temporary_name && it.report.phase.is_alive());
-    containers
-        .iter()
-        .partition(|it| is_settled && it.has_temporary_name && it.report.phase == Phase::Created)
+        && current(instance, containers).is_some_and(|container| {
+            !container.has_temporary_name && container.report.phase.is_alive()
+        });
+    containers.iter().partition(|container| {
+        is_settled && container.has_temporary_name && container.report.phase == Phase::Created
+    })
 }
 
 /// What the host knows of a container, and the engine doesn't.
@@ -67,32 +68,36 @@ pub(super) fn next_step(
     containers: &[&Container],
     Notes { was_fenced, is_unproven }: Notes,
 ) -> Option<Step> {
-    let Some(instance) = instance else { return containers.first().map(|it| remove(it, false)) };
+    let Some(instance) = instance else {
+        return containers.first().map(|container| remove(container, false));
+    };
     match instance.wanted {
-        Wanted::Stop | Wanted::Keep if instance.vacates => {
-            containers.first().map(|it| remove(it, false))
+        Wanted::Stop | Wanted::Keep if instance.options.vacates => {
+            containers.first().map(|container| remove(container, false))
         }
         Wanted::Keep | Wanted::Retire => None,
         Wanted::Pull => Some(Step::Pull),
         Wanted::Remove | Wanted::Purge => {
-            containers.first().map(|it| remove(it, instance.wanted == Wanted::Purge))
+            containers.first().map(|container| remove(container, instance.wanted == Wanted::Purge))
         }
         Wanted::Stop => {
-            let alive = containers.iter().find(|it| it.report.phase.is_alive());
-            alive.map(|it| Step::Stop(it.report.id.clone()))
+            let alive = containers.iter().find(|container| container.report.phase.is_alive());
+            alive.map(|container| Step::Stop(container.report.id.clone()))
         }
         Wanted::Prepare | Wanted::Run => {
             let Some(current) = current(instance, containers) else {
                 let has_begun = instance.run.is_some_and(|run| run.has_begun);
                 return (!has_begun).then(|| create(containers));
             };
-            let mut others = containers.iter().filter(|it| it.report.id != current.report.id);
-            if instance.relieves.is_some() && containers.len() > 1 {
+            let mut others =
+                containers.iter().filter(|container| container.report.id != current.report.id);
+            if instance.rollout.predecessor.is_some() && containers.len() > 1 {
                 if !current.has_temporary_name && current.report.phase == Phase::Exited {
                     // A rollback has come too late to keep this one, so it is created anew.
                     return Some(remove(current, false));
                 }
-                let is_served = others.clone().any(|it| it.report.phase == Phase::Running);
+                let is_served =
+                    others.clone().any(|container| container.report.phase == Phase::Running);
                 if current.has_temporary_name && is_unproven && is_served {
                     return start(instance, current, was_fenced).or(Some(Step::Wait));
                 }
@@ -111,7 +116,7 @@ pub(super) fn next_step(
 
 fn create(outdated: &[&Container]) -> Step {
     // Of a replacement that was interrupted, one container is enough: both have the same volumes.
-    let unfinished = outdated.iter().find(|it| it.has_temporary_name);
+    let unfinished = outdated.iter().find(|container| container.has_temporary_name);
     match (unfinished, outdated) {
         (Some(unfinished), [_]) => Step::Rename(unfinished.report.id.clone()),
         (Some(unfinished), _) => {
@@ -120,13 +125,15 @@ fn create(outdated: &[&Container]) -> Step {
             };
             remove(outdated.iter().find(has_taken_over).unwrap_or(unfinished), false)
         }
-        (None, _) => Step::Create { predecessor: outdated.first().map(|it| it.report.id.clone()) },
+        (None, _) => Step::Create {
+            predecessor: outdated.first().map(|container| container.report.id.clone()),
+        },
     }
 }
 
 fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option<Step> {
     let (report, id) = (&container.report, || container.report.id.clone());
-    let is_stale = instance.stale_start.as_ref() == Some(&report.started_at);
+    let is_stale = instance.options.restart_if_started_at.as_ref() == Some(&report.started_at);
     if report.phase.is_alive() {
         return is_stale.then(|| Step::Stop(id()));
     }
@@ -136,12 +143,12 @@ fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option
     if report.phase == Phase::Created || is_stale || container.was_interrupted || was_fenced {
         return Some(Step::Start(id()));
     }
-    let restarts = match instance.restart {
+    let restarts = match instance.spec.restart {
         Restart::Never => false,
         Restart::OnFailure => report.exit_code != 0,
         Restart::Always => true,
     };
-    (instance.is_singleton && restarts).then(|| Step::Revive(id()))
+    (instance.spec.is_singleton && restarts).then(|| Step::Revive(id()))
 }
 
 fn remove(container: &Container, with_volumes: bool) -> Step {
@@ -177,12 +184,15 @@ mod tests {
         let order =
             |wanted| Instance { wanted, incarnation: "new".to_owned(), ..Instance::default() };
         let run = order(Wanted::Run);
-        let again = Instance { stale_start: Some("noon".to_owned()), ..run.clone() };
-        let done = Instance { stale_start: Some("morning".to_owned()), ..run.clone() };
-        let singleton = Instance { is_singleton: true, restart: Restart::Always, ..run.clone() };
-        let first = Instance { relieves: Some("old".to_owned()), ..run.clone() };
-        let unproven =
-            Instance { rollout_check: Some(model::RolloutCheck::default()), ..first.clone() };
+        let [mut again, mut done, mut singleton, mut first] = [Wanted::Run; 4].map(order);
+        again.options.restart_if_started_at = Some("noon".to_owned());
+        done.options.restart_if_started_at = Some("morning".to_owned());
+        (singleton.spec.is_singleton, singleton.spec.restart) = (true, Restart::Always);
+        first.rollout.predecessor = Some("old".to_owned());
+        let mut unproven = first.clone();
+        unproven.rollout.check = Some(model::RolloutCheck::default());
+        let mut vacating = order(Wanted::Keep);
+        vacating.options.vacates = true;
         let job =
             |has_begun| Instance { run: Some(model::JobRun { at: 0, has_begun }), ..run.clone() };
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
@@ -218,7 +228,7 @@ mod tests {
             (&done, "b:new:exited", "None"),
             (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
             (&order(Wanted::Prepare), "b:new:created", "None"),
-            (&Instance { vacates: true, ..order(Wanted::Keep) }, "a:new:exited", removal),
+            (&vacating, "a:new:exited", removal),
             (&order(Wanted::Keep), "", "None"),
             (
                 &order(Wanted::Purge),
@@ -227,7 +237,7 @@ mod tests {
             ),
         ] {
             let all: Vec<_> = containers.split_whitespace().map(container).collect();
-            let notes = Notes { was_fenced: false, is_unproven: instance.rollout_check.is_some() };
+            let notes = Notes { was_fenced: false, is_unproven: instance.rollout.check.is_some() };
             let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), notes);
             assert_eq!(format!("{step:?}"), expected, "{containers}");
         }

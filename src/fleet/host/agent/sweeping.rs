@@ -10,7 +10,7 @@ use model::{Image, keys};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::link::{HostAgent, Orders};
+use super::link::{Desired, HostAgent};
 use crate::runtime::Runtime;
 use crate::store;
 
@@ -21,14 +21,14 @@ impl HostAgent {
     pub(super) async fn sweep_images(
         &self,
         runtime: &impl Runtime,
-        orders: watch::Receiver<Orders>,
+        desired: watch::Receiver<Desired>,
     ) -> Infallible {
         let Some(interval) = runtime.sweep_interval() else { return std::future::pending().await };
         let (mut known, mut last_problem) = (Known::new(), LastProblem::default());
         loop {
             sleep(interval).await;
-            let orders = orders.borrow().clone();
-            let kept = self.kept_images(&orders, &mut known).await;
+            let desired = desired.borrow().clone();
+            let kept = self.kept_images(&desired, &mut known).await;
             match runtime.sweep_images(kept.as_ref()).await {
                 Ok(()) => last_problem.clear(),
                 Err(why) if last_problem.is_new(&why.to_string()) => {
@@ -41,19 +41,22 @@ impl HostAgent {
 
     /// The images of all projects and of this host's assignments, which may be older than any version.
     /// `None` if any of them is unknown.
-    async fn kept_images(&self, orders: &Orders, known: &mut Known) -> Option<KeptImages> {
+    async fn kept_images(&self, desired: &Desired, known: &mut Known) -> Option<KeptImages> {
         let mut before = std::mem::take(known);
-        for (project, assignment) in orders.assignments.as_deref()? {
+        for (project, assignment) in desired.assignments.as_deref()? {
             let templates = store::records_of::<Template>(&self.client, keys::BLOB, project);
             // A container that has ended has no template, and keeps its image by itself.
-            for instance in
-                assignment.as_ref()?.instances.values().filter(|it| !it.template.is_empty())
+            for instance in assignment
+                .as_ref()?
+                .instances
+                .values()
+                .filter(|instance| !instance.spec.template.is_empty())
             {
-                let key = (project.clone(), instance.template.clone());
+                let key = (project.clone(), instance.spec.template.clone());
                 let image = match before.remove(&key) {
                     _ if known.contains_key(&key) => continue,
                     Some(image) => image,
-                    None => templates.get(&instance.template).await.ok()??.value.image,
+                    None => templates.get(&instance.spec.template).await.ok()??.value.image,
                 };
                 known.insert(key, image);
             }

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::link::Assignments;
-use super::rollout_check::Judge;
+use super::rollout_check::RolloutChecker;
 use super::steps::Step;
 use crate::runtime::{Container, Creation, Runtime, RuntimeError};
 
@@ -59,7 +59,7 @@ struct Memory {
     error: Option<RuntimeError>,
     retry_at: Option<Instant>,
     was_fenced: bool,
-    judge: Judge,
+    checker: RolloutChecker,
     /// How often a singleton was revived in a row, and when last.
     revived: Option<(u32, Instant)>,
     deleted_volumes: BTreeSet<String>,
@@ -69,7 +69,7 @@ struct Memory {
 
 /// What some steps need.
 #[derive(Default)]
-pub(super) struct Means {
+pub(super) struct StepInput {
     /// For a creation or a start.
     pub with: Option<(Instance, Arc<Template>)>,
     /// For a stop.
@@ -128,8 +128,8 @@ impl<R: Runtime> Work<R> {
         self.memory.get(key).is_some_and(|memory| memory.was_fenced)
     }
 
-    pub(super) fn judge(&mut self, key: &Key) -> &mut Judge {
-        &mut self.memory.entry(key.clone()).or_default().judge
+    pub(super) fn checker(&mut self, key: &Key) -> &mut RolloutChecker {
+        &mut self.memory.entry(key.clone()).or_default().checker
     }
 
     pub(super) fn is_crashing(&self, key: &Key) -> bool {
@@ -155,7 +155,9 @@ impl<R: Runtime> Work<R> {
     /// Whether a call has just failed for lack of the image.
     pub(super) fn take_missing_image(&mut self, key: &Key) -> bool {
         let error = self.memory.get_mut(key).map(|memory| &mut memory.error);
-        error.and_then(|it| it.take_if(|it| matches!(it, RuntimeError::NoImage(_)))).is_some()
+        error
+            .and_then(|last| last.take_if(|error| matches!(error, RuntimeError::NoImage(_))))
+            .is_some()
     }
 
     /// Notes that an order has no step left. Returns why it has failed nevertheless.
@@ -186,12 +188,16 @@ impl<R: Runtime> Work<R> {
         let mut all = Vec::new();
         for (project, assignment) in assignments {
             let Some(memory) = self.memory.get_mut(&Key::new(project, "")) else { continue };
-            let Some(assignment) = assignment.as_ref().filter(|it| it.takes_over) else {
+            let Some(assignment) = assignment.as_ref().filter(|assignment| assignment.takes_over)
+            else {
                 memory.foreign = None;
                 continue;
             };
-            let is_replaced = |it: &&Container| {
-                assignment.instances.get(&it.instance).is_some_and(|it| it.wanted.is_active())
+            let is_replaced = |container: &&Container| {
+                assignment
+                    .instances
+                    .get(&container.instance)
+                    .is_some_and(|instance| instance.wanted.is_active())
             };
             all.extend(memory.foreign.iter().flatten().filter(is_replaced).cloned());
         }
@@ -200,7 +206,8 @@ impl<R: Runtime> Work<R> {
 
     /// When the next pause ends, or a revived singleton counts as recovered.
     pub(super) fn next_retry(&self) -> Option<Instant> {
-        let times = |it: &Memory| [it.retry_at, it.revived.map(|(_, at)| at + STABLE_AFTER)];
+        let times =
+            |memory: &Memory| [memory.retry_at, memory.revived.map(|(_, at)| at + STABLE_AFTER)];
         self.memory.values().flat_map(times).flatten().filter(|at| *at > time::now()).min()
     }
 
@@ -219,27 +226,27 @@ impl<R: Runtime> Work<R> {
                 "stopping a singleton, because no server renews this host's lease"
             );
             memory.was_fenced = true;
-            self.start(key, Step::Stop(container.report.id.clone()), Means::default());
+            self.start(key, Step::Stop(container.report.id.clone()), StepInput::default());
         }
     }
 
     /// Begins a step that no order needs yet, unless the last such step had the same `subject`.
-    pub(super) fn try_once(&mut self, key: Key, subject: &str, step: Step, means: Means) {
+    pub(super) fn try_once(&mut self, key: Key, subject: &str, step: Step, input: StepInput) {
         let memory = self.memory.entry(key.clone()).or_default();
         if !memory.is_busy && memory.tried != subject {
             (memory.is_aside, memory.tried) = (true, subject.to_owned());
-            self.start(key, step, means);
+            self.start(key, step, input);
         }
     }
 
     /// Begins a step.
-    pub(super) fn start(&mut self, key: Key, step: Step, Means { with, timeout }: Means) {
+    pub(super) fn start(&mut self, key: Key, step: Step, StepInput { with, timeout }: StepInput) {
         let (runtime, calls, names) =
             (Arc::clone(&self.runtime), Arc::clone(&self.calls), key.clone());
         self.memory.entry(key.clone()).or_default().is_starting = matches!(step, Step::Start(_));
         self.spawn(key, async move {
             // A singleton must not wait, because its lease may end meanwhile.
-            let waits = with.as_ref().is_some_and(|(instance, _)| !instance.is_singleton);
+            let waits = with.as_ref().is_some_and(|(instance, _)| !instance.spec.is_singleton);
             let _permit = if waits { calls.acquire().await.ok() } else { None };
             match (&step, &with) {
                 (Step::Create { predecessor }, Some((instance, template))) => {
@@ -248,10 +255,10 @@ impl<R: Runtime> Work<R> {
                         instance: &names.name,
                         number: instance.number,
                         incarnation: &instance.incarnation,
-                        is_singleton: instance.is_singleton,
+                        is_singleton: instance.spec.is_singleton,
                         template,
                         predecessor: predecessor.as_deref(),
-                        is_awaited: instance.relieves.is_some(),
+                        is_awaited: instance.rollout.predecessor.is_some(),
                     };
                     runtime.create(creation).await?;
                 }

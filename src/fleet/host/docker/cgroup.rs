@@ -105,20 +105,20 @@ impl Cgroup {
 /// The container's folder for a controller of version 1, or with `None` for version 2.
 fn folder(groups: &str, id: &str, mounts: &[Mount], controller: Option<&str>) -> Option<PathBuf> {
     let is_it = |list: Option<&str>| match (list, controller) {
-        (Some(list), Some(controller)) => list.split(',').any(|it| it == controller),
+        (Some(list), Some(controller)) => list.split(',').any(|name| name == controller),
         (list, controller) => list == controller,
     };
     let group = groups.lines().find_map(|line| {
         let (list, group) = line.split_once(':')?.1.split_once(':')?;
-        is_it(Some(list).filter(|it| !it.is_empty())).then_some(Path::new(group))
+        is_it(Some(list).filter(|list| !list.is_empty())).then_some(Path::new(group))
     })?;
     // A program such as systemd moves itself into a group below the container's.
     let has_id =
-        |path: &&Path| path.file_name().is_some_and(|it| it.to_string_lossy().contains(id));
+        |path: &&Path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(id));
     let group = group.ancestors().filter(has_id).last()?;
     mounts.iter().filter(|mount| is_it(mount.options.as_deref())).find_map(|mount| {
         let below = group.strip_prefix(&mount.root).ok()?;
-        let is_inside = below.components().all(|it| it != Component::ParentDir);
+        let is_inside = below.components().all(|part| part != Component::ParentDir);
         // A later mount may hide this one.
         Some(mount.folder.join(below)).filter(|folder| is_inside && folder.exists())
     })
@@ -154,7 +154,10 @@ fn memory(folder: &Folder) -> Option<(u64, Option<u64>)> {
         Folder::V2(at) => (at, ["memory.current", "inactive_file", "memory.max"]),
     };
     let (all, inactive) = (number(at, all)?, field(at, "memory.stat", inactive)?);
-    Some((all.checked_sub(inactive).unwrap_or(all), number(at, limit).filter(|it| *it < NO_LIMIT)))
+    Some((
+        all.checked_sub(inactive).unwrap_or(all),
+        number(at, limit).filter(|bytes| *bytes < NO_LIMIT),
+    ))
 }
 
 fn disk(folder: &Folder) -> Option<[u64; 2]> {

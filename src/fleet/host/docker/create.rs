@@ -94,13 +94,13 @@ impl Docker {
         let identity = [creation.project, creation.instance, creation.incarnation];
         let names = [labels::PROJECT, labels::INSTANCE, labels::INCARNATION];
         let holder = engine.inspect(name).await?;
-        let is_same = |it: &&ContainerInspectResponse| {
-            names.map(|name| label(it, name)) == identity.map(Some)
+        let is_same = |found: &&ContainerInspectResponse| {
+            names.map(|name| label(found, name)) == identity.map(Some)
         };
-        if let Some(id) = holder.as_ref().filter(is_same).and_then(|it| it.id.clone()) {
+        if let Some(id) = holder.as_ref().filter(is_same).and_then(|found| found.id.clone()) {
             return Ok(id);
         }
-        let is_taken = is_conflict(&error) && holder.is_some_and(|it| !self.is_own(&it));
+        let is_taken = is_conflict(&error) && holder.is_some_and(|found| !self.is_own(&found));
         let error = failure(error);
         // Without an answer, the container may still appear.
         if matches!(error, RuntimeError::Failed(_)) {
@@ -120,8 +120,8 @@ impl Docker {
             api: engine.api,
             image,
             image_id: described.id.unwrap_or_default(),
-            image_check: described.config.as_ref().and_then(|it| it.healthcheck.clone()),
-            image_volumes: described.config.and_then(|it| it.volumes).unwrap_or_default(),
+            image_check: described.config.as_ref().and_then(|config| config.healthcheck.clone()),
+            image_volumes: described.config.and_then(|config| config.volumes).unwrap_or_default(),
             ..Findings::default()
         })
     }
@@ -150,9 +150,11 @@ impl Docker {
         let service = [project, request::service(template)];
         let all = template.deliveries.iter().enumerate().map(|(index, delivery)| {
             let copy = folders.copy(service, index, delivery);
-            let original =
-                delivery.original.as_ref().filter(|it| it.host == self.options.node_name);
-            let original = original.map(|it| Path::new(&it.path));
+            let original = delivery
+                .original
+                .as_ref()
+                .filter(|original| original.host == self.options.node_name);
+            let original = original.map(|original| Path::new(&original.path));
             match original.filter(|path| path.exists() && delivery.kind != DeliveryKind::Secret) {
                 Some(original) if !copy.exists() => original.to_owned(),
                 _ => copy,
@@ -221,8 +223,10 @@ pub(super) async fn join_networks(
     container: &ContainerInspectResponse,
     template: &Template,
 ) -> Result {
-    let joined = container.network_settings.as_ref().and_then(|it| it.networks.as_ref());
-    let is_missing = |it: &&Endpoint| joined.is_none_or(|all| !all.contains_key(&it.network));
+    let joined =
+        container.network_settings.as_ref().and_then(|settings| settings.networks.as_ref());
+    let is_missing =
+        |endpoint: &&Endpoint| joined.is_none_or(|all| !all.contains_key(&endpoint.network));
     let instance = label(container, labels::INSTANCE).unwrap_or_default();
     for endpoint in template.endpoints.iter().skip(1).filter(is_missing) {
         let request = NetworkConnectRequest {

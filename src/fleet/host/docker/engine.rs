@@ -92,7 +92,8 @@ fn is_local(info: &SystemInfo) -> bool {
 fn folders(info: &SystemInfo) -> Vec<PathBuf> {
     let mut status = info.driver_status.iter().flatten().flatten();
     let has_store = status.any(|text| text.starts_with("io.containerd.snapshotter"));
-    let store = Some(PathBuf::from("/var/lib/containerd")).filter(|it| has_store && it.exists());
+    let store =
+        Some(PathBuf::from("/var/lib/containerd")).filter(|folder| has_store && folder.exists());
     info.docker_root_dir.iter().map(PathBuf::from).chain(store).collect()
 }
 

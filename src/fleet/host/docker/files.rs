@@ -41,7 +41,7 @@ pub(super) fn hash(bytes: &[u8]) -> String {
 
 /// A name for a folder that differs for different `parts`.
 fn folder_name(parts: [&str; 3]) -> String {
-    let readable = parts.join("-").replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let readable = parts.join("-").replace(|sign: char| !sign.is_ascii_alphanumeric(), "-");
     format!("{readable:.80}-{:.24}", hash(parts.join("\0").as_bytes()))
 }
 
@@ -82,10 +82,11 @@ impl Folders {
     pub(super) fn remove(&self, unused: &[WritableFile]) -> io::Result<()> {
         let copies = unused.iter().filter(|file| file.path.starts_with(&self.writable));
         let copies =
-            copies.filter(|file| !file.path.components().any(|it| it == Component::ParentDir));
+            copies.filter(|file| !file.path.components().any(|part| part == Component::ParentDir));
         let unchanged = copies.filter(|file| !differs(&file.path, &file.hash));
-        let folders =
-            unchanged.filter_map(|file| file.path.parent()).filter(|it| *it != self.writable);
+        let folders = unchanged
+            .filter_map(|file| file.path.parent())
+            .filter(|folder| *folder != self.writable);
         folders.chain([self.secrets.as_path(), self.files.as_path()]).try_for_each(remove_all)
     }
 }
@@ -145,7 +146,7 @@ fn write_tree(path: &Path, entries: &[Entry]) -> io::Result<()> {
         let inside = Path::new(&entry.path);
         // An entry lies in a folder that an earlier entry has made, and so never behind a link.
         let is_in_folder =
-            |it| written.get(it).is_some_and(|(_, it)| it.content == Content::Folder);
+            |path| written.get(path).is_some_and(|(_, file)| file.content == Content::Folder);
         let is_safe = match inside.parent() {
             None => entry.path.is_empty() && !matches!(entry.content, Content::Link(_)),
             Some(folder) => is_in_folder(folder) && inside.file_name().is_some(),
@@ -219,8 +220,9 @@ impl Changes {
         let before = std::mem::take(self);
         for file in files {
             let key = (file.path.clone(), file.hash.clone());
-            let stamp =
-                fs::metadata(&file.path).ok().map(|it| (it.len(), it.ctime(), it.ctime_nsec()));
+            let stamp = fs::metadata(&file.path)
+                .ok()
+                .map(|metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec()));
             let is_same = before.stamps.get(&key) == Some(&stamp);
             if if is_same { before.changed.contains(&key) } else { differs(&file.path, &file.hash) }
             {

@@ -40,7 +40,7 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let (platform, capacity) = (engine.platform.clone(), engine.capacity);
     let mut inventory = Inventory { platform, capacity, ..Inventory::default() };
     let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
-    for mut volume in volumes.into_iter().flatten().filter(|it| !is_anonymous(&it.name)) {
+    for mut volume in volumes.into_iter().flatten().filter(|volume| !is_anonymous(&volume.name)) {
         inventory.volumes.insert(volume.name, volume.labels.remove(labels::COMPOSE_PROJECT));
     }
     let networks = ask(engine.client.list_networks(None)).await?.into_iter();
@@ -70,20 +70,29 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
         }
     }
     let found: Vec<_> = stream::iter(inspections).buffered(INSPECTIONS_MAX).try_collect().await?;
-    let ports = found.iter().flatten().map(|it| (observe::name(it).to_owned(), fixed_ports(it)));
+    let ports = found
+        .iter()
+        .flatten()
+        .map(|container| (observe::name(container).to_owned(), fixed_ports(container)));
     inventory.foreign_ports = ports.filter(|(_, ports)| !ports.is_empty()).collect();
     Ok(inventory)
 }
 
 /// The ports that the container has asked for by number.
 fn fixed_ports(found: &ContainerInspectResponse) -> Vec<Port> {
-    let all = found.host_config.iter().flat_map(|it| it.port_bindings.iter().flatten());
+    let all = found.host_config.iter().flat_map(|config| config.port_bindings.iter().flatten());
     let all = all.flat_map(|(inside, bindings)| {
         bindings.iter().flatten().filter_map(move |binding| {
             let number = binding.host_port.as_ref()?.parse().ok().filter(|number| *number != 0)?;
-            let address = binding.host_ip.as_ref().and_then(|it| it.parse::<IpAddr>().ok());
-            let protocol = inside.split_once('/').map_or("tcp", |(_, it)| it).to_owned();
-            Some(Port { address: address.filter(|it| !it.is_unspecified()), number, protocol })
+            let address =
+                binding.host_ip.as_ref().and_then(|address| address.parse::<IpAddr>().ok());
+            let protocol =
+                inside.split_once('/').map_or("tcp", |(_, protocol)| protocol).to_owned();
+            Some(Port {
+                address: address.filter(|address| !address.is_unspecified()),
+                number,
+                protocol,
+            })
         })
     });
     all.collect::<BTreeSet<_>>().into_iter().collect()

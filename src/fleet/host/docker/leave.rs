@@ -112,7 +112,10 @@ async fn finish(sandbox: &Path, sockets: &Path, grace: Duration) -> io::Result<(
         let all;
         (kernel, all) = spawn_blocking(read).await??;
         let first = first.get_or_insert_with(|| {
-            all.iter().filter(|it| ports.contains(&it.port)).map(|it| (it.id, *it)).collect()
+            all.iter()
+                .filter(|connection| ports.contains(&connection.port))
+                .map(|connection| (connection.id, *connection))
+                .collect()
         });
         if !all.iter().any(|now| first.get(&now.id).is_some_and(|first| is_busy(first, now, grace)))
         {

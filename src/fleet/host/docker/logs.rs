@@ -69,7 +69,7 @@ async fn default_options(engine: &Engine, name: &str) -> Result<Options> {
     ask(engine.client.create_container(Some(options), body)).await?;
     let probe = ask(engine.client.inspect_container(name, None)).await;
     remove().await?;
-    Ok(probe?.host_config.and_then(|it| it.log_config?.config).unwrap_or_default())
+    Ok(probe?.host_config.and_then(|config| config.log_config?.config).unwrap_or_default())
 }
 
 #[cfg(test)]

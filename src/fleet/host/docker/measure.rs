@@ -60,15 +60,15 @@ impl Docker {
         let (engine, subjects) = {
             let cache = self.cache.lock();
             let Some(engine) = cache.connected() else { return Ok(None) };
-            let running = cache.containers.iter().filter(|(_, it)| {
-                matches!(it.container.report.phase, Phase::Running | Phase::Paused)
+            let running = cache.containers.iter().filter(|(_, cached)| {
+                matches!(cached.container.report.phase, Phase::Running | Phase::Paused)
             });
-            let subjects = running.map(|(id, it)| Subject {
+            let subjects = running.map(|(id, cached)| Subject {
                 id: id.clone(),
-                project: it.container.project.clone(),
-                instance: it.container.instance.clone(),
-                wiring: it.wiring.clone(),
-                counts_connections: counted.contains(&it.container.instance),
+                project: cached.container.project.clone(),
+                instance: cached.container.instance.clone(),
+                wiring: cached.wiring.clone(),
+                counts_connections: counted.contains(&cached.container.instance),
             });
             (engine, subjects.collect::<Vec<_>>())
         };
@@ -92,7 +92,10 @@ impl Meter {
         for subject in subjects {
             let key = (subject.id.clone(), subject.wiring.sockets.clone());
             let last = before.remove(&key);
-            let known = last.as_ref().and_then(|it| it.as_ref().ok()).map(|it| it.cgroup.clone());
+            let known = last
+                .as_ref()
+                .and_then(|result| result.as_ref().ok())
+                .map(|earlier| earlier.cgroup.clone());
             let now = subject.read(known, &mut mounts);
             match (&last, &now) {
                 (Some(Ok(last)), Ok(now)) => {
@@ -130,7 +133,8 @@ impl Meter {
             return Err(failed("its Docker Engine runs on another machine than the agent"));
         }
         let memory = Meminfo::current().ok();
-        let memory = memory.and_then(|it| Some(it.mem_total.saturating_sub(it.mem_available?)));
+        let memory =
+            memory.and_then(|info| Some(info.mem_total.saturating_sub(info.mem_available?)));
         let (ticks, memory) =
             ticks().zip(memory).ok_or_else(|| failed("the agent can't read /proc"))?;
         let now = HostReading { at: time::now(), ticks, network: host_network() };
@@ -202,7 +206,8 @@ fn transferred(folder: &Path, counts: impl Fn(&str) -> bool) -> Option<[u64; 2]>
         let mut numbers = numbers.split_ascii_whitespace();
         Some([numbers.next()?.parse::<u64>().ok()?, numbers.nth(7)?.parse().ok()?])
     });
-    devices.reduce(|sum, it| [sum[0].saturating_add(it[0]), sum[1].saturating_add(it[1])])
+    devices
+        .reduce(|sum, device| [sum[0].saturating_add(device[0]), sum[1].saturating_add(device[1])])
 }
 
 /// Bridges, tunnels and the devices of containers would count the same packets again.
@@ -212,9 +217,9 @@ fn host_network() -> Option<[u64; 2]> {
     transferred(folder, |name| has(name, "device")).or_else(|| {
         // The host is a container itself. Its widest route leads to the other hosts.
         let routes = procfs::net::route().ok()?;
-        let widest = routes
-            .iter()
-            .min_by_key(|it| (!it.mask.is_unspecified() && has(&it.iface, "bridge"), it.mask))?;
+        let widest = routes.iter().min_by_key(|route| {
+            (!route.mask.is_unspecified() && has(&route.iface, "bridge"), route.mask)
+        })?;
         transferred(folder, |name| name == widest.iface)
     })
 }

@@ -136,7 +136,7 @@ impl Observed {
             finished: state.finished_at.as_deref().and_then(seconds).unwrap_or(0),
             was_out_of_memory: state.oom_killed == Some(true),
             killed_at: None,
-            restart_count: found.restart_count.and_then(|it| it.try_into().ok()).unwrap_or(0),
+            restart_count: found.restart_count.and_then(|count| count.try_into().ok()).unwrap_or(0),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
         }
     }
@@ -145,7 +145,9 @@ impl Observed {
     /// since `before`.
     pub(super) fn remember(&mut self, before: Option<&Self>, was_killed: bool, now: u64) {
         let report = &mut self.container.report;
-        report.restarts = match before.map(|it| (it.restart_count, &it.container.report)) {
+        report.restarts = match before
+            .map(|earlier| (earlier.restart_count, &earlier.container.report))
+        {
             _ if report.phase == Phase::Running && now >= self.started + MEMORY_SECONDS => 0,
             Some((count, seen)) if !seen.started_at.is_empty() => {
                 // The agent restarts a singleton, and the Engine doesn't count that.
@@ -157,7 +159,8 @@ impl Observed {
             }
             _ => self.restart_count,
         };
-        let earlier = before.and_then(|it| it.killed_at).filter(|at| now < at + MEMORY_SECONDS);
+        let earlier =
+            before.and_then(|earlier| earlier.killed_at).filter(|at| now < at + MEMORY_SECONDS);
         self.killed_at = if was_killed { Some(now) } else { earlier };
         report.is_out_of_memory =
             self.killed_at.is_some() || self.was_out_of_memory && report.phase != Phase::Running;
@@ -176,10 +179,13 @@ impl Observed {
     /// was last seen of it, and `outage` is given for the first look after connecting.
     pub(super) fn was_interrupted(&self, before: Option<&Self>, outage: Option<Outage>) -> bool {
         let report = &self.container.report;
-        let before = before.filter(|it| it.container.report.started_at == report.started_at);
+        let before =
+            before.filter(|earlier| earlier.container.report.started_at == report.started_at);
         if report.phase != Phase::Exited || self.was_out_of_memory {
             return false;
-        } else if let Some(seen) = before.filter(|it| it.container.report.phase == Phase::Exited) {
+        } else if let Some(seen) =
+            before.filter(|earlier| earlier.container.report.phase == Phase::Exited)
+        {
             return seen.container.was_interrupted;
         }
         let Some(Outage { boot, engine_start }) = outage else { return false };
@@ -208,7 +214,7 @@ fn health(found: &ContainerInspectResponse) -> Option<Health> {
 }
 
 fn ports(found: &ContainerInspectResponse) -> Vec<String> {
-    let all = found.network_settings.iter().flat_map(|it| it.ports.iter().flatten());
+    let all = found.network_settings.iter().flat_map(|settings| settings.ports.iter().flatten());
     let all = all.flat_map(|(inside, bindings)| {
         bindings.iter().flatten().filter_map(move |binding| {
             let (address, port) = (binding.host_ip.as_ref()?, binding.host_port.as_ref()?);
@@ -228,7 +234,8 @@ pub(super) fn seconds(text: &str) -> Option<u64> {
     let (year, month) = (century? * 100 + year? - i64::from(month? < 3), (month? + 9) % 12);
     let leap_days = year / 4 - year / 100 + year / 400;
     let days = year * 365 + leap_days + (153 * month + 2) / 5 + day? - 719_469;
-    let zone = text.get(19..)?.trim_start_matches(|it: char| it == '.' || it.is_ascii_digit());
+    let zone =
+        text.get(19..)?.trim_start_matches(|sign: char| sign == '.' || sign.is_ascii_digit());
     let offset = number(zone, 1).zip(number(zone, 4)).map_or(0, |(hours, rest)| hours * 60 + rest);
     let offset = if zone.starts_with('-') { -offset } else { offset };
     u64::try_from(((days * 24 + hour?) * 60 + minute? - offset) * 60 + second?).ok()

@@ -71,9 +71,10 @@ pub(super) fn check_version(template: &Template, api: u32) -> Result {
     fn has(object: &Map<String, Value>, field: &str) -> bool {
         // The keys below the labels are the user's.
         let inner = object.iter().filter(|(key, _)| *key != "Labels").map(|(_, value)| value);
-        let inner =
-            inner.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
-        object.contains_key(field) || inner.filter_map(Value::as_object).any(|it| has(it, field))
+        let inner = inner
+            .flat_map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+        object.contains_key(field)
+            || inner.filter_map(Value::as_object).any(|object| has(object, field))
     }
     let endpoints = template.endpoints.iter().map(|endpoint| &endpoint.settings);
     let objects: Vec<_> = endpoints.chain([&template.request]).collect();
@@ -120,7 +121,8 @@ pub(super) fn build(
     notes.unmounted.retain(|target, _| !notes.anonymous.contains(target));
     let count = if findings.api < SEVERAL_NETWORKS { 1 } else { usize::MAX };
     let endpoints = template.endpoints.iter().take(count);
-    let endpoints = endpoints.map(|it| Ok((it.network.clone(), endpoint(it, creation.instance)?)));
+    let endpoints =
+        endpoints.map(|wanted| Ok((wanted.network.clone(), endpoint(wanted, creation.instance)?)));
     let endpoints_config = Some(endpoints.collect::<Result<_>>()?);
     body.networking_config = Some(NetworkingConfig { endpoints_config });
     (body.image, body.host_config) = (Some(findings.image.clone()), Some(host));
@@ -162,13 +164,13 @@ fn check_early(own: &mut Option<HealthConfig>, image: Option<&HealthConfig>) -> 
     const MILLI: i64 = 1_000_000;
     let both = || own.iter().chain(image);
     let time =
-        |field: fn(&HealthConfig) -> Option<i64>| both().filter_map(field).find(|it| *it > 0);
-    let kind = both().find_map(|it| it.test.as_ref()?.first())?;
-    if kind == "NONE" || time(|it| it.start_interval).is_some() {
+        |field: fn(&HealthConfig) -> Option<i64>| both().filter_map(field).find(|nanos| *nanos > 0);
+    let kind = both().find_map(|check| check.test.as_ref()?.first())?;
+    if kind == "NONE" || time(|check| check.start_interval).is_some() {
         return None;
     }
-    let interval = time(|it| it.interval).unwrap_or(30_000 * MILLI);
-    let period = time(|it| it.start_period).unwrap_or(interval);
+    let interval = time(|check| check.interval).unwrap_or(30_000 * MILLI);
+    let period = time(|check| check.start_period).unwrap_or(interval);
     let own = own.get_or_insert_default();
     own.start_period = Some(period);
     own.start_interval = Some((interval / 5).clamp(MILLI, 1000 * MILLI));
@@ -321,9 +323,9 @@ mod tests {
             let mut changed = check(own.clone());
             let interval = check_early(&mut changed, check(image).as_ref());
             assert!(interval.is_some() || changed == check(own.clone()));
-            let found = interval
-                .zip(changed)
-                .map(|(it, new)| (it, new.start_period.unwrap(), new.start_interval.unwrap()));
+            let found = interval.zip(changed).map(|(usual, new)| {
+                (usual, new.start_period.unwrap(), new.start_interval.unwrap())
+            });
             assert_eq!(found, expected, "{own}");
         }
     }

@@ -146,12 +146,15 @@ impl Docker {
         mut writable: Vec<WritableFile>,
     ) -> Result {
         let others = self.refresh().await?;
-        if others.iter().any(|it| [&it.project, &it.instance, &it.incarnation] == identity) {
+        if others
+            .iter()
+            .any(|other| [&other.project, &other.instance, &other.incarnation] == identity)
+        {
             return Ok(());
         }
         writable.retain(|file| {
             let cache = self.cache.lock();
-            let mut used = cache.containers.values().flat_map(|it| &it.notes.writable);
+            let mut used = cache.containers.values().flat_map(|cached| &cached.notes.writable);
             !used.any(|other| other.path == file.path)
         });
         let folders = self.folders_of(identity);
@@ -175,8 +178,9 @@ impl Docker {
     ) -> Result {
         let whole = Observed::new(container, time::wall_seconds());
         let (observed, id) = (&whole.container, &whole.container.report.id);
-        let grace =
-            timeout.map(i64::from).or(container.config.as_ref().and_then(|it| it.stop_timeout));
+        let grace = timeout
+            .map(i64::from)
+            .or(container.config.as_ref().and_then(|config| config.stop_timeout));
         let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
         let _absence = Box::pin(self.leave(&whole, grace)).await;
         if observed.report.phase == model::Phase::Running
@@ -198,8 +202,9 @@ impl Docker {
 
     async fn wait_for_names(&self, engine: &Engine, id: &str) -> Result {
         let Some(overlay) = &self.options.overlay else { return Ok(()) };
-        let networks = engine.inspect(id).await?.and_then(|it| it.network_settings?.networks);
-        let endpoints = networks.into_iter().flatten().filter_map(|(_, it)| it.endpoint_id);
+        let networks = engine.inspect(id).await?.and_then(|found| found.network_settings?.networks);
+        let endpoints =
+            networks.into_iter().flatten().filter_map(|(_, endpoint)| endpoint.endpoint_id);
         overlay.wait_for_names(&endpoints.collect::<Vec<_>>(), NAMES_WAIT_MAX).await;
         Ok(())
     }
@@ -229,7 +234,7 @@ impl Runtime for Docker {
         let parts = engine.client.logs(id, Some(options)).take(count);
         parts
             .filter_map(|part| {
-                std::future::ready(part.ok().map(|it| it.to_string().trim_end().to_owned()))
+                std::future::ready(part.ok().map(|output| output.to_string().trim_end().to_owned()))
             })
             .collect()
             .await

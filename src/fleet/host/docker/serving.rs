@@ -47,24 +47,28 @@ pub(super) struct Wiring {
 impl Wiring {
     pub(super) fn of(found: &ContainerInspectResponse) -> Self {
         let (host, network) = (found.host_config.as_ref(), found.network_settings.as_ref());
-        let bindings = host.iter().flat_map(|it| it.port_bindings.iter().flatten());
+        let bindings = host.iter().flat_map(|config| config.port_bindings.iter().flatten());
         let tcp = |port: &String| port.strip_suffix("/tcp")?.parse().ok();
-        let mut declared: BTreeSet<_> = bindings.clone().filter_map(|(it, _)| tcp(it)).collect();
+        let mut declared: BTreeSet<_> =
+            bindings.clone().filter_map(|(port, _)| tcp(port)).collect();
         let is_published = !declared.is_empty();
         if !is_published {
-            let exposed = found.config.iter().flat_map(|it| it.exposed_ports.iter().flatten());
+            let exposed =
+                found.config.iter().flat_map(|config| config.exposed_ports.iter().flatten());
             declared.extend(exposed.filter_map(tcp));
         }
-        let mode = host.and_then(|it| it.network_mode.as_deref()).unwrap_or_default();
+        let mode = host.and_then(|config| config.network_mode.as_deref()).unwrap_or_default();
         let ports = bindings.flat_map(|(inside, all)| {
-            all.iter().flatten().filter_map(move |it| {
-                let (address, number) = (it.host_ip.as_deref(), it.host_port.as_deref()?);
+            all.iter().flatten().filter_map(move |binding| {
+                let (address, number) = (binding.host_ip.as_deref(), binding.host_port.as_deref()?);
                 HostPort::of_binding(address.unwrap_or_default(), number, inside.split_once('/')?.1)
             })
         });
-        let endpoints = network.iter().flat_map(|it| it.networks.iter().flatten());
-        let endpoints = endpoints.filter_map(|(_, it)| it.endpoint_id.clone());
-        let sandbox = network.and_then(|it| it.sandbox_key.as_ref()).filter(|it| !it.is_empty());
+        let endpoints = network.iter().flat_map(|settings| settings.networks.iter().flatten());
+        let endpoints = endpoints.filter_map(|(_, endpoint)| endpoint.endpoint_id.clone());
+        let sandbox = network
+            .and_then(|settings| settings.sandbox_key.as_ref())
+            .filter(|path| !path.is_empty());
         let text = |name| label(found, name).unwrap_or_default();
         let copy = LocalCopy {
             service: service_id(text(labels::PROJECT), text(labels::COMPOSE_SERVICE)),
@@ -177,10 +181,13 @@ impl Docker {
         let due: Vec<_> = {
             let (cache, now) = (self.cache.lock(), time::now());
             let due =
-                cache.serving.runs.iter().filter(|(_, it)| it.next.is_some_and(|at| at <= now));
+                cache.serving.runs.iter().filter(|(_, run)| run.next.is_some_and(|at| at <= now));
             due.map(|(id, run)| {
-                let wiring =
-                    cache.containers.get(id).map(|it| it.wiring.clone()).unwrap_or_default();
+                let wiring = cache
+                    .containers
+                    .get(id)
+                    .map(|cached| cached.wiring.clone())
+                    .unwrap_or_default();
                 (id.clone(), run.seen, run.age + run.seen.elapsed(), wiring)
             })
             .collect()

@@ -35,7 +35,8 @@ impl Sweeper {
         let used = containers.into_iter().filter_map(|container| container.image_id).collect();
         let mut result = Ok(());
         for image in self.due(&all, &used, kept, delay) {
-            let steps = image.repo_tags.iter().filter_map(|it| Mark::parse(it)).map(|it| it.steps);
+            let steps =
+                image.repo_tags.iter().filter_map(|tag| Mark::parse(tag)).map(|mark| mark.steps);
             let steps = steps_of(&all, &image.id).take(steps.max().unwrap_or(0));
             let steps = steps.take_while(|step| !kept.has_bytes(&step.id));
             result = result.and(remove(docker, image, steps.collect()).await);
@@ -53,7 +54,8 @@ impl Sweeper {
     ) -> Vec<&'a ImageSummary> {
         let (mut before, mut due) = (std::mem::take(&mut self.0), Vec::new());
         let parents: BTreeSet<_> = all.values().map(|image| &image.parent_id).collect();
-        let is_free = |it: &&ImageSummary| !used.contains(&it.id) && !parents.contains(&it.id);
+        let is_free =
+            |image: &&ImageSummary| !used.contains(&image.id) && !parents.contains(&image.id);
         for image in all.values().filter(is_free).filter(|image| is_unneeded(image, kept)) {
             let tags = BTreeSet::from_iter(image.repo_tags.clone());
             let known = before.remove(&image.id).filter(|(seen, _)| *seen == tags);
@@ -79,7 +81,7 @@ fn is_unneeded(image: &ImageSummary, kept: &KeptImages) -> bool {
     };
     !marks.is_empty()
         && !image.repo_tags.iter().any(holds)
-        && ![&image.id].into_iter().chain(&image.repo_digests).any(|it| kept.has_bytes(it))
+        && ![&image.id].into_iter().chain(&image.repo_digests).any(|name| kept.has_bytes(name))
 }
 
 /// Takes an image's names away. A mark goes last, so an image that stays is still known as brought.
@@ -89,13 +91,14 @@ async fn remove(
     steps: Vec<&ImageSummary>,
 ) -> Result<(), ImageError> {
     let (own, names): (Vec<_>, Vec<_>) =
-        image.repo_tags.iter().partition(|it| Mark::parse(it).is_some());
+        image.repo_tags.iter().partition(|tag| Mark::parse(tag).is_some());
     // containerd's store lists a digest for each tag. To remove that would remove a new mark too.
-    let digests = image.repo_digests.iter().filter(|it| !it.starts_with("portolan.invalid/"));
+    let digests =
+        image.repo_digests.iter().filter(|digest| !digest.starts_with("portolan.invalid/"));
     for name in names.into_iter().chain(digests).chain(own) {
         // A command may have moved the name meanwhile, or marked the image again.
         let Some(now) = inspect(docker, name).await? else { continue };
-        let has_new_tag = now.repo_tags.iter().flatten().any(|it| !image.repo_tags.contains(it));
+        let has_new_tag = now.repo_tags.iter().flatten().any(|tag| !image.repo_tags.contains(tag));
         if now.id.as_ref() != Some(&image.id) || has_new_tag {
             return Ok(());
         }
@@ -105,7 +108,7 @@ async fn remove(
     for step in steps {
         let is_nameless = inspect(docker, &step.id)
             .await?
-            .is_some_and(|it| it.repo_tags.is_none_or(|all| all.is_empty()));
+            .is_some_and(|found| found.repo_tags.is_none_or(|all| all.is_empty()));
         // The Engine refuses a step that another image or a container has too.
         if !is_nameless || images::remove(docker, &step.id).await.is_err() {
             break;

@@ -18,8 +18,9 @@ impl Docker {
         let listed = engine.list(Some(&format!("{}={project}", labels::COMPOSE_PROJECT))).await?;
         let mut running = Vec::new();
         for id in listed.into_iter().filter_map(|container| container.id) {
-            running.extend(engine.inspect(&id).await?.filter(|it| {
-                !self.is_own(it) && label(it, labels::COMPOSE_ONE_OFF) == Some("False")
+            running.extend(engine.inspect(&id).await?.filter(|container| {
+                !self.is_own(container)
+                    && label(container, labels::COMPOSE_ONE_OFF) == Some("False")
             }));
         }
         let id = |found: &ContainerInspectResponse| found.id.clone().unwrap_or_default();
@@ -28,16 +29,17 @@ impl Docker {
         // A service stops after those that depend on it.
         while !running.is_empty() {
             let (mut next, mut later): (Vec<_>, Vec<_>) =
-                running.iter().cloned().partition(|it| !is_needed(it, &running));
+                running.iter().cloned().partition(|container| !is_needed(container, &running));
             if next.is_empty() {
                 next.append(&mut later);
             }
-            try_join_all(next.iter().map(|it| self.stop_found(&engine, it, None))).await?;
+            try_join_all(next.iter().map(|container| self.stop_found(&engine, container, None)))
+                .await?;
             running = later;
         }
         for network in ask(engine.client.list_networks(None)).await? {
             let owner = network.labels.as_ref().and_then(|all| all.get(labels::COMPOSE_PROJECT));
-            if owner.is_some_and(|it| it == project)
+            if owner.is_some_and(|name| name == project)
                 && network.driver.as_deref() != Some(overlay::DRIVER)
             {
                 let removed = engine.client.remove_network(&network.id.unwrap_or_default()).await;

@@ -48,7 +48,8 @@ impl Usage {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a small load")]
     pub(super) fn new() -> Self {
         let load = LoadAverage::current().map_or(0, |load| (load.one * 100.0) as u64);
-        let processors = KernelStats::current().map_or(1, |it| it.cpu_time.len().max(1) as u64);
+        let processors =
+            KernelStats::current().map_or(1, |stats| stats.cpu_time.len().max(1) as u64);
         let memory = Share::new(memory_percent().unwrap_or(0));
         Self { processors: Share::new(load / processors), memory, ticks: ticks() }
     }

@@ -139,7 +139,7 @@ impl Cache {
         let listed = self.connection.as_ref().and_then(|connection| connection.listed);
         let must_list = listed.is_none_or(|listed| listed.elapsed() >= COMPARE_INTERVAL);
         let now = time::wall_seconds();
-        let steady = self.containers.iter().filter(|(_, it)| it.has_become_steady(now));
+        let steady = self.containers.iter().filter(|(_, cached)| cached.has_become_steady(now));
         for id in steady.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.mark(&id);
         }
@@ -148,7 +148,7 @@ impl Cache {
     }
 
     fn check_files(&mut self) -> bool {
-        self.files.check(self.containers.values().flat_map(|it| &it.notes.writable))
+        self.files.check(self.containers.values().flat_map(|cached| &cached.notes.writable))
     }
 
     fn report(&self, observed: &Observed) -> Container {
@@ -178,10 +178,11 @@ impl Docker {
         // The Engine creates its default network anew at each start.
         let bridge =
             ask(async { found(engine.client.inspect_network("bridge", None).await) }).await?;
-        let engine_start = bridge.and_then(|it| observe::seconds(&it.created?));
+        let engine_start = bridge.and_then(|network| observe::seconds(&network.created?));
         let outage = Outage { boot: procfs::boot_time_secs().unwrap_or(0), engine_start };
-        let filters = [("type", &["container", "volume", "network"][..]), ("event", &EVENTS)]
-            .map(|(name, of)| (name.to_owned(), of.iter().map(|it| (*it).to_owned()).collect()));
+        let filters = [("type", &["container", "volume", "network"][..]), ("event", &EVENTS)].map(
+            |(name, of)| (name.to_owned(), of.iter().map(|value| (*value).to_owned()).collect()),
+        );
         // The request may arrive after the first list. The Engine repeats the events in between.
         let since = Some(time::wall_seconds().saturating_sub(1).to_string());
         let options = EventsOptions { since, until: None, filters: Some(filters.into()) };
@@ -222,7 +223,12 @@ impl Docker {
     pub(super) async fn refresh(&self) -> Result<Vec<Container>> {
         let _refreshing = self.refreshing.lock().await;
         let engine = self.engine().await?;
-        let state = self.cache.lock().connection.as_ref().map(|it| (it.listed, it.outage));
+        let state = self
+            .cache
+            .lock()
+            .connection
+            .as_ref()
+            .map(|connection| (connection.listed, connection.outage));
         let lost = || RuntimeError::Unreachable("it has closed the connection".to_owned());
         let (listed, outage) = state.ok_or_else(lost)?;
         let must_list = listed.is_none_or(|listed| listed.elapsed() >= COMPARE_INTERVAL);
@@ -230,7 +236,7 @@ impl Docker {
             let listed = engine.list(Some(labels::INSTANCE)).await?;
             let mut cache = self.cache.lock();
             let known: Vec<_> = cache.containers.keys().cloned().collect();
-            for id in listed.into_iter().filter_map(|it| it.id).chain(known) {
+            for id in listed.into_iter().filter_map(|summary| summary.id).chain(known) {
                 cache.mark(&id);
             }
             cache.host_changes += 1;
@@ -246,7 +252,8 @@ impl Docker {
         }
         self.look_for_listeners().await;
         let mut cache = self.cache.lock();
-        let connection = cache.connection.as_mut().filter(|it| Arc::ptr_eq(&it.engine, &engine));
+        let connection =
+            cache.connection.as_mut().filter(|connection| Arc::ptr_eq(&connection.engine, &engine));
         let connection = connection.ok_or_else(lost)?;
         if must_list {
             (connection.listed, connection.outage) = (Some(time::now()), None);
@@ -262,7 +269,8 @@ impl Docker {
         let reports = cache.containers.iter().map(|(id, observed)| {
             let mut container = cache.report(observed);
             if cache.serving.state(observed) == Some(CopyState::Ready) {
-                container.report.is_serving = overlay.is_none_or(|it| it.is_copy_stored(id));
+                container.report.is_serving =
+                    overlay.is_none_or(|overlay| overlay.is_copy_stored(id));
                 unstored.extend((!container.report.is_serving).then(|| id.clone()));
             }
             container
@@ -292,7 +300,7 @@ impl Docker {
         let ports = overlay.map(|overlay| overlay.port_problems_changed(&closed_ports));
         tokio::select! {
             () = listens => {}
-            Some(()) = OptionFuture::from(overlay.map(|it| it.copy_stored(&unstored))) => {
+            Some(()) = OptionFuture::from(overlay.map(|overlay| overlay.copy_stored(&unstored))) => {
                 self.cache.lock().serving.unstored.clear();
             }
             Some(()) = OptionFuture::from(ports) => {
@@ -308,7 +316,7 @@ impl Docker {
         mark: u64,
         outage: Option<Outage>,
     ) -> Result {
-        let found = engine.inspect(&id).await?.filter(|it| self.is_own(it));
+        let found = engine.inspect(&id).await?.filter(|found| self.is_own(found));
         let mut cache = self.cache.lock();
         if cache.outdated.get(&id) == Some(&mark) {
             cache.outdated.remove(&id);

@@ -87,7 +87,8 @@ fn of_host(routes: &[Value]) -> Value {
 
 /// Host names have no case, but the names of files do.
 fn lower_case() -> Value {
-    let letters = ('A'..='Z').map(|it| json!({ "search": it, "replace": it.to_ascii_lowercase() }));
+    let letters = ('A'..='Z')
+        .map(|letter| json!({ "search": letter, "replace": letter.to_ascii_lowercase() }));
     let request = json!({ "replace": { "Host": letters.collect::<Vec<_>>() } });
     json!({
         "match": [capture("capitals", HOST, "[A-Z]")],
@@ -97,7 +98,8 @@ fn lower_case() -> Value {
 
 /// The same for the name in a handshake.
 fn lower_case_name() -> Value {
-    let letters = ('A'..='Z').map(|it| json!({ "find": it, "replace": it.to_ascii_lowercase() }));
+    let letters =
+        ('A'..='Z').map(|letter| json!({ "find": letter, "replace": letter.to_ascii_lowercase() }));
     json!({ "handle": [{ "handler": "rewrite", "uri_substring": letters.collect::<Vec<_>>() }] })
 }
 

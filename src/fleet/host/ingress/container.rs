@@ -70,10 +70,10 @@ impl Container<'_> {
         if config.labels.unwrap_or_default().get(LABEL).map(Path::new) != Some(self.folder) {
             return Err(Problem::Foreign);
         }
-        let networks = network_settings.and_then(|it| it.networks).unwrap_or_default();
+        let networks = network_settings.and_then(|settings| settings.networks).unwrap_or_default();
         Ok(Some(Found {
             image: config.image.unwrap_or_default(),
-            is_running: state.and_then(|it| it.running).unwrap_or_default(),
+            is_running: state.and_then(|state| state.running).unwrap_or_default(),
             networks: networks.into_keys().filter(|name| name != NAME).collect(),
         }))
     }
@@ -172,7 +172,7 @@ pub async fn remove_proxy() -> io::Result<bool> {
         docker => docker.map_err(io::Error::other)?,
     };
     let inspected = found(docker.inspect_container(NAME, None).await).map_err(io::Error::other)?;
-    let Some(folder) = inspected.and_then(|it| it.config?.labels?.remove(LABEL)) else {
+    let Some(folder) = inspected.and_then(|found| found.config?.labels?.remove(LABEL)) else {
         return Ok(false);
     };
     let container = Container { docker, folder: Path::new(&folder) };

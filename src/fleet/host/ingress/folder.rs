@@ -46,7 +46,8 @@ pub(super) fn files(
         let scheme = if *tls == Tls::Off { "http" } else { "https" };
         // The dot keeps the resolver from trying search domains.
         let by_name = format!("@{scheme},{target}.,{port}");
-        let by_address = addresses.get(target).map(|it| format!("@!{scheme},{it},{port}"));
+        let by_address =
+            addresses.get(target).map(|address| format!("@!{scheme},{address},{port}"));
         for name in by_address.into_iter().chain([by_name]) {
             files.insert(format!("hosts/{host}{path}/{name}").into(), String::new());
         }
@@ -127,7 +128,7 @@ pub(super) fn add(folder: &Path, files: &Files) -> io::Result<Vec<PathBuf>> {
 pub(super) fn remove(folder: &Path, stale: &[PathBuf]) -> io::Result<()> {
     for name in stale {
         fs::remove_file(folder.join(name))?;
-        for parent in name.ancestors().skip(1).filter(|it| *it != Path::new("")) {
+        for parent in name.ancestors().skip(1).filter(|folder| *folder != Path::new("")) {
             drop(fs::remove_dir(folder.join(parent))); // it fails for one that has files
         }
     }
@@ -157,7 +158,8 @@ mod tests {
     fn the_folder_has_the_routes_and_nothing_else() {
         let folder = tempfile::tempdir().unwrap();
         let write = |routes: &[Route]| {
-            let names = routes.iter().map(|it| (it.host.clone(), "print".to_owned())).collect();
+            let names =
+                routes.iter().map(|route| (route.host.clone(), "print".to_owned())).collect();
             let entry = Entry { routes: routes.to_vec(), names, ..Entry::default() };
             let addresses = [("web.n".to_owned(), [10, 0, 0, 1].into())].into();
             let files = files(&entry, &[("a.b".to_owned(), Bundle::default())].into(), &addresses);

@@ -104,7 +104,7 @@ impl EntryHost {
             }
             // Without the store, the next pass reports.
             drop(timeout(LOOK_INTERVAL, keeper.report(orders.as_ref().map(|_| served))).await);
-            let pause = failing_for.map_or(LOOK_INTERVAL, |it| it / 8);
+            let pause = failing_for.map_or(LOOK_INTERVAL, |duration| duration / 8);
             tokio::select! {
                 () = sleep(pause.clamp(RETRY_PAUSE, LOOK_INTERVAL)) => {}
                 () = self.addresses_changed(orders.as_ref(), &addresses) => {}
@@ -195,7 +195,7 @@ impl<'a> Keeper<'a> {
         // The old container serves until the new image is here, and each network is independent of the
         // others. So these problems stop nothing else.
         let mut outcome = Ok(());
-        if current.as_ref().is_none_or(|it| it.image != entry.image) {
+        if current.as_ref().is_none_or(|proxy| proxy.image != entry.image) {
             outcome = self.find_image(&container.docker, &entry.image).await;
             served.lacks_image = outcome.is_err().then(|| entry.image.clone());
             if outcome.is_ok() {
@@ -247,7 +247,10 @@ impl<'a> Keeper<'a> {
         } else if self.pulls.is_empty() && time::now() >= self.pull_at {
             let (docker, image) = (docker.clone(), image.to_owned());
             self.pulls.spawn(async move {
-                images::pull(&docker, &image, "", None).await.map(drop).map_err(|it| it.to_string())
+                images::pull(&docker, &image, "", None)
+                    .await
+                    .map(drop)
+                    .map_err(|error| error.to_string())
             });
         }
         let cause = error.clone().unwrap_or_else(|| "it is being pulled".to_owned());
@@ -277,7 +280,8 @@ impl<'a> Keeper<'a> {
         let reports = store::records::<Served>(client, keys::SERVED);
         self.reported = served.clone().or(self.reported.take());
         if reports.get(name).await?.map(|stored| stored.value) != served {
-            let write = served.as_ref().map_or(reports.remove(name), |it| reports.set(name, it));
+            let write =
+                served.as_ref().map_or(reports.remove(name), |report| reports.set(name, report));
             client.transact([write]).await?;
         }
         self.reported = served;

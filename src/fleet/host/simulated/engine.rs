@@ -40,7 +40,10 @@ impl Engine {
 
     /// The containers that exist, each with its program.
     pub fn contents(&self) -> Vec<(Container, Program)> {
-        self.settled().containers().map(|(it, program)| (it.clone(), program.clone())).collect()
+        self.settled()
+            .containers()
+            .map(|(container, program)| (container.clone(), program.clone()))
+            .collect()
     }
 
     /// The named volumes.
@@ -124,7 +127,7 @@ impl Runtime for Engine {
     }
 
     async fn containers(&self) -> Result<Vec<Container>> {
-        self.read(|machine| machine.containers().map(|(it, _)| it.clone()).collect())
+        self.read(|machine| machine.containers().map(|(container, _)| container.clone()).collect())
     }
 
     async fn changed(&self) {
@@ -140,7 +143,7 @@ impl Runtime for Engine {
         let sample = self.read(|machine| {
             let mut sample = Sample { at, host: machine.own_use.clone(), ..Sample::default() };
             for (it, program) in
-                machine.containers().filter(|it| it.0.report.phase == Phase::Running)
+                machine.containers().filter(|entry| entry.0.report.phase == Phase::Running)
             {
                 let mut used = machine.uses.get(&program.name).cloned().unwrap_or_default();
                 used.connections =

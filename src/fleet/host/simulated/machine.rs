@@ -115,7 +115,8 @@ impl Machine {
     }
 
     fn is_taken(&self, name: &str) -> bool {
-        self.containers().any(|(it, _)| it.instance == name && !it.has_temporary_name)
+        self.containers()
+            .any(|(container, _)| container.instance == name && !container.has_temporary_name)
     }
 
     pub(super) fn create(&mut self, creation: Creation<'_>) -> Result<String, RuntimeError> {
@@ -179,7 +180,9 @@ impl Machine {
 
     /// Sends the signal to stop, and returns when the container will have ended.
     pub(super) fn stop(&mut self, id: &str, timeout: Option<u32>, now: Instant) -> Instant {
-        let Some(held) = self.held.get_mut(id).filter(|it| it.run.is_some()) else { return now };
+        let Some(held) = self.held.get_mut(id).filter(|held| held.run.is_some()) else {
+            return now;
+        };
         let limit = timeout.map(|seconds| std::time::Duration::from_secs(seconds.into()));
         let takes = held.program.stops_after;
         let end = (now + limit.map_or(takes, |limit| limit.min(takes)), TERMINATED);
@@ -221,7 +224,8 @@ impl Machine {
 
     /// Makes the containers of a program fail, except for those that are about to end.
     pub(super) fn crash(&mut self, program: &str, now: Instant) {
-        for held in self.held.values_mut().filter(|it| it.run.is_some() && it.ends.is_none()) {
+        for held in self.held.values_mut().filter(|held| held.run.is_some() && held.ends.is_none())
+        {
             if held.program.name == program {
                 held.end(&mut self.runs, &mut self.volumes, (now, 1));
                 if held.is_restarted_by_engine() {

@@ -109,7 +109,7 @@ impl Keeper {
             }
             Request::Received(name) => {
                 let arriving = self.0.arriving.lock();
-                return Ok(json!(arriving.get(&name).map(|it| it.load(Ordering::Relaxed))));
+                return Ok(json!(arriving.get(&name).map(|bytes| bytes.load(Ordering::Relaxed))));
             }
             Request::Unpack { incoming, is_trusted } => {
                 let (_permit, count) = (self.permit()?, self.reserve(&incoming).await);

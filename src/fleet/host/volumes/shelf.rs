@@ -63,7 +63,8 @@ impl Volume {
                 }
                 exchanged => exchanged.map_err(io::Error::from)?,
             }
-            let above = [&own, &other].into_iter().flat_map(|it| it.ancestors().skip(1).take(2));
+            let above =
+                [&own, &other].into_iter().flat_map(|path| path.ancestors().skip(1).take(2));
             Ok(above.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())?)
         })
         .await
@@ -145,11 +146,21 @@ impl Shelf {
     pub(super) async fn users(&self, volume: &str) -> Result<Vec<User>> {
         let filters = Some([("volume".to_owned(), vec![volume.to_owned()])].into());
         let options = ListContainersOptions { all: true, filters, ..Default::default() };
-        let users = self.engine.list_containers(Some(options)).await?.into_iter().map(|it| User {
-            name: it.names.iter().flatten().take(1).map(|it| it.trim_start_matches('/')).collect(),
-            runs: !matches!(it.state, Some(State::CREATED | State::EXITED | State::DEAD)),
-            is_foreign: !it.labels.is_some_and(|all| all.contains_key(labels::NODE)),
-        });
+        let users =
+            self.engine.list_containers(Some(options)).await?.into_iter().map(|container| User {
+                name: container
+                    .names
+                    .iter()
+                    .flatten()
+                    .take(1)
+                    .map(|name| name.trim_start_matches('/'))
+                    .collect(),
+                runs: !matches!(
+                    container.state,
+                    Some(State::CREATED | State::EXITED | State::DEAD)
+                ),
+                is_foreign: !container.labels.is_some_and(|all| all.contains_key(labels::NODE)),
+            });
         Ok(users.collect())
     }
 
@@ -203,7 +214,7 @@ impl Shelf {
             _ => Ok(None),
         };
         if holding(&name).await?.is_none() {
-            self.check_unused(&name, |it| it.runs).await?;
+            self.check_unused(&name, |user| user.runs).await?;
             let (arrived, renamed) = (holding(&incoming).await?, holding(&old).await?);
             let Some(mut new) = renamed.clone().or(arrived) else {
                 return Err(VolumeError(format!(

@@ -31,7 +31,7 @@ fn beginning(text: &str) -> String {
 impl KeptImages {
     /// Keeps the bytes of an image.
     pub fn add(&mut self, image: &Image) {
-        self.bytes.extend([&image.id].into_iter().chain(&image.digest).map(|it| beginning(it)));
+        self.bytes.extend([&image.id].into_iter().chain(&image.digest).map(|id| beginning(id)));
     }
 
     /// Keeps what `compose pull` or `compose build` has put under this name for the next `up`.
@@ -59,7 +59,9 @@ impl KeptImages {
 
 /// The same short text for all spellings of a name.
 pub fn name_hash(name: &str) -> String {
-    let full = |it: Reference| format!("{}:{}", it.repository(), it.tag.unwrap_or_default());
+    let full = |reference: Reference| {
+        format!("{}:{}", reference.repository(), reference.tag.unwrap_or_default())
+    };
     let hash = Sha256::digest(Reference::parse(name).map_or_else(|_| name.to_owned(), full));
     format!("{:012x}", hash.iter().take(6).fold(0_u64, |all, byte| all << 8 | u64::from(*byte)))
 }

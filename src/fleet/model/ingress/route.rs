@@ -111,16 +111,19 @@ impl Project {
     /// The routes that are served, each with the name of its service.
     pub fn routes(&self) -> impl Iterator<Item = (&str, &Route)> {
         let services = self.services.iter().filter(|_| !self.is_ending);
-        services.flat_map(|(name, it)| it.routes.iter().map(move |route| (name.as_str(), route)))
+        services.flat_map(|(name, service)| {
+            service.routes.iter().map(move |route| (name.as_str(), route))
+        })
     }
 }
 
 impl crate::records::Service {
     /// A route as it is served now: until a copy of an update works, it leads to the old copies.
     pub fn served(&self, route: &Route) -> Route {
-        let earlier = self.previous.iter().filter(|_| !self.has_worked).flat_map(|it| &it.routes);
-        let mut earlier = earlier.filter(|it| it.is_valid());
-        let old = earlier.find(|it| (&it.host, &it.path) == (&route.host, &route.path));
+        let earlier =
+            self.previous.iter().filter(|_| !self.has_worked).flat_map(|previous| &previous.routes);
+        let mut earlier = earlier.filter(|old| old.is_valid());
+        let old = earlier.find(|old| (&old.host, &old.path) == (&route.host, &route.path));
         Route { tls: route.tls.clone(), ..old.unwrap_or(route).clone() }
     }
 }
@@ -137,7 +140,7 @@ pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), 
     let mut owners = BTreeMap::new();
     for (other, record) in state.projects.iter().filter(|(other, _)| *other != name) {
         let routes = record.routes();
-        owners.extend(routes.map(|(of, it)| ((&it.host, &it.path), (other.as_str(), of))));
+        owners.extend(routes.map(|(of, route)| ((&route.host, &route.path), (other.as_str(), of))));
     }
     for (service, route) in project.routes() {
         let Route { host, path, .. } = route;

@@ -26,7 +26,8 @@ const ATTEMPTS_MAX: usize = 16;
 impl Name {
     /// When the next attempt may begin.
     pub fn due_at(&self, directory: &str) -> u64 {
-        let current = self.certificate.as_ref().filter(|it| it.directory == directory);
+        let current =
+            self.certificate.as_ref().filter(|certificate| certificate.directory == directory);
         let is_interrupted = self.is_running && self.order.is_some();
         let pause = match self.failures.checked_sub(1) {
             _ if is_interrupted || self.directory != directory => 0,
@@ -41,9 +42,9 @@ impl Name {
             times.iter().nth_back(count - 1).map_or(0, |at| at + span)
         };
         // A private authority may issue for hours, so that a week has many renewals.
-        let span = current.map_or(WEEK, |it| it.lifetime().min(WEEK));
+        let span = current.map_or(WEEK, |certificate| certificate.lifetime().min(WEEK));
         let issued = self.issued.get(directory).map_or(&[][..], Vec::as_slice);
-        (current.map_or(0, |it| it.renew_at))
+        (current.map_or(0, |certificate| certificate.renew_at))
             .max(after(&self.attempts, 1, pause))
             .max(after(&self.attempts, FAILURES_AN_HOUR_MAX, HOUR))
             .max(after(issued, CERTIFICATES_A_WEEK_MAX, span))
@@ -77,7 +78,7 @@ impl Name {
     /// Whether a name without routes has nothing left that a later route could need.
     pub fn is_spent(&self, now: u64) -> bool {
         let mut times = self.attempts.iter().chain(self.issued.values().flatten());
-        self.certificate.as_ref().is_none_or(|it| it.not_after < now)
+        self.certificate.as_ref().is_none_or(|certificate| certificate.not_after < now)
             && times.all(|at| at + WEEK < now)
     }
 }
@@ -101,11 +102,13 @@ impl Issued {
 /// Whether an order for `host` has to wait because of the orders for other names.
 pub fn is_crowded(names: &BTreeMap<String, Name>, host: &str, directory: &str, now: u64) -> bool {
     let issued = |name: &Name| name.issued.get(directory).cloned().unwrap_or_default();
-    let orders = names.values().flat_map(|it| [it.attempts.clone(), issued(it)].concat());
+    let orders =
+        names.values().flat_map(|record| [record.attempts.clone(), issued(record)].concat());
     let is_recent = |name: &Name| issued(name).iter().any(|at| at + WEEK > now);
-    let siblings = names.iter().filter(|(name, it)| domain(name) == domain(host) && is_recent(it));
+    let siblings =
+        names.iter().filter(|(name, record)| domain(name) == domain(host) && is_recent(record));
     // Renewals don't count against the limit of a domain.
-    let is_new = names.get(host).is_none_or(|it| issued(it).is_empty());
+    let is_new = names.get(host).is_none_or(|record| issued(record).is_empty());
     let is_public = directory == LETS_ENCRYPT;
     is_public
         && (orders.filter(|at| at + 3 * HOUR > now).count() >= ORDERS_IN_THREE_HOURS_MAX

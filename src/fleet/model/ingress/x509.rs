@@ -110,7 +110,9 @@ fn read_authority(reader: BERReader<'_, '_>) -> ASN1Result<Option<Vec<u8>>> {
     })?;
     let found = extensions.iter().find(|(id, _)| id.components()[..] == AUTHORITY_KEY);
     Ok(found.and_then(|(_, value)| {
-        let parts = yasna::parse_der(value, |it| it.collect_sequence_of(|it| it.read_tagged_der()));
+        let parts = yasna::parse_der(value, |reader| {
+            reader.collect_sequence_of(|item| item.read_tagged_der())
+        });
         let id = parts.ok()?.into_iter().find(|part| part.tag() == Tag::context(0))?;
         Some(id.value().to_vec())
     }))

@@ -190,7 +190,7 @@ impl Expectation {
                 (Obstacle::Halted { container: name.into(), host: host.into() }, Patience::None)
             });
         };
-        let is_new = is_idle || instance.revision >= self.revision;
+        let is_new = is_idle || instance.basis.revision >= self.revision;
         // While a container is checked for a rollout, the planner decides what follows from its failure.
         let patience = match (&trouble, instance.rollout_status(report)) {
             (Trouble::Error(_), check) if check != Some(&RolloutStatus::Failing) => Patience::Error,

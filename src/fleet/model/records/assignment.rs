@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::project::Restart;
-use super::update::{RolloutCheck, RolloutStatus};
-use super::upkeep::{Healing, JobRun, Move};
+use super::instance::Instance;
+use super::update::RolloutStatus;
 
 /// The containers of one project on one host. Those that it doesn't list are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,126 +17,6 @@ pub struct Assignment {
     pub takes_over: bool,
     /// The named volumes to delete when no container is left.
     pub delete_volumes: BTreeSet<String>,
-}
-
-/// One copy of a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
-pub struct Instance {
-    /// The service.
-    pub service: String,
-    /// The copy's number, from 1.
-    pub number: u32,
-    /// A random number that changes with each change of this record. A report names the order that it
-    /// answers.
-    pub order: u64,
-    /// What the host shall do.
-    pub wanted: Wanted,
-    /// The id of the template.
-    pub template: String,
-    /// The id of the registry's credentials.
-    pub credentials: Option<String>,
-    /// The version of the service, a dot and a random part. The container has it as a label, and one with
-    /// another text is replaced.
-    pub incarnation: String,
-    /// The name that the container had before its `container_name` changed. That one is replaced.
-    pub former_name: Option<String>,
-    /// A container whose last start was at this time is started again. So a host that repeats an order
-    /// doesn't repeat the start.
-    pub stale_start: Option<String>,
-    /// Whether the host must stop the container when it loses its lease.
-    pub is_singleton: bool,
-    /// What happens when the container exits. The agent does this for a singleton, and else the Engine.
-    pub restart: Restart,
-    /// How long the container may take to stop, in seconds.
-    pub stop_seconds: u32,
-    /// Takes the place of the grace period for this order, in seconds.
-    pub timeout: Option<u32>,
-    /// Whether it was ever ordered to run.
-    pub has_run: bool,
-    /// The exit code with which it has ended by itself, for [`Wanted::Keep`].
-    pub ended: Option<i64>,
-    /// The revision of the project whose commands this order includes.
-    pub revision: u64,
-    /// A hash of the versions of the services whose replacement or restart restarts this container.
-    pub follows: u64,
-    /// A hash of the ids of the containers whose namespaces or mounts it uses; 0 if there are none.
-    pub attached_to: u64,
-    /// What it has to show, because it is new or was restarted.
-    #[serde(rename = "trial", skip_serializing_if = "Option::is_none")]
-    pub rollout_check: Option<RolloutCheck>,
-    /// The incarnation of the container on this host that runs on until this one works.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub relieves: Option<String>,
-    /// Its replacement, which is next in an update. The host creates it ahead of time if it can.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub upcoming: Option<Box<Instance>>,
-    /// Whether the host counts its connections, because its service scales by them.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub counts_connections: bool,
-    /// How it came to this host, if it was on another one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub moved: Option<Move>,
-    /// With `x-heal`: how it has been unhealthy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub healing: Option<Healing>,
-    /// With `x-cron`: the run that it is. The host starts it at most once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub run: Option<JobRun>,
-    /// For [`Wanted::Stop`] and [`Wanted::Keep`]: whether the container is removed too, because its volume leaves
-    /// the host.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub vacates: bool,
-    /// Whether it has run before the transfer of a volume, and has not been started since.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub resumes: bool,
-    /// Why it is on this host.
-    pub reason: String,
-}
-
-impl Instance {
-    /// How far its rollout check is; `None` if it has none, or is not meant to run.
-    pub fn rollout_status<'a>(&self, report: &'a Report) -> Option<&'a RolloutStatus> {
-        let rollout_check = self.rollout_check.filter(|_| self.wanted == Wanted::Run)?;
-        let reported = report.rollout_status.as_ref().filter(|(id, _)| *id == rollout_check.id);
-        Some(reported.map_or(&RolloutStatus::Pending, |(_, rollout_status)| rollout_status))
-    }
-}
-
-/// What a host shall do with a container.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Wanted {
-    /// Only get its image.
-    #[default]
-    Pull,
-    /// Create it, or replace an outdated one, but neither start nor stop it.
-    Prepare,
-    /// Create it, or replace an outdated one, and start it once.
-    Run,
-    /// Stop it.
-    Stop,
-    /// Nothing: it has ended by itself.
-    Keep,
-    /// Nothing: it runs on until its successor on another host is ready.
-    Retire,
-    /// Stop and remove it.
-    Remove,
-    /// The same, with its anonymous volumes.
-    Purge,
-}
-
-impl Wanted {
-    /// Whether the container runs or is about to, and so needs its ports and its reservation.
-    pub fn is_active(self) -> bool {
-        matches!(self, Self::Pull | Self::Prepare | Self::Run)
-    }
-
-    /// Whether the container is being removed, or soon will be.
-    pub fn is_leaving(self) -> bool {
-        matches!(self, Self::Retire | Self::Remove | Self::Purge)
-    }
 }
 
 /// What a host reports of one project.

@@ -23,14 +23,16 @@
 
 mod assignment;
 mod host;
+mod instance;
 mod placement;
 mod project;
 mod reach;
 mod update;
 mod upkeep;
 
-pub use assignment::{Assignment, Health, Instance, Phase, Progress, Report, Status, Wanted};
+pub use assignment::{Assignment, Health, Phase, Progress, Report, Status};
 pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
+pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
 pub use reach::{Presence, Reach};

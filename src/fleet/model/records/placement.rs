@@ -37,7 +37,7 @@ pub struct Placement {
 }
 
 /// A condition on a host, as in `node.labels.zone == east`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Constraint {
     /// What is compared.
     pub attribute: Attribute,
@@ -48,7 +48,7 @@ pub struct Constraint {
 }
 
 /// A property of a host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Attribute {
     /// `node.id`.

@@ -56,7 +56,7 @@ pub struct Project {
 impl Project {
     /// Whether another service waits for the end of this one.
     pub fn is_job(&self, service: &str) -> bool {
-        self.services.values().any(|it| it.awaits_end_of(service))
+        self.services.values().any(|other| other.awaits_end_of(service))
     }
 }
 
@@ -134,20 +134,23 @@ impl Service {
     /// The ids of the blobs that it needs, also for a rollback.
     pub fn blobs(&self) -> impl Iterator<Item = &str> {
         let both = [self].into_iter().chain(self.previous.as_deref());
-        let certificates = both.clone().flat_map(|it| &it.routes).map(Route::blob);
-        let own = both.flat_map(|it| [Some(it.template.as_str()), it.credentials.as_deref()]);
+        let certificates = both.clone().flat_map(|service| &service.routes).map(Route::blob);
+        let own = both
+            .flat_map(|service| [Some(service.template.as_str()), service.credentials.as_deref()]);
         own.chain(certificates).flatten()
     }
 
     /// Whether it starts only after another service has ended.
     pub fn awaits_end_of(&self, other: &str) -> bool {
-        self.depends_on.get(other).is_some_and(|it| it.condition == Condition::Completed)
+        self.depends_on
+            .get(other)
+            .is_some_and(|dependency| dependency.condition == Condition::Completed)
     }
 
     /// Takes a number of copies from `scale`, unless it can have only one.
     pub fn follow_scale(&mut self, replicas: u32) {
         if self.container_name.is_none() && !self.is_singleton && self.cron.is_none() {
-            self.replicas = self.upkeep.autoscale.map_or(replicas, |it| it.bound(replicas));
+            self.replicas = self.upkeep.autoscale.map_or(replicas, |rule| rule.bound(replicas));
         }
     }
 

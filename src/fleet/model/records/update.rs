@@ -66,7 +66,7 @@ pub struct Setback {
     pub last_lines: Vec<String>,
 }
 
-/// What a container has to show before others may follow it. Its host judges, so the leader needs no clock.
+/// What a container has to show before others may follow it. Its host checks that, so the leader needs no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RolloutCheck {

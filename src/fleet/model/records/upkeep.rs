@@ -158,8 +158,8 @@ impl Journal {
     /// Adds an entry, and gives it its number.
     pub fn add(&mut self, entry: Entry) {
         let number = self.entries.last().map_or(0, |last| last.number) + 1;
-        let is_alike = |it: &Entry| it.service == entry.service;
-        if self.entries.iter().filter(|it| is_alike(it)).count() >= Self::OF_A_SERVICE_MAX {
+        let is_alike = |other: &Entry| other.service == entry.service;
+        if self.entries.iter().filter(|other| is_alike(other)).count() >= Self::OF_A_SERVICE_MAX {
             self.entries.remove(self.entries.iter().position(is_alike).unwrap_or(0));
         } else if self.entries.len() >= Self::ENTRIES_MAX {
             self.entries.remove(0);

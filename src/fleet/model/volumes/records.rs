@@ -125,7 +125,7 @@ impl Transfer {
 /// Whether the Engine takes this text as a volume's name. Such a text is no path.
 pub fn is_volume_name(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    text.starts_with(|it: char| it.is_ascii_alphanumeric()) && text.bytes().all(is_plain)
+    text.starts_with(|sign: char| sign.is_ascii_alphanumeric()) && text.bytes().all(is_plain)
 }
 
 /// The volume and the transfer for which data arrives under this name.
@@ -143,17 +143,19 @@ pub fn old_name(volume: &str, seconds: u64) -> String {
 impl Transfers {
     /// Takes the stored record. Returns whether it could be read.
     pub fn read(&mut self, raw: Option<&Raw>) -> bool {
-        raw.map_or(Ok(Self::default()), |raw| Self::decode(&raw.0)).map(|it| *self = it).is_ok()
+        raw.map_or(Ok(Self::default()), |raw| Self::decode(&raw.0))
+            .map(|transfers| *self = transfers)
+            .is_ok()
     }
 
     /// The transfers that are under way.
     pub fn open(&self) -> impl Iterator<Item = &Transfer> {
-        self.list.iter().filter(|it| it.is_open())
+        self.list.iter().filter(|transfer| transfer.is_open())
     }
 
     /// The transfer that keeps the users of a volume stopped.
     pub fn holding(&self, volume: &str) -> Option<&Transfer> {
-        self.list.iter().find(|it| it.holds() && it.volumes.contains(volume))
+        self.list.iter().find(|transfer| transfer.holds() && transfer.volumes.contains(volume))
     }
 
     /// Whether a host's volume of this name, if it has one, is out of date.
@@ -169,8 +171,8 @@ impl Transfers {
     /// Adds a transfer, and forgets the oldest that have ended.
     pub fn add(&mut self, transfer: Transfer) {
         let mut excess = (self.list.len() - self.open().count()).saturating_sub(ENDED_MAX);
-        self.list.retain(|it| {
-            let goes = !it.is_open() && excess > 0;
+        self.list.retain(|transfer| {
+            let goes = !transfer.is_open() && excess > 0;
             excess -= usize::from(goes);
             !goes
         });

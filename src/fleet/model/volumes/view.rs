@@ -47,24 +47,29 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
     for (project, record) in &state.projects {
         for (name, service) in &record.services {
             for volume in &service.placement.volumes {
-                let is_remote = record.volumes.get(volume).is_some_and(|it| it.is_remote);
+                let is_remote =
+                    record.volumes.get(volume).is_some_and(|declared| declared.is_remote);
                 let user = (format!("{project}/{name}"), service.is_global || is_remote);
                 users.entry(volume).or_default().push(user);
             }
         }
     }
-    let listed =
-        state.hosts.iter().flat_map(|(host, it)| it.volumes.keys().map(move |it| (it, host)));
-    let awaited = state.volumes.iter().map(|(name, it)| (name, &it.host)).filter(|(name, host)| {
-        state.standing(host) != Standing::Up || users.contains_key(name.as_str())
-    });
+    let listed = state
+        .hosts
+        .iter()
+        .flat_map(|(host, record)| record.volumes.keys().map(move |volume| (volume, host)));
+    let awaited =
+        state.volumes.iter().map(|(name, record)| (name, &record.host)).filter(|(name, host)| {
+            state.standing(host) != Standing::Up || users.contains_key(name.as_str())
+        });
     let view = |(name, host): (&String, &String)| {
         let users = users.get(name.as_str()).map_or(&[][..], Vec::as_slice);
-        let is_recorded = state.volumes.get(name).is_some_and(|it| it.host == *host);
+        let is_recorded = state.volumes.get(name).is_some_and(|record| record.host == *host);
         let users = users.iter().filter(|(_, is_spread)| is_recorded || *is_spread);
         let users: BTreeSet<_> = users.map(|(user, _)| user.clone()).collect();
-        let transfer = state.transfers.list.iter().rfind(|it| {
-            it.volumes.contains(name) && (it.to == *host || it.from.as_ref() == Some(host))
+        let transfer = state.transfers.list.iter().rfind(|transfer| {
+            transfer.volumes.contains(name)
+                && (transfer.to == *host || transfer.from.as_ref() == Some(host))
         });
         let role = if is_recorded || !users.is_empty() {
             Role::Current

@@ -42,7 +42,9 @@ pub fn apply(
     change: &Change,
     given: &Given<'_>,
 ) -> Result<Changed, Refusal> {
-    let owned = || state.volumes.iter().filter(|(_, it)| it.project == name).map(|(it, _)| it);
+    let owned = || {
+        state.volumes.iter().filter(|(_, record)| record.project == name).map(|(volume, _)| volume)
+    };
     let mut project = match (state.projects.get(name), change) {
         (Some(project), _) => project.clone(),
         (None, Change::Up(_)) => given.first.clone(),
@@ -89,7 +91,7 @@ pub fn apply(
         validate(state, name, &project)?;
     }
     // `run` sends its dependencies too, and may come after `scale`.
-    let is_run = matches!(change, Change::Up(it) if it.services.values().any(|it| it.service.one_off_of.is_some()));
+    let is_run = matches!(change, Change::Up(it) if it.services.values().any(|definition| definition.service.one_off_of.is_some()));
     if matches!(change, Change::Up(_) | Change::Rollback(_)) && !is_run {
         blobs.extend(history::record(&mut project, restores, given));
         project.begin_deployment(Expectation::of(change));
@@ -107,13 +109,16 @@ fn command(project: &mut Project, change: &Change) -> Result<(), Refusal> {
     };
     match change {
         Change::Start(names) => for_each(project, &with_dependencies(project, names), start),
-        Change::Stop(names) => for_each(project, names, |it| it.goal = Goal::Stopped),
+        Change::Stop(names) => for_each(project, names, |service| service.goal = Goal::Stopped),
         Change::Restart(names) => for_each(project, names, |service| {
             start(service);
             service.restarted = revision;
         }),
         Change::Scale(counts) => counts.iter().try_for_each(|(name, count)| {
-            project.services.get(name).map_or(Ok(()), |it| check_scale(name, it, *count))?;
+            project
+                .services
+                .get(name)
+                .map_or(Ok(()), |service| check_scale(name, service, *count))?;
             for_each(project, &BTreeSet::from([name.clone()]), |service| {
                 start(service);
                 service.scale(*count);
@@ -144,12 +149,16 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         for (container, instance) in &assignment.instances {
-            let Some(report) = status.and_then(|it| it.reports.get(container)) else { continue };
+            let Some(report) = status.and_then(|status| status.reports.get(container)) else {
+                continue;
+            };
             // One restart a moment ago says nothing against it.
             let runs = report.phase == Phase::Running
-                && report.health.is_none_or(|it| it == Health::Healthy);
-            let is_job = || state.projects.get(name).is_some_and(|it| it.is_job(&instance.service));
-            if runs || instance.ended == Some(0) && (instance.run.is_some() || is_job()) {
+                && report.health.is_none_or(|health| health == Health::Healthy);
+            let is_job = || {
+                state.projects.get(name).is_some_and(|project| project.is_job(&instance.service))
+            };
+            if runs || instance.history.ended == Some(0) && (instance.run.is_some() || is_job()) {
                 services.insert(instance.service.as_str());
             }
         }
@@ -159,8 +168,13 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
 
 /// The version to which an update from `old` to `new` goes back if it fails.
 fn fallback(old: &Service, new: &Service, works: bool) -> Option<Box<Service>> {
-    let identity = |it: &Service| {
-        (it.template.clone(), it.recreated, it.is_singleton, it.container_name.clone())
+    let identity = |service: &Service| {
+        (
+            service.template.clone(),
+            service.recreated,
+            service.is_singleton,
+            service.container_name.clone(),
+        )
     };
     let is_update = identity(old) != identity(new) && (works || old.is_restoring);
     let settled =
@@ -194,7 +208,7 @@ fn up(
                 let (template, credentials) =
                     (store(raw), credentials.as_ref().map(Raw::of).map(store));
                 let (restarted, recreated) =
-                    old.as_ref().map_or((0, 0), |it| (it.restarted, it.recreated));
+                    old.as_ref().map_or((0, 0), |service| (service.restarted, service.recreated));
                 let routes = with_blobs(&service.routes, deployment, &project.salt, &mut blobs)?;
                 Service { routes, template, credentials, restarted, recreated, ..service.clone() }
             }
@@ -212,7 +226,8 @@ fn up(
             (true, old) => (Goal::Created, old.as_ref().map_or(0, |old| old.started)),
             (false, _) => (Goal::Running, revision),
         };
-        let others = new.depends_on.keys().filter(|it| !deployment.services.contains_key(*it));
+        let others =
+            new.depends_on.keys().filter(|other| !deployment.services.contains_key(*other));
         new.skipped = others.cloned().collect();
         project.purged.remove(name);
         project.services.insert(name.clone(), new);
@@ -255,8 +270,10 @@ pub(super) fn blob_id(salt: &str, blob: &Raw) -> String {
 /// project has given up.
 fn tidy(state: &State, name: &str, project: &mut Project) {
     let Project { services, volumes, purged, .. } = project;
-    let users = || services.values().flat_map(|it| [Some(it), it.previous.as_deref()]).flatten();
-    volumes.retain(|volume, _| users().any(|it| it.placement.volumes.contains(volume)));
+    let users = || {
+        services.values().flat_map(|service| [Some(service), service.previous.as_deref()]).flatten()
+    };
+    volumes.retain(|volume, _| users().any(|service| service.placement.volumes.contains(volume)));
     let assignments = state.assignments.get(name).into_iter().flat_map(BTreeMap::values);
     let instances = assignments.flat_map(|assignment| assignment.instances.values());
     let with_containers: BTreeSet<_> = instances.map(|instance| &instance.service).collect();
@@ -283,9 +300,12 @@ fn for_each(
 fn with_dependencies(project: &Project, names: &BTreeSet<String>) -> BTreeSet<String> {
     let (mut all, mut next) = (names.clone(), Vec::from_iter(names));
     while let Some(name) = next.pop() {
-        let others = project.services.get(name).into_iter().flat_map(|it| it.depends_on.keys());
+        let others =
+            project.services.get(name).into_iter().flat_map(|service| service.depends_on.keys());
         next.extend(
-            others.filter(|it| project.services.contains_key(*it) && all.insert((*it).clone())),
+            others.filter(|other| {
+                project.services.contains_key(*other) && all.insert((*other).clone())
+            }),
         );
     }
     all
@@ -298,7 +318,8 @@ pub fn is_name(text: &str) -> bool {
 }
 
 fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal> {
-    let own_names = project.services.values().filter_map(|it| it.container_name.as_deref());
+    let own_names =
+        project.services.values().filter_map(|service| service.container_name.as_deref());
     let names = project
         .services
         .keys()
@@ -310,8 +331,10 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal>
             "{bad:?} is no valid name; use up to {NAME_BYTES_MAX} letters, digits and _.-"
         ));
     }
-    let most = |it: &Service| it.upkeep.autoscale.map_or(it.replicas, |autoscale| autoscale.max);
-    if project.services.values().map(|it| u64::from(most(it))).sum::<u64>()
+    let most = |service: &Service| {
+        service.upkeep.autoscale.map_or(service.replicas, |autoscale| autoscale.max)
+    };
+    if project.services.values().map(|service| u64::from(most(service))).sum::<u64>()
         > CONTAINERS_A_PROJECT_MAX
     {
         return refuse(format!("a project may have {CONTAINERS_A_PROJECT_MAX} containers"));
@@ -319,7 +342,9 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal>
     check_claims(state, name, project).or_else(refuse)?;
     let others = state.projects.iter().filter(|(other, _)| *other != name);
     let mut owners = BTreeMap::new();
-    for (of, record) in others.map(|(other, it)| (other.as_str(), it)).chain([(name, project)]) {
+    for (of, record) in
+        others.map(|(other, record)| (other.as_str(), record)).chain([(name, project)])
+    {
         for (service_name, service) in &record.services {
             let container = service.container(of, service_name, 1);
             let has_several = service.is_global || service.replicas > 1;

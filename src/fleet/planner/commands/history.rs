@@ -32,7 +32,7 @@ pub fn edition(blob: &Raw) -> Option<Edition> {
 /// A service without what commands have asked of it.
 fn defined(service: &Service) -> Service {
     Service {
-        replicas: service.upkeep.autoscale.map_or(service.replicas, |it| it.min),
+        replicas: service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min),
         goal: Goal::Running,
         skipped: BTreeSet::new(),
         started: 0,
@@ -48,15 +48,18 @@ fn defined(service: &Service) -> Service {
 
 /// Whether two services come from the same lines of a file, and have the same image.
 fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
-    let essence =
-        |it: &Service| Service { image: Image::default(), credentials: None, ..defined(it) };
+    let essence = |service: &Service| Service {
+        image: Image::default(),
+        credentials: None,
+        ..defined(service)
+    };
     one.map(essence) == other.map(essence)
 }
 
 impl Edition {
     fn of(project: &Project) -> Self {
-        let lasting = project.services.iter().filter(|(_, it)| it.one_off_of.is_none());
-        let services = lasting.map(|(name, it)| (name.clone(), defined(it))).collect();
+        let lasting = project.services.iter().filter(|(_, service)| service.one_off_of.is_none());
+        let services = lasting.map(|(name, service)| (name.clone(), defined(service))).collect();
         Self { services, volumes: project.volumes.clone() }
     }
 
@@ -65,7 +68,7 @@ impl Edition {
     }
 
     fn is_job(&self, name: &str) -> bool {
-        self.services.values().any(|it| it.awaits_end_of(name))
+        self.services.values().any(|service| service.awaits_end_of(name))
     }
 
     /// Takes the numbers of copies that `scale` has changed since the `newest` version.
@@ -94,24 +97,26 @@ pub(super) fn record(
     restores: Option<u64>,
     given: &Given<'_>,
 ) -> Option<(String, Raw)> {
-    let restored = project.history.iter().find(|it| Some(it.number) == restores);
-    let restored = restored.and_then(|it| Edition::read(it, given)).unwrap_or_default();
-    let written = restored.services.into_iter().map(|(name, it)| (name, it.replicas));
+    let restored = project.history.iter().find(|version| Some(version.number) == restores);
+    let restored = restored.and_then(|version| Edition::read(version, given)).unwrap_or_default();
+    let written = restored.services.into_iter().map(|(name, service)| (name, service.replicas));
     let (mut new, last) = (Edition::of(project), project.history.last_mut());
     // What `scale` has set is no part of a version that `rollback` makes.
     for (name, replicas) in written {
         new.services.entry(name).and_modify(|service| service.replicas = replicas);
     }
-    let old = last.as_deref().and_then(|it| Edition::read(it, given)).unwrap_or_default();
-    let (changed, number) = (new.changes(&old), last.as_deref().map_or(0, |it| it.number) + 1);
+    let old = last.as_deref().and_then(|version| Edition::read(version, given)).unwrap_or_default();
+    let (changed, number) =
+        (new.changes(&old), last.as_deref().map_or(0, |version| version.number) + 1);
     if changed.is_empty() {
         // The same version gets another try.
-        let is_tried = project.services.values().all(|it| it.setback.is_none());
+        let is_tried = project.services.values().all(|service| service.setback.is_none());
         last?.failure.take_if(|_| is_tried);
         return None;
     }
-    let image =
-        |name: &&String| ((*name).clone(), new.services.get(*name).map(|it| it.image.name.clone()));
+    let image = |name: &&String| {
+        ((*name).clone(), new.services.get(*name).map(|service| service.image.name.clone()))
+    };
     let raw = Raw::of(&new);
     let blob = blob_id(&project.salt, &raw);
     project.history.push(Version {
@@ -126,12 +131,13 @@ pub(super) fn record(
     });
     if project.history.len() > VERSIONS_MAX {
         // Failed versions don't push out the last one that has worked.
-        let is_last_good = project.history[1..VERSIONS_MAX].iter().all(|it| it.failure.is_some());
+        let is_last_good =
+            project.history[1..VERSIONS_MAX].iter().all(|version| version.failure.is_some());
         project.history.remove(usize::from(is_last_good));
     }
-    let earlier = project.history.iter().filter_map(|it| Edition::read(it, given));
-    let services = earlier.chain([new]).flat_map(|it| it.services.into_values());
-    project.kept_blobs = project.history.iter().map(|it| it.blob.clone()).collect();
+    let earlier = project.history.iter().filter_map(|version| Edition::read(version, given));
+    let services = earlier.chain([new]).flat_map(|edition| edition.services.into_values());
+    project.kept_blobs = project.history.iter().map(|version| version.blob.clone()).collect();
     for service in services {
         project.kept_blobs.extend(service.blobs().map(str::to_owned));
     }
@@ -143,11 +149,14 @@ pub fn kept_images<'a>(project: &Project, blob: impl Fn(&str) -> Option<&'a Raw>
     let mut kept = KeptImages::default();
     for service in project.services.values() {
         kept.add_name(&service.image.name);
-        [service].into_iter().chain(service.previous.as_deref()).for_each(|it| kept.add(&it.image));
+        [service]
+            .into_iter()
+            .chain(service.previous.as_deref())
+            .for_each(|service| kept.add(&service.image));
     }
     for version in &project.history {
         match blob(&version.blob).and_then(|raw| Edition::decode(&raw.0).ok()) {
-            Some(edition) => edition.services.values().for_each(|it| kept.add(&it.image)),
+            Some(edition) => edition.services.values().for_each(|service| kept.add(&service.image)),
             None => kept.is_incomplete = true,
         }
     }
@@ -168,7 +177,7 @@ pub(super) fn restore(
         let old = project.services.remove(name).unwrap_or_default();
         let Some(service) = wanted.services.get(name) else { continue };
         let mut restored = Service {
-            skipped: service.depends_on.keys().filter(|it| is_job(it)).cloned().collect(),
+            skipped: service.depends_on.keys().filter(|other| is_job(other)).cloned().collect(),
             started: project.revision,
             restarted: old.restarted,
             recreated: old.recreated,
@@ -195,14 +204,18 @@ fn choose(
     number: Option<u64>,
     given: &Given<'_>,
 ) -> Result<(u64, Edition), Refusal> {
-    let newest = project.history.last().and_then(|it| Edition::read(it, given)).unwrap_or_default();
+    let newest = project
+        .history
+        .last()
+        .and_then(|version| Edition::read(version, given))
+        .unwrap_or_default();
     let read = |version: &Version| {
         let mut edition = Edition::read(version, given)?;
         edition.keep_scale(&newest, present);
         Some((version.number, edition))
     };
     if let Some(number) = number {
-        let found = project.history.iter().find(|it| it.number == number).and_then(read);
+        let found = project.history.iter().find(|version| version.number == number).and_then(read);
         return found.map_or_else(
             || {
                 refuse(format!(
@@ -213,9 +226,12 @@ fn choose(
         );
     }
     let differs = |(_, edition): &(u64, Edition)| {
-        edition.changes(present).into_iter().any(|it| !present.is_job(it) && !edition.is_job(it))
+        edition
+            .changes(present)
+            .into_iter()
+            .any(|service| !present.is_job(service) && !edition.is_job(service))
     };
-    let good = project.history.iter().rev().filter(|it| it.failure.is_none());
+    let good = project.history.iter().rev().filter(|version| version.failure.is_none());
     let found = good.filter_map(read).find(differs);
     found.map_or_else(|| refuse("the project has no other version that has worked".to_owned()), Ok)
 }

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use model::Service;
 
-use super::fit::{Loads, Unfit, admits, explain, has_room};
+use super::fit::{Loads, admits, has_room};
 use super::view::{Placed, PlanningView, mix};
+use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
 
 /// How good a host is. The lowest rank wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +34,7 @@ pub(super) struct Chooser<'s, 'a> {
     heaps: BTreeMap<Values<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
     copies_by_host: BTreeMap<&'a str, u32>,
     copies_by_values: BTreeMap<Values<'a>, u32>,
-    refusals: Vec<(&'a str, Unfit<'a>)>,
+    refusals: Vec<UnfitHost<'a>>,
 }
 
 impl<'s, 'a> Chooser<'s, 'a> {
@@ -53,14 +54,14 @@ impl<'s, 'a> Chooser<'s, 'a> {
             copies_by_values: BTreeMap::new(),
             refusals: Vec::new(),
         };
-        let counts = |it: &&Placed<'_>| !view.may_abandon(it) && it.instance.run.is_none();
+        let counts = |copy: &&Placed<'_>| !view.may_abandon(copy) && copy.instance.run.is_none();
         for placed in view.copies(name).iter().filter(counts) {
             chooser.count(placed.host);
         }
         for host in view.state.hosts.keys() {
             match admits(view, service, host) {
                 Ok(()) => chooser.offer(host, loads),
-                Err(unfit) => chooser.refusals.push((host, unfit)),
+                Err(unfit) => chooser.refusals.push(unfit.of(host)),
             }
         }
         chooser
@@ -72,12 +73,12 @@ impl<'s, 'a> Chooser<'s, 'a> {
     }
 
     /// Why no host is left.
-    pub(super) fn why_none(&self) -> String {
-        explain(self.refusals.iter().copied())
+    pub(super) fn why_none(&self) -> NoHostFits<'a> {
+        self.refusals.iter().copied().collect()
     }
 
     /// Takes a place on the best host, and returns it with the reason.
-    pub(super) fn take(&mut self, loads: &mut Loads<'a>) -> Option<(&'a str, String)> {
+    pub(super) fn take(&mut self, loads: &mut Loads<'a>) -> Option<(&'a str, WhyHere<'a>)> {
         let crowding = |values: &Values<'a>| -> Vec<u32> {
             let of = |length| self.copies_by_values.get(&values[..length]).copied().unwrap_or(0);
             (1..=values.len()).map(of).collect()
@@ -97,22 +98,22 @@ impl<'s, 'a> Chooser<'s, 'a> {
         Some((rank.host, self.reason(rank)))
     }
 
-    fn reason(&self, rank: Rank<'_>) -> String {
+    fn reason(&self, rank: Rank<'_>) -> WhyHere<'a> {
         let placement = &self.service.placement;
         let why = if !placement.ports.is_empty() && !rank.is_away_from_home {
-            "its ports are expected at the home host".to_owned()
+            Preference::Home
         } else if let Some(attribute) = placement.spread_over.first() {
-            format!("spread over {attribute}")
+            Preference::SpreadOver(attribute)
         } else if placement.packs {
-            "the fullest host that fits".to_owned()
+            Preference::Fullest
         } else if self.service.replicas > 1 {
-            "spread over the hosts".to_owned()
+            Preference::Spread
         } else {
-            "the emptiest host".to_owned()
+            Preference::Emptiest
         };
         match placement.constraints.as_slice() {
-            [] => why,
-            [first, ..] => format!("{first}; {why}"),
+            [] => WhyHere::Preferred(why),
+            [first, ..] => WhyHere::Constrained(first, why),
         }
     }
 
@@ -138,7 +139,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
             _ => has_room(self.view, self.service, host, load),
         };
         if let Err(unfit) = room {
-            return self.refusals.push((host, unfit));
+            return self.refusals.push(unfit.of(host));
         }
         let fullness = load.fullness(self.view.state, host);
         let rank = Rank {

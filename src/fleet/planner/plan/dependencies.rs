@@ -5,28 +5,48 @@ use std::collections::BTreeSet;
 use model::{Condition, Dependency, Goal, Health, Phase, Service, Standing, Wanted};
 
 use super::view::{Placed, PlanningView};
+use crate::reasons::{Awaited, DependencyFailure};
 
-/// Whether a service may start.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Gate {
+/// Whether the dependencies of a service let it start.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Gate<'a> {
     Open,
-    /// It waits for this.
-    Waiting(String),
-    /// It waits for this, which needs a person or luck.
-    Blocked(String),
+    /// A dependency is on its way.
+    Waiting(Awaited<'a>),
+    /// A dependency has failed.
+    Blocked(DependencyFailure<'a>),
 }
 
-pub(super) fn gate(view: &PlanningView<'_>, service: &Service) -> Gate {
+impl Gate<'_> {
+    pub(super) fn is_open(self) -> bool {
+        matches!(self, Self::Open)
+    }
+}
+
+/// The gate that is furthest from being open.
+fn worst<'a>(gates: impl Iterator<Item = Gate<'a>>) -> Gate<'a> {
+    let rank = |gate: &Gate<'_>| match gate {
+        Gate::Open => 0,
+        Gate::Waiting(_) => 1,
+        // Services in a cycle would otherwise keep passing their reasons to each other.
+        Gate::Blocked(DependencyFailure::Blocked(_)) => 2,
+        Gate::Blocked(DependencyFailure::HostDown { .. }) => 4,
+        Gate::Blocked(_) => 3,
+    };
+    gates.max_by_key(rank).unwrap_or(Gate::Open)
+}
+
+pub(super) fn gate<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
     gate_unless(view, service, |_, _, _| false)
 }
 
 /// The gate for what the fleet does by itself. One copy of a dependency that works is enough.
-pub(super) fn gate_of_upkeep(view: &PlanningView<'_>, service: &Service) -> Gate {
+pub(super) fn gate_of_upkeep<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
     gate_unless(view, service, |name, dependency, _| {
-        let works = |it: &Placed<'_>| {
-            it.standing == Standing::Up
-                && it.is_at_work()
-                && meets(it, dependency.condition) == Ok(true)
+        let works = |copy: &Placed<'_>| {
+            copy.standing == Standing::Up
+                && copy.is_working()
+                && meets(copy, dependency.condition) == Ok(true)
         };
         !dependency.is_attached && view.copies(name).iter().any(works)
     })
@@ -34,95 +54,91 @@ pub(super) fn gate_of_upkeep(view: &PlanningView<'_>, service: &Service) -> Gate
 
 /// The gate for containers that only the transfer of a volume has stopped. They wait for a dependency that
 /// is on its way, and not for one that has failed.
-pub(super) fn gate_after_transfer(view: &PlanningView<'_>, service: &Service) -> Gate {
+pub(super) fn gate_after_transfer<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
     gate_unless(view, service, |_, dependency, gate| {
         !dependency.is_attached && matches!(gate, Gate::Blocked(_))
     })
 }
 
-fn gate_unless(
-    view: &PlanningView<'_>,
-    service: &Service,
-    is_excused: impl Fn(&str, &Dependency, &Gate) -> bool,
-) -> Gate {
-    let gates = service.depends_on.iter().filter_map(|(name, dependency)| {
+fn gate_unless<'a>(
+    view: &PlanningView<'a>,
+    service: &'a Service,
+    is_excused: impl Fn(&str, &Dependency, &Gate<'_>) -> bool,
+) -> Gate<'a> {
+    worst(service.depends_on.iter().filter_map(|(name, dependency)| {
         let is_awaited = dependency.is_attached || !service.skipped.contains(name);
         let other = view.project.services.get(name).filter(|_| is_awaited)?;
         match of_dependency(view, name, other, dependency.condition) {
             Gate::Blocked(_) if dependency.is_optional => None,
             gate => Some(gate).filter(|gate| !is_excused(name, dependency, gate)),
         }
-    });
-    gates.max().unwrap_or(Gate::Open)
+    }))
 }
 
-fn of_dependency(
-    view: &PlanningView<'_>,
-    name: &str,
+fn of_dependency<'a>(
+    view: &PlanningView<'a>,
+    name: &'a str,
     service: &Service,
     condition: Condition,
-) -> Gate {
-    let copies = view.copies(name);
-    let waiting = || {
-        Gate::Waiting(match condition {
-            Condition::Started => format!("{name} to start"),
-            Condition::Healthy => format!("{name} to be healthy"),
-            Condition::Completed => format!("{name} to finish"),
-        })
-    };
+) -> Gate<'a> {
     if service.goal == Goal::Stopped {
         return Gate::Open;
     }
+    let copies = view.copies(name);
+    let waiting = Gate::Waiting(Awaited::Dependency { service: name, condition });
     let progress = view.state.progress.get(view.name);
     let progress = progress.filter(|progress| progress.revision == view.project.revision);
     if let Some(why) = progress.and_then(|progress| progress.blocked.get(name)) {
-        return Gate::Blocked(why.clone());
+        return Gate::Blocked(DependencyFailure::Blocked(why));
     }
-    let least = service.upkeep.autoscale.map_or(service.replicas, |it| it.min);
+    let least = service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min);
     let wanted = if service.is_global { 0 } else { least as usize };
     if copies.len() < wanted || service.is_global && progress.is_none() {
         let is_unplaced =
             progress.is_some_and(|progress| progress.unplaced_services.contains(name));
-        return if is_unplaced { Gate::Blocked(format!("{name} has no host")) } else { waiting() };
+        return if is_unplaced {
+            Gate::Blocked(DependencyFailure::Unplaced { service: name })
+        } else {
+            waiting
+        };
     }
     let counts = |placed: &&Placed<'_>| !service.is_global || placed.standing == Standing::Up;
-    let gates = copies.iter().filter(counts).map(|placed| {
+    worst(copies.iter().filter(counts).map(|placed| {
         if service.goal == Goal::Created {
-            return if placed.is_done() && !placed.report.id.is_empty() {
-                Gate::Open
-            } else {
-                waiting()
-            };
+            let exists = placed.is_order_done() && !placed.report.id.is_empty();
+            return if exists { Gate::Open } else { waiting };
         }
         let is_current = view.is_current(service, placed.instance);
         let is_started = matches!(placed.instance.wanted, Wanted::Run | Wanted::Keep);
-        let result = if is_current && is_started && placed.is_done() {
+        let result = if is_current && is_started && placed.is_order_done() {
             meets(placed, condition)
         } else {
             Ok(false)
         };
         let has_finished = is_current && placed.exit_code().is_some();
         match result {
-            Err(why) => Gate::Blocked(format!("{} {why}", placed.name)),
+            Err(failure) => Gate::Blocked(failure),
             _ if placed.standing != Standing::Up && !has_finished => {
-                Gate::Blocked(format!("the host of {} is down", placed.name))
+                Gate::Blocked(DependencyFailure::HostDown { container: placed.name })
             }
             Ok(true) => Gate::Open,
-            Ok(false) => waiting(),
+            Ok(false) => waiting,
         }
-    });
-    gates.max().unwrap_or(Gate::Open)
+    }))
 }
 
 /// Whether a container that was started meets a condition. An error says why it won't.
-fn meets(placed: &Placed<'_>, condition: Condition) -> Result<bool, String> {
+fn meets<'a>(placed: &Placed<'a>, condition: Condition) -> Result<bool, DependencyFailure<'a>> {
+    let container = placed.name;
     match (condition, placed.exit_code(), placed.report.health) {
         (Condition::Started, ..) | (Condition::Completed, Some(0), _) => Ok(true),
-        (_, Some(code), _) => Err(format!("has exited with code {code}")),
+        (_, Some(code), _) => Err(DependencyFailure::Exited { container, code }),
         (Condition::Completed, None, _) => Ok(false),
         (Condition::Healthy, ..) if placed.report.phase != Phase::Running => Ok(false),
-        (Condition::Healthy, None, None) => Err("has no health check".to_owned()),
-        (Condition::Healthy, None, Some(Health::Unhealthy)) => Err("is unhealthy".to_owned()),
+        (Condition::Healthy, None, None) => Err(DependencyFailure::NoHealthCheck { container }),
+        (Condition::Healthy, None, Some(Health::Unhealthy)) => {
+            Err(DependencyFailure::Unhealthy { container })
+        }
         (Condition::Healthy, None, Some(health)) => Ok(health == Health::Healthy),
     }
 }
@@ -137,16 +153,18 @@ pub(super) fn is_still_needed(view: &PlanningView<'_>, name: &str) -> bool {
         let direct = project
             .services
             .iter()
-            .filter(|(_, it)| stops(it) && it.depends_on.contains_key(needed));
+            .filter(|(_, service)| stops(service) && service.depends_on.contains_key(needed));
         next.extend(
-            direct.map(|(it, _)| it.as_str()).filter(|it| *it != name && dependents.insert(*it)),
+            direct
+                .map(|(dependent, _)| dependent.as_str())
+                .filter(|dependent| *dependent != name && dependents.insert(*dependent)),
         );
     }
     dependents.into_iter().any(|dependent| {
-        let leaving = view.leaving.iter().filter(|it| it.instance.service == dependent);
+        let leaving = view.leaving.iter().filter(|copy| copy.instance.service == dependent);
         leaving.chain(view.copies(dependent)).any(|placed| {
             let wanted = placed.instance.wanted;
-            let may_run = wanted == Wanted::Run || !wanted.is_active() && !placed.is_done();
+            let may_run = wanted == Wanted::Run || !wanted.is_active() && !placed.is_order_done();
             // One whose host fails to stop it must not hold up the others.
             may_run && placed.standing == Standing::Up && placed.report.error.is_none()
         })

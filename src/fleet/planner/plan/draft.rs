@@ -1,6 +1,7 @@
 //! A plan, and the changes that make it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use model::api::{Action, Decision};
 use model::{
@@ -8,6 +9,7 @@ use model::{
 };
 
 use super::view::{Placed, mix};
+use crate::reasons::{Awaited, Blocker, Cause, NoPlace, Stuck, WhyHere};
 
 /// The next step for one project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,7 +42,7 @@ impl Plan {
     /// Changes a state as the leader's write changes the store.
     pub fn apply_to(&self, state: &mut State) {
         state.projects.extend(self.record.clone().map(|record| (self.project.clone(), record)));
-        state.journals.extend(self.journal.clone().map(|it| (self.project.clone(), it)));
+        state.journals.extend(self.journal.clone().map(|journal| (self.project.clone(), journal)));
         let assignments = state.assignments.entry(self.project.clone()).or_default();
         assignments.extend(self.assignments.clone());
         assignments.retain(|_, assignment| *assignment != Assignment::default());
@@ -75,8 +77,8 @@ impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, project: &str, seed: u64, is_dry_run: bool) -> Self {
         let mut plan = Plan { project: project.to_owned(), ..Plan::default() };
         let (record, progress) = (state.projects.get(project), state.progress.get(project));
-        let is_over = record.zip(progress).is_some_and(|(it, last)| {
-            last.revision == it.revision && (!last.is_busy || last.is_past_timeout)
+        let is_over = record.zip(progress).is_some_and(|(project, last)| {
+            last.revision == project.revision && (!last.is_busy || last.is_past_timeout)
         });
         let mut timeout = record.and_then(|record| record.timeout);
         plan.progress.is_past_timeout = timeout.take_if(|_| is_over).is_some();
@@ -100,24 +102,48 @@ impl<'a> Draft<'a> {
     /// Whether the plan has changed the instance of a container.
     pub(super) fn has_changed(&self, placed: &Placed<'_>) -> bool {
         let planned = self.plan.assignments.get(placed.host);
-        planned.is_some_and(|it| it.instances.get(placed.name) != Some(placed.instance))
+        planned.is_some_and(|assignment| {
+            assignment.instances.get(placed.name) != Some(placed.instance)
+        })
     }
 
-    /// Gives a host a new order.
-    pub(super) fn order(&mut self, host: &str, name: &str, instance: Instance) {
-        let (order, has_run) = (self.random(), instance.has_run || instance.wanted == Wanted::Run);
-        let resumes = instance.resumes && instance.wanted != Wanted::Run;
-        self.note(
-            host,
-            name,
-            Instance { order, has_run, resumes, timeout: self.timeout, ..instance },
-        );
-        self.plan.progress.is_busy = true;
+    /// Stores the record of a container under a new order id, so that its host acts on it.
+    pub(super) fn order(&mut self, host: &str, name: &str, mut instance: Instance) {
+        instance.order = self.random();
+        instance.options.timeout = self.timeout;
+        if instance.wanted == Wanted::Run {
+            instance.history.has_run = true;
+            instance.history.resumes = false;
+        }
+        self.store(host, name, instance);
+        self.mark_busy();
     }
 
-    /// Changes an instance in a way that gives its host nothing to do.
-    pub(super) fn note(&mut self, host: &str, name: &str, instance: Instance) {
+    /// Calls [`Self::order`] with a changed copy of a container's present record.
+    pub(super) fn edit_and_order(
+        &mut self,
+        placed: &Placed<'_>,
+        change: impl FnOnce(&mut Instance),
+    ) {
+        let mut next = placed.instance.clone();
+        change(&mut next);
+        self.order(placed.host, placed.name, next);
+    }
+
+    /// Stores the record of a container under the same order id, so that its host has nothing new to do.
+    pub(super) fn store(&mut self, host: &str, name: &str, instance: Instance) {
         self.assignment(host).instances.insert(name.to_owned(), instance);
+    }
+
+    /// Calls [`Self::store`] with a changed copy of a container's present record.
+    pub(super) fn edit_and_store(
+        &mut self,
+        placed: &Placed<'_>,
+        change: impl FnOnce(&mut Instance),
+    ) {
+        let mut next = placed.instance.clone();
+        change(&mut next);
+        self.store(placed.host, placed.name, next);
     }
 
     /// Takes a container out of its assignment.
@@ -128,9 +154,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub(super) fn decide(&mut self, action: Action, name: &str, host: &str, reason: &str) {
-        let (name, host, reason) = (name.to_owned(), host.to_owned(), reason.to_owned());
-        self.plan.decisions.push(Decision { action, name, host, reason });
+    /// Explains an action to the user.
+    pub(super) fn decide(&mut self, action: Action, name: &str, host: &str, cause: &Cause<'_>) {
+        self.plan.decisions.push(decision(action, name, host, cause));
+    }
+
+    /// Explains why a new container gets its host.
+    pub(super) fn decide_creation(&mut self, name: &str, host: &str, why: &WhyHere<'_>) {
+        self.plan.decisions.push(decision(Action::Create, name, host, why));
     }
 
     /// The journal, to change it.
@@ -139,25 +170,23 @@ impl<'a> Draft<'a> {
         self.plan.journal.get_or_insert_with(|| stored.cloned().unwrap_or_default())
     }
 
-    /// Records a decision that no command has asked for. `compose events` shows it.
-    pub(super) fn tell(
+    /// Explains an action that no command has asked for, also in the journal. `compose events` shows it.
+    pub(super) fn log(
         &mut self,
         action: Action,
         service: &str,
         (name, host): (&str, &str),
-        reason: &str,
+        cause: &Cause<'_>,
     ) {
-        self.decide(action, name, host, reason);
-        let entry = Entry {
-            number: 0,
-            at: self.state.now,
-            action: action.to_string().replace(' ', "_"),
-            service: service.to_owned(),
-            name: name.to_owned(),
-            host: host.to_owned(),
-            reason: reason.to_owned(),
-        };
+        self.log_decision(service, decision(action, name, host, cause));
+    }
+
+    pub(super) fn log_decision(&mut self, service: &str, decision: Decision) {
+        let Decision { action, name, host, reason } = decision.clone();
+        let (action, service) = (action.to_string().replace(' ', "_"), service.to_owned());
+        let entry = Entry { number: 0, at: self.state.now, action, service, name, host, reason };
         self.journal().add(entry);
+        self.plan.decisions.push(decision);
     }
 
     /// Asks for another plan at this time.
@@ -165,10 +194,31 @@ impl<'a> Draft<'a> {
         self.plan.due = Some(self.plan.due.map_or(time, |due| due.min(time)));
     }
 
+    /// Records that the project will get further by itself.
+    pub(super) fn mark_busy(&mut self) {
+        self.plan.progress.is_busy = true;
+    }
+
+    /// Records what a service waits for.
+    pub(super) fn wait(&mut self, service: &str, what: Awaited<'_>) {
+        self.plan.progress.waiting.insert(service.to_owned(), what.to_string());
+    }
+
+    /// Records that a service won't get further without help.
+    pub(super) fn block(&mut self, service: &str, why: &Blocker<'_>) {
+        self.plan.progress.blocked.insert(service.to_owned(), why.to_string());
+    }
+
     /// Records that a container can't leave its host.
-    pub(super) fn stuck(&mut self, placed: &Placed<'_>, reason: &str) {
-        self.decide(Action::Stuck, placed.name, placed.host, reason);
-        self.plan.progress.stuck.insert(placed.name.to_owned(), reason.to_owned());
+    pub(super) fn stuck(&mut self, placed: &Placed<'_>, why: &Stuck<'_>) {
+        self.plan.decisions.push(decision(Action::Stuck, placed.name, placed.host, why));
+        self.plan.progress.stuck.insert(placed.name.to_owned(), why.to_string());
+    }
+
+    /// Records that a container is kept in the place of one that doesn't work. `status` shows that as a problem.
+    pub(super) fn hold_back(&mut self, placed: &Placed<'_>, why: &Stuck<'_>) {
+        self.plan.progress.stuck.insert(placed.name.to_owned(), why.to_string());
+        self.plan.progress.held_back.insert(placed.name.to_owned());
     }
 
     /// Records that no host fits some containers of a service. Only the first few are named.
@@ -176,16 +226,20 @@ impl<'a> Draft<'a> {
         &mut self,
         service: &str,
         names: impl Iterator<Item = &'n str>,
-        reason: &str,
+        why: &NoPlace<'_>,
     ) {
         const NAMED_MAX: usize = 20;
         self.plan.progress.unplaced_services.insert(service.to_owned());
         for (at, name) in names.enumerate() {
             self.plan.progress.unplaced_count += 1;
             if at < NAMED_MAX {
-                self.decide(Action::Unplaced, name, "", reason);
-                self.plan.progress.unplaced.insert(name.to_owned(), reason.to_owned());
+                self.plan.decisions.push(decision(Action::Unplaced, name, "", why));
+                self.plan.progress.unplaced.insert(name.to_owned(), why.to_string());
             }
         }
     }
+}
+
+fn decision(action: Action, name: &str, host: &str, reason: &impl Display) -> Decision {
+    Decision { action, name: name.to_owned(), host: host.to_owned(), reason: reason.to_string() }
 }

@@ -24,7 +24,8 @@ pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
         plan.apply_to(state);
         let has_carried_out = carry_out(state, &plan);
         let is_last = is_last && !has_carried_out;
-        decisions.extend(plan.decisions.into_iter().filter(|it| is_last || !is_final(it)));
+        decisions
+            .extend(plan.decisions.into_iter().filter(|decision| is_last || !is_final(decision)));
         if is_last {
             break;
         }
@@ -45,7 +46,7 @@ pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
         reports.retain(|name, _| assignment.instances.contains_key(name));
         for (name, instance) in &assignment.instances {
             let report = reports.entry(name.clone()).or_default();
-            if instance.vacates && !report.id.is_empty() {
+            if instance.options.vacates && !report.id.is_empty() {
                 (*report, has_changed) = (Report::default(), true);
             }
             if report.order != instance.order && instance.wanted != Wanted::Keep {
@@ -58,8 +59,7 @@ pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
 }
 
 fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {
-    let rollout_status =
-        instance.rollout_check.map(|rollout_check| (rollout_check.id, RolloutStatus::Passed));
+    let rollout_status = instance.rollout.check.map(|check| (check.id, RolloutStatus::Passed));
     let done = Report { order: instance.order, rollout_status, ..Report::default() };
     let created =
         Report { id: instance.incarnation.clone(), phase: Phase::Created, ..done.clone() };

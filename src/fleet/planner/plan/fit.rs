@@ -3,38 +3,10 @@
 use std::collections::BTreeMap;
 
 use model::limits::CONTAINERS_A_HOST_MAX;
-use model::{Constraint, Platform, Port, Resources, Service, Standing, State, Wanted};
+use model::{Port, Resources, Service, Standing, State, Wanted};
 
 use super::view::PlanningView;
-
-/// Why a host doesn't fit. The text follows the host's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unfit<'a> {
-    #[error("is down")]
-    Down,
-    #[error("is not in the fleet, or has no Docker Engine")]
-    Unknown,
-    #[error("is drained")]
-    Drained,
-    #[error("doesn't meet {0}")]
-    Constraint(&'a Constraint),
-    #[error("is {0}, which the image is not made for")]
-    Platform(&'a Platform),
-    #[error("doesn't have the network {0}")]
-    Network(&'a str),
-    #[error("has only old data of the volume {0}")]
-    OldData(&'a str),
-    #[error("has port {}/{} in use by {}", .0.number, .0.protocol, .1)]
-    Port(&'a Port, &'a str),
-    #[error("has too few processors left to reserve")]
-    Processors,
-    #[error("has too little memory left to reserve")]
-    Memory,
-    #[error("has {0} of these containers, and may have no more")]
-    Copies(u32),
-    #[error("has {CONTAINERS_A_HOST_MAX} containers")]
-    Full,
-}
+use crate::reasons::Unfit;
 
 /// What the containers of all projects take of one host.
 #[derive(Clone, Debug, Default)]
@@ -180,7 +152,8 @@ pub(super) fn has_room<'a>(
         let own = record.foreign_projects.get(view.name);
         let is_replaced = |name: &String| own.is_some_and(|own| own.contains_key(name));
         let foreign = record.foreign_ports.iter().filter(|(name, _)| !is_replaced(name));
-        let foreign = foreign.flat_map(|(name, ports)| ports.iter().map(|it| (it, name.as_str())));
+        let foreign =
+            foreign.flat_map(|(name, ports)| ports.iter().map(|port| (port, name.as_str())));
         let mut taken = load.ports.iter().copied().chain(foreign);
         if let Some((_, user)) = taken.find(|(taken, _)| taken.collides_with(port)) {
             return Err(Unfit::Port(port, user));
@@ -199,26 +172,4 @@ pub(super) fn has_room<'a>(
     } else {
         Ok(())
     }
-}
-
-/// Says why none of these hosts fits. Hosts with the same reason are counted.
-pub(super) fn explain<'a>(refusals: impl IntoIterator<Item = (&'a str, Unfit<'a>)>) -> String {
-    const REASONS_MAX: usize = 4;
-    let mut reasons = BTreeMap::<String, (&str, usize)>::new();
-    for (host, unfit) in refusals {
-        reasons.entry(unfit.to_string()).or_insert((host, 0)).1 += 1;
-    }
-    let mut texts: Vec<_> = reasons
-        .into_iter()
-        .map(|(reason, (host, count))| match count - 1 {
-            0 => format!("{host} {reason}"),
-            others => format!("{host} {reason} (and so for {others} more)"),
-        })
-        .collect();
-    texts.sort();
-    texts.truncate(REASONS_MAX);
-    if texts.is_empty() {
-        return "no host has an agent with a Docker Engine".to_owned();
-    }
-    format!("no host fits: {}", texts.join("; "))
 }

@@ -1,17 +1,19 @@
 //! `x-cron`: each run is a container with the next number. Times are in seconds.
 //!
-//! A run is a singleton: a host that is cut off stops it before the leader takes it for ended. So the next
+//! A run is a singleton: a host that is cut off stops it before the leader treats it as ended. So the next
 //! run can't overlap it.
 
 use model::api::Action;
-use model::{Bookmark, Cron, Goal, Instance, JobRun, Phase, Standing, Timetable, Wanted};
+use model::{Bookmark, Cron, Goal, JobRun, Phase, Standing, Timetable, Wanted};
 
 use super::dependencies::Gate;
 use super::draft::Draft;
 use super::removal::remove;
 use super::service::{Missing, ServicePlanner};
-use super::update::{Rollout, kept};
+use super::update::mark_ended;
+use super::updater::Updater;
 use super::view::{Placed, PlanningView};
+use crate::reasons::{Awaited, Blocker, Cause, Missed, SkippedRun, Stuck, WhyHere};
 
 /// How late a run may begin.
 const LATENESS_MAX: u64 = 3600;
@@ -25,22 +27,21 @@ const NOT_STARTED: i64 = 125;
 
 impl<'a> ServicePlanner<'_, '_, 'a> {
     pub(super) fn plan_job(&mut self, cron: &Cron) {
-        let Rollout { view, name, service, .. } = self.rollout;
-        let runs = view.copies(name).iter().filter(|it| it.instance.run.is_some());
+        let Updater { view, name, service, .. } = self.updater;
+        let runs = view.copies(name).iter().filter(|copy| copy.instance.run.is_some());
         let (ended, open): (Vec<_>, Vec<_>) =
-            runs.partition(|it| it.instance.wanted == Wanted::Keep);
+            runs.partition(|copy| copy.instance.wanted == Wanted::Keep);
         self.tidy(&ended);
         for placed in &open {
             self.follow(placed);
         }
-        let stored = view.state.journals.get(view.name).and_then(|it| it.schedules.get(name));
+        let stored =
+            view.state.journals.get(view.name).and_then(|journal| journal.schedules.get(name));
         let mut mark = stored.cloned().unwrap_or_default();
         match Timetable::of(cron) {
             _ if service.goal != Goal::Running => (mark.cron, mark.stall) = (None, None),
             Ok(table) => self.keep_time((cron, &table), &mut mark, open.first().copied()),
-            Err(why) => {
-                self.draft.plan.progress.blocked.insert(name.to_owned(), why.to_string());
-            }
+            Err(error) => self.draft.block(name, &Blocker::Schedule(error)),
         }
         if stored != Some(&mark) {
             self.draft.journal().schedules.insert(name.to_owned(), mark);
@@ -49,89 +50,80 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
     /// Removes the oldest runs. Only the failure of the last one counts as a trouble.
     fn tidy(&mut self, ended: &[&Placed<'a>]) {
-        let view = self.rollout.view;
+        let view = self.updater.view;
         for (age, placed) in ended.iter().rev().enumerate().skip(1) {
             if age >= KEPT && placed.standing == Standing::Up {
-                remove(view, placed, "it is an old run", self.draft);
+                remove(view, placed, &Cause::OldRun, self.draft);
             } else if age >= KEPT && view.may_abandon(placed) {
                 self.draft.forget(placed);
-            } else if placed.instance.has_run {
-                self.draft.note(
-                    placed.host,
-                    placed.name,
-                    Instance { has_run: false, ..placed.instance.clone() },
-                );
+            } else if placed.instance.history.has_run {
+                self.draft.edit_and_store(placed, |next| next.history.has_run = false);
             }
         }
     }
 
     /// Follows a run to its end.
     fn follow(&mut self, placed: &Placed<'a>) {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let Placed { instance, report, .. } = *placed;
         let (run, now) = (instance.run.unwrap_or_default(), view.state.now);
         let has_begun = has_begun(placed);
         // After a hook has failed, the host never reports the order as carried out.
-        let is_over = (placed.is_done() || has_begun && report.error.is_some())
+        let is_over = (placed.is_order_done() || has_begun && report.error.is_some())
             && !report.phase.is_alive()
             && matches!(instance.wanted, Wanted::Run | Wanted::Stop);
         let ending = match report.phase {
-            Phase::Exited if is_over => {
-                Some((report.exit_code, format!("it has exited with code {}", report.exit_code)))
-            }
-            _ if is_over && has_begun => Some((VANISHED, "its container was removed".to_owned())),
-            _ if is_over => Some((NOT_STARTED, instance.reason.clone())),
-            _ if view.may_abandon(placed) => Some((VANISHED, format!("{} is gone", placed.host))),
+            Phase::Exited if is_over => Some((report.exit_code, Cause::Exited(report.exit_code))),
+            _ if is_over && has_begun => Some((VANISHED, Cause::ContainerRemoved)),
+            _ if is_over => Some((NOT_STARTED, Cause::GivenUp(&instance.history.reason))),
+            _ if view.may_abandon(placed) => Some((VANISHED, Cause::HostGone(placed.host))),
             _ => None,
         };
         if let Some((code, why)) = ending {
             if placed.standing != Standing::Up {
                 self.draft.plan.abandoned.insert(placed.host.to_owned());
             }
-            let reason = if code == VANISHED { why.clone() } else { instance.reason.clone() };
             let is_stopped = instance.wanted == Wanted::Stop && service.goal == Goal::Stopped;
-            self.draft.tell(Action::Finish, name, (placed.name, placed.host), &why);
-            return self.draft.note(
-                placed.host,
-                placed.name,
-                Instance { has_run: !is_stopped, reason, ..kept(instance, code) },
-            );
+            self.draft.log(Action::Finish, name, (placed.name, placed.host), &why);
+            return self.draft.edit_and_store(placed, |next| {
+                mark_ended(next, code);
+                next.history.has_run = !is_stopped;
+                if code == VANISHED {
+                    next.history.reason = why.to_string();
+                }
+            });
         }
         self.draft.plan.waits_for_time |= placed.standing != Standing::Up;
         if view.state.is_drained(placed.host) {
-            self.draft.stuck(placed, "it is the run of a job, so it may finish");
+            self.draft.stuck(placed, &Stuck::JobRun);
         }
         let is_hopeless =
             report.error.is_some() && view.is_outdated(instance) || now >= run.at + LATENESS_MAX;
-        let ordered = |wanted| Instance { wanted, ..instance.clone() };
         if instance.wanted == Wanted::Stop {
             self.draft.plan.progress.is_busy |= placed.standing == Standing::Up;
         } else if !has_begun && (is_hopeless || service.goal == Goal::Stopped) {
             self.give_up(placed);
         } else if service.goal == Goal::Stopped {
-            self.draft.order(placed.host, placed.name, ordered(Wanted::Stop));
+            self.draft.edit_and_order(placed, |next| next.wanted = Wanted::Stop);
         } else if has_begun && !run.has_begun {
-            let run = Some(JobRun { has_begun, ..run });
-            self.draft.note(placed.host, placed.name, Instance { run, ..instance.clone() });
+            self.draft.edit_and_store(placed, |next| next.run = Some(JobRun { has_begun, ..run }));
         } else if !has_begun {
             self.draft.wake_at(run.at + LATENESS_MAX);
             if instance.wanted != Wanted::Run
-                && self.rollout.first_order(placed.host) == Wanted::Run
+                && self.updater.first_order(placed.host) == Wanted::Run
             {
-                self.draft.order(placed.host, placed.name, ordered(Wanted::Run));
+                self.draft.edit_and_order(placed, |next| next.wanted = Wanted::Run);
             }
         }
     }
 
     /// Ends a run that has not begun.
     fn give_up(&mut self, placed: &Placed<'a>) {
-        let why = placed.report.error.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        let reason = format!("it has not started{why}");
-        self.draft.order(
-            placed.host,
-            placed.name,
-            Instance { wanted: Wanted::Stop, reason, ..placed.instance.clone() },
-        );
+        let why = placed.report.error.as_deref().map_or(Cause::NotStarted, Cause::CantStart);
+        self.draft.edit_and_order(placed, |next| {
+            next.wanted = Wanted::Stop;
+            next.history.reason = why.to_string();
+        });
     }
 
     /// Begins or skips the run that is due.
@@ -141,21 +133,20 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         mark: &mut Bookmark,
         open: Option<&Placed<'a>>,
     ) {
-        let Rollout { view, name, .. } = self.rollout;
+        let Updater { view, name, .. } = self.updater;
         let now = view.state.now;
         let show =
-            |time: Option<u64>| time.map_or_else(|| "no time".to_owned(), |it| table.show(it));
+            |time: Option<u64>| time.map_or_else(|| "no time".to_owned(), |time| table.show(time));
         if mark.cron.as_ref() != Some(cron) || mark.until > now + AHEAD_MAX {
             (mark.cron, mark.until) = (Some(cron.clone()), now);
-            let why = format!("its first run is at {}", show(table.after(now)));
-            self.draft.tell(Action::Schedule, name, (name, ""), &why);
+            let why = Cause::FirstRun(show(table.after(now)));
+            self.draft.log(Action::Schedule, name, (name, ""), &why);
         }
         let earliest = now.saturating_sub(LATENESS_MAX);
         let is_due = |time: &u64| *time <= now && !self.draft.is_dry_run;
         let due = table.after(mark.until.max(earliest)).filter(is_due);
         let expired = table.after(mark.until).filter(|first| is_due(first) && *first <= earliest);
-        let too_late =
-            expired.map(|first| (first, earliest, "it could not begin within an hour".to_owned()));
+        let too_late = expired.map(|first| (first, earliest, Missed::TooLate));
         // The first time that is left out, the last one, and why.
         let skipped = match (due, open) {
             (None, _) => too_late,
@@ -169,7 +160,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 self.give_up(open);
                 None
             }
-            (Some(due), Some(open)) => Some((due, now, format!("{} has not ended", open.name))),
+            (Some(due), Some(open)) => Some((due, now, Missed::Overlap(open.name))),
             (Some(due), None) if self.begin(mark, &table.show(due)) => {
                 mark.until = now;
                 None
@@ -180,10 +171,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             }
         };
         if let Some((time, until, why)) = skipped {
-            let why = format!("no run at {}: {why}", table.show(time));
-            self.draft.tell(Action::Skip, name, (name, ""), &why);
-            let began = open.and_then(|it| it.instance.run).map_or(0, |run| run.at);
-            (mark.until, mark.stall) = (until, (now >= began + LATENESS_MAX).then_some(why));
+            let skipped = SkippedRun { time: table.show(time), why };
+            self.draft.log(Action::Skip, name, (name, ""), &Cause::Skipped(skipped.clone()));
+            let began = open.and_then(|open| open.instance.run).map_or(0, |run| run.at);
+            (mark.until, mark.stall) =
+                (until, (now >= began + LATENESS_MAX).then(|| skipped.to_string()));
         }
         let next = table.after(mark.until.max(now));
         self.draft.wake_at(next.unwrap_or(u64::MAX));
@@ -192,46 +184,48 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
     /// Returns whether the run has a host.
     fn begin(&mut self, mark: &mut Bookmark, time: &str) -> bool {
-        let Rollout { view, name, service, .. } = self.rollout;
-        if let Gate::Waiting(what) | Gate::Blocked(what) = &self.rollout.gate {
-            self.draft.plan.progress.waiting.insert(name.to_owned(), what.clone());
+        let Updater { view, name, service, .. } = self.updater;
+        let awaited = match self.updater.gate {
+            Gate::Open => None,
+            Gate::Waiting(what) => Some(what),
+            Gate::Blocked(failure) => Some(Awaited::FailedDependency(failure)),
+        };
+        if let Some(what) = awaited {
+            self.draft.wait(name, what);
             return false;
         }
         // These are the copies from before it had a schedule, or runs from before it lost one.
-        let is_earlier = |it: &Placed<'_>| {
-            it.instance.service == name
-                && (it.instance.run.is_none() || it.instance.ended.is_none())
+        let is_earlier = |copy: &Placed<'_>| {
+            copy.instance.service == name
+                && (copy.instance.run.is_none() || copy.instance.history.ended.is_none())
         };
         if view.copies(name).iter().chain(&view.leaving).any(is_earlier) {
             return false;
         }
         let last = view.copies(name).last();
-        let number = mark.number.max(last.map_or(0, |it| it.instance.number)).saturating_add(1);
+        let number = mark.number.max(last.map_or(0, |last| last.instance.number)).saturating_add(1);
         let container =
             Missing { name: service.container(view.name, name, number), number, instead_of: None };
         let decided = self.draft.plan.decisions.len();
         // The last host has the image, and what a run has written to its folders.
-        match last.map(|it| it.host).filter(|host| self.pin.is_none() && self.has_place(host)) {
+        match last.map(|last| last.host).filter(|host| self.pin.is_none() && self.has_place(host)) {
             Some(host) => {
                 self.loads.of(host).add(name, service);
-                self.create(&container, host, "the last run was here".to_owned());
+                self.create(&container, host, WhyHere::LastRun);
             }
             None => self.add(std::slice::from_ref(&container)),
         }
-        let created =
-            self.draft.plan.decisions[decided..].iter().find(|it| it.action == Action::Create);
-        let Some(host) = created.map(|it| it.host.clone()) else { return false };
+        let created = self.draft.plan.decisions[decided..]
+            .iter()
+            .find(|decision| decision.action == Action::Create);
+        let Some(host) = created.map(|decision| decision.host.clone()) else { return false };
         if let Some(instance) = self.draft.assignment(&host).instances.get_mut(&container.name) {
             let run = JobRun { at: view.state.now, has_begun: false };
-            (instance.run, instance.is_singleton, instance.rollout_check) = (Some(run), true, None);
-            instance.reason = format!("the run of {time}");
+            (instance.run, instance.spec.is_singleton, instance.rollout.check) =
+                (Some(run), true, None);
+            instance.history.reason = WhyHere::JobRun(time.to_owned()).to_string();
         }
-        self.draft.tell(
-            Action::Run,
-            name,
-            (&container.name, &host),
-            &format!("it is due at {time}"),
-        );
+        self.draft.log(Action::Run, name, (&container.name, &host), &Cause::Due(time.to_owned()));
         (mark.number, mark.stall) = (number, None);
         true
     }
@@ -239,17 +233,18 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
 /// Until the host is through, its report may be of a container that Docker Compose has left with this name.
 fn has_begun(placed: &Placed<'_>) -> bool {
-    let is_own = placed.is_done() || placed.report.error.is_some();
+    let is_own = placed.is_order_done() || placed.report.error.is_some();
     placed.instance.run.is_some_and(|run| run.has_begun)
         || is_own && !placed.report.started_at.is_empty()
 }
 
 /// Forgets the bookmarks of services that no longer have a schedule.
 pub(super) fn forget_schedules(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
-    let is_job =
-        |name: &String| view.project.services.get(name).is_some_and(|it| it.cron.is_some());
+    let is_job = |name: &String| {
+        view.project.services.get(name).is_some_and(|service| service.cron.is_some())
+    };
     let stored = view.state.journals.get(view.name);
-    if stored.is_some_and(|it| !it.schedules.keys().all(is_job)) {
+    if stored.is_some_and(|journal| !journal.schedules.keys().all(is_job)) {
         draft.journal().schedules.retain(|name, _| is_job(name));
     }
 }

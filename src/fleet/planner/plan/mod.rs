@@ -11,7 +11,8 @@
 //! | `pins` | which services stay together, and the host to which their data binds them |
 //! | `fit`, `choose` | whether a host fits a service; the best one |
 //! | `dependencies` | whether the dependencies of a service let it start |
-//! | `service`, `update` | the containers that a service gets and loses; the next order of each one |
+//! | `service` | the containers that a service gets and loses |
+//! | `update`, `replace`, `updater` | the next order of a container that stays on its host |
 //! | `progress`, `update_outcome` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal` | containers that leave, and the end of a project |
@@ -32,10 +33,12 @@ mod planner;
 mod progress;
 mod rebalance;
 mod removal;
+mod replace;
 mod scaling;
 mod service;
 mod update;
 mod update_outcome;
+mod updater;
 mod view;
 mod volumes;
 
@@ -47,5 +50,5 @@ pub use losses::find_losses;
 pub use planner::plan;
 #[cfg(test)]
 pub(crate) use view::mix;
-pub use volumes::{User, tell, users};
+pub use volumes::{User, log_transfer, users};
 pub(crate) use volumes::{check_host, companions, have_stopped};

@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Service, Standing, State, VolumeHost};
 
-use super::fit::{Loads, admits, explain, has_room, suits};
+use super::fit::{Loads, admits, has_room, suits};
 use super::view::{PlanningView, mix};
+use crate::reasons::PinReason;
 
 /// The one host of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct Pin<'a> {
     /// `None` if the group can have none.
     pub host: Option<&'a str>,
     /// Why it is this host, or none.
-    pub reason: String,
+    pub reason: PinReason<'a>,
     /// Whether data decides it. A container on any other host would work on other data.
     pub is_fixed: bool,
 }
@@ -29,7 +30,7 @@ pub(super) type Group<'a> = Vec<(&'a str, &'a Service)>;
 /// The containers that the earlier groups will add to each host.
 type Added<'a> = BTreeMap<&'a str, Group<'a>>;
 /// A host that data demands, with the reason.
-type Demanded<'a> = (&'a str, String);
+type Demanded<'a> = (&'a str, PinReason<'a>);
 
 /// The pins of all services that have one.
 pub(super) fn pins<'a>(
@@ -40,13 +41,13 @@ pub(super) fn pins<'a>(
 ) -> BTreeMap<&'a str, Pin<'a>> {
     let (mut pins, mut added) = (BTreeMap::new(), Added::new());
     for group in groups(view) {
-        let is_together =
-            group.len() > 1 || group.iter().any(|(_, it)| volumes(view, it).next().is_some());
-        let pin = match demanded_host(view, &group, claims, is_together) {
-            Err(reason) => Pin { host: None, reason, is_fixed: true },
-            Ok(Some((host, reason))) => Pin { host: Some(host), reason, is_fixed: true },
-            Ok(None) if is_together => choose(view, &group, (loads, &added), seed),
-            Ok(None) => continue,
+        let why_together = why_together(view, &group);
+        let pin = match (demanded_host(view, &group, claims, why_together.is_some()), why_together)
+        {
+            (Err(reason), _) => Pin { host: None, reason, is_fixed: true },
+            (Ok(Some((host, reason))), _) => Pin { host: Some(host), reason, is_fixed: true },
+            (Ok(None), Some(reason)) => choose(view, (&group, reason), (loads, &added), seed),
+            (Ok(None), None) => continue,
         };
         for &(name, service) in &group {
             let new = (view.copies(name).len()..service.replicas as usize).map(|_| (name, service));
@@ -69,10 +70,11 @@ pub(super) fn volumes<'a>(
 
 pub(super) fn groups<'a>(view: &PlanningView<'a>) -> Vec<Group<'a>> {
     let services = view.project.services.iter().filter(|(_, service)| !service.is_global);
-    let services: BTreeMap<_, _> = services.map(|(name, it)| (name.as_str(), it)).collect();
+    let services: BTreeMap<_, _> =
+        services.map(|(name, service)| (name.as_str(), service)).collect();
     let (mut edges, mut first_users) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
     for (&name, &service) in &services {
-        let users = volumes(view, service).map(|it| *first_users.entry(it).or_insert(name));
+        let users = volumes(view, service).map(|volume| *first_users.entry(volume).or_insert(name));
         for other in users.chain(service.placement.with.keys().map(String::as_str)) {
             edges.entry(name).or_default().push(other);
             edges.entry(other).or_default().push(name);
@@ -98,34 +100,34 @@ fn demanded_host<'a>(
     group: &Group<'a>,
     claims: &Claims<'a>,
     is_together: bool,
-) -> Result<Option<Demanded<'a>>, String> {
+) -> Result<Option<Demanded<'a>>, PinReason<'a>> {
     let mut demands: Vec<Demanded<'a>> = Vec::new();
     for &(name, service) in group {
-        let subject = if group.len() > 1 { name } else { "it" };
         for volume in volumes(view, service) {
             let host = match claims.get(volume) {
                 Some(host) => Some(*host),
                 None => volume_host(view, group, volume)?,
             };
-            demands.extend(host.map(|host| (host, format!("volume {volume} is on {host}"))));
+            demands.extend(host.map(|host| (host, PinReason::Volume { volume, host })));
         }
         if let Some(why) = &service.placement.home {
             let home = view.project.home.as_str();
-            demands.push((home, format!("{subject} needs the home host {home}: {why}")));
+            let service = (group.len() > 1).then_some(name);
+            demands.push((home, PinReason::Home { service, home, why }));
         }
         for placed in view.copies(name).iter().filter(|_| is_together) {
             let Some(why) = view.own_data(service, placed) else { continue };
-            demands
-                .push((placed.host, format!("{} has data on {}: {why}", placed.name, placed.host)));
+            let (container, host) = (placed.name, placed.host);
+            demands.push((host, PinReason::OwnData { container, host, why }));
         }
         if let Some(host) = taken_over(view, name).filter(|_| is_together) {
-            demands.push((host, format!("Docker Compose has run {name} on {host}")));
+            demands.push((host, PinReason::TakenOver { service: name, host }));
         }
     }
     let mut demands = demands.into_iter();
     let Some(first) = demands.next() else { return Ok(None) };
     match demands.find(|(host, _)| *host != first.0) {
-        Some((_, other)) => Err(format!("{}, but {other}", first.1)),
+        Some((_, other)) => Err(PinReason::Conflict(Box::new(first.1), Box::new(other))),
         None => Ok(Some(first)),
     }
 }
@@ -141,8 +143,8 @@ fn taken_over<'a>(view: &PlanningView<'a>, service: &str) -> Option<&'a str> {
 fn volume_host<'a>(
     view: &PlanningView<'a>,
     group: &Group<'a>,
-    volume: &str,
-) -> Result<Option<&'a str>, String> {
+    volume: &'a str,
+) -> Result<Option<&'a str>, PinReason<'a>> {
     let state = view.state;
     let has_it = |host: &str| state.has_volume(host, volume);
     let mut lost_with = None;
@@ -156,8 +158,8 @@ fn volume_host<'a>(
         lost_with = Some(host).filter(|_| !is_same);
     }
     let mut found: Vec<_> =
-        state.hosts.keys().map(String::as_str).filter(|it| has_it(it)).collect();
-    let suit = |host: &&str| group.iter().all(|(_, it)| suits(view, it, host).is_ok());
+        state.hosts.keys().map(String::as_str).filter(|host| has_it(host)).collect();
+    let suit = |host: &&str| group.iter().all(|(_, service)| suits(view, service, host).is_ok());
     if found.iter().any(suit) {
         found.retain(suit);
     }
@@ -166,15 +168,10 @@ fn volume_host<'a>(
     match (found.as_slice(), lost_with) {
         ([only], _) => Ok(Some(only)),
         (several, _) if several.contains(&usual) => Ok(Some(usual)),
-        ([one, other, ..], _) => Err(format!(
-            "both {one} and {other} have a volume {volume}; delete one, or choose with a constraint"
-        )),
-        ([], Some(host)) => Err(format!(
-            "volume {volume} was on {host}, which has left the fleet; \"portolan volume \
-             restore\" brings a backup, and \"portolan volume forget {volume}\" an empty one"
-        )),
-        ([], None) if project.volumes.get(volume).is_some_and(|it| it.is_external) => {
-            Err(format!("no host has the external volume {volume}"))
+        ([one, other, ..], _) => Err(PinReason::TwoVolumes { volume, one, other }),
+        ([], Some(host)) => Err(PinReason::LostVolume { volume, host }),
+        ([], None) if project.volumes.get(volume).is_some_and(|record| record.is_external) => {
+            Err(PinReason::NoExternalVolume(volume))
         }
         ([], None) => Ok(None),
     }
@@ -184,7 +181,7 @@ fn volume_host<'a>(
 fn is_used(state: &State, host: &str, volume: &str) -> bool {
     state.projects.iter().any(|(name, project)| {
         let assignment = state.assignments.get(name).and_then(|all| all.get(host));
-        assignment.iter().flat_map(|it| it.instances.values()).any(|instance| {
+        assignment.iter().flat_map(|assignment| assignment.instances.values()).any(|instance| {
             let service = project.services.get(&instance.service);
             service.is_some_and(|service| service.placement.volumes.contains(volume))
         })
@@ -194,17 +191,17 @@ fn is_used(state: &State, host: &str, volume: &str) -> bool {
 /// The host of a group that no data binds: the one where it is, or else the best one for all of it.
 fn choose<'a>(
     view: &PlanningView<'a>,
-    group: &Group<'a>,
+    (group, reason): (&Group<'a>, PinReason<'a>),
     (loads, added): (&mut Loads<'a>, &Added<'a>),
     seed: u64,
 ) -> Pin<'a> {
     let state = view.state;
-    let reason = reason_of(view, group);
     let copies = || group.iter().flat_map(|(name, _)| view.copies(name));
     let is_good = |host: &str| {
-        !state.is_drained(host) && group.iter().all(|(_, it)| suits(view, it, host).is_ok())
+        !state.is_drained(host)
+            && group.iter().all(|(_, service)| suits(view, service, host).is_ok())
     };
-    if let Some(placed) = copies().find(|it| !view.may_abandon(it) && is_good(it.host)) {
+    if let Some(placed) = copies().find(|copy| !view.may_abandon(copy) && is_good(copy.host)) {
         return Pin { host: Some(placed.host), reason, is_fixed: false };
     }
     let has_ports = group.iter().any(|(_, service)| !service.placement.ports.is_empty());
@@ -226,25 +223,22 @@ fn choose<'a>(
         let fullness = if packs { u64::MAX - fullness } else { fullness };
         match fits {
             Ok(()) => ranks.push((is_away_from_home, fullness, mix(seed, host), host)),
-            Err(unfit) => refusals.push((host, unfit)),
+            Err(unfit) => refusals.push(unfit.of(host)),
         }
     }
-    match ranks.into_iter().min() {
-        Some((.., host)) => Pin { host: Some(host), reason, is_fixed: false },
-        None => Pin { host: None, reason: explain(refusals), is_fixed: false },
-    }
+    let host = ranks.into_iter().min().map(|(.., host)| host);
+    let reason =
+        if host.is_some() { reason } else { PinReason::NoHostFits(refusals.into_iter().collect()) };
+    Pin { host, reason, is_fixed: false }
 }
 
-fn reason_of(view: &PlanningView<'_>, group: &Group<'_>) -> String {
-    let volume = group.iter().find_map(|(_, service)| volumes(view, service).next());
-    let with = || {
-        group.iter().find_map(|(name, service)| {
-            let (other, why) = service.placement.with.first_key_value()?;
-            Some(format!("{name} stays with {other}: {why}"))
-        })
-    };
-    volume
-        .map(|volume| format!("volume {volume} is created here"))
-        .or_else(with)
-        .unwrap_or_default()
+/// Why all copies of a group need one host. `None` for a single service without a volume.
+fn why_together<'a>(view: &PlanningView<'a>, group: &Group<'a>) -> Option<PinReason<'a>> {
+    if let Some(volume) = group.iter().find_map(|(_, service)| volumes(view, service).next()) {
+        return Some(PinReason::NewVolume(volume));
+    }
+    group.iter().filter(|_| group.len() > 1).find_map(|&(service, record)| {
+        let (other, why) = record.placement.with.first_key_value()?;
+        Some(PinReason::Together { service, other, why })
+    })
 }

@@ -68,7 +68,7 @@ fn plan_project<'a>(
     }
     let pins = pins(view, loads, claims, draft.random());
     let mut services: Vec<_> = view.project.services.iter().collect();
-    services.sort_by_key(|(name, it)| !it.is_global && !pins.contains_key(name.as_str()));
+    services.sort_by_key(|(name, service)| !service.is_global && !pins.contains_key(name.as_str()));
     for (name, service) in services {
         if hold(view, (name, service), draft) {
             continue;
@@ -77,8 +77,8 @@ fn plan_project<'a>(
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
         ServicePlanner::new(view, (name, service), pin, loads, draft).plan(&gone, round);
         let progress = &mut draft.plan.progress;
-        let leaving = view.leaving.iter().filter(|it| it.instance.wanted != Wanted::Retire);
-        let mut leaving = leaving.filter(|it| it.standing == Standing::Up);
+        let leaving = view.leaving.iter().filter(|copy| copy.instance.wanted != Wanted::Retire);
+        let mut leaving = leaving.filter(|copy| copy.standing == Standing::Up);
         if progress.is_busy
             || retired.contains(name.as_str())
             || leaving.any(|placed| placed.instance.service == *name)
@@ -94,8 +94,9 @@ fn plan_project<'a>(
     forget_schedules(view, draft);
     take_over(view, draft);
     let mut placed = view.staying.values().flatten();
-    let is_working =
-        placed.any(|it| it.standing == Standing::Up && !it.is_done() && it.instance.run.is_none());
+    let is_working = placed.any(|copy| {
+        copy.standing == Standing::Up && !copy.is_order_done() && copy.instance.run.is_none()
+    });
     draft.plan.progress.is_busy |= is_working || !gone.is_empty();
 }
 
@@ -113,16 +114,19 @@ fn claim_volumes<'a>(
         let Some(record) = view.state.hosts.get(host) else { continue };
         let planned = draft.plan.assignments.get(host);
         let is_there = view.copies(name).iter().any(|placed| placed.host == host)
-            || planned.is_some_and(|it| it.instances.values().any(|it| it.service == *name));
+            || planned.is_some_and(|assignment| {
+                assignment.instances.values().any(|instance| instance.service == *name)
+            });
         // The end of a transfer may give the volume another host in this very round.
         let is_free = |volume: &&str| view.state.transfers.holding(volume).is_none();
-        for volume in volumes(view, service).filter(|it| is_there && is_free(it)) {
-            let is_own = view.project.volumes.get(volume).is_some_and(|it| !it.is_external);
+        for volume in volumes(view, service).filter(|volume| is_there && is_free(volume)) {
+            let is_own =
+                view.project.volumes.get(volume).is_some_and(|declared| !declared.is_external);
             let stored = view.state.volumes.get(volume);
             // A project gives a volume up by declaring it external. Of two others, the first one owns it.
             let other = stored
-                .map(|it| it.project.as_str())
-                .filter(|it| !it.is_empty() && *it != view.name);
+                .map(|record| record.project.as_str())
+                .filter(|owner| !owner.is_empty() && *owner != view.name);
             let project = other.unwrap_or(if is_own { view.name } else { "" }).to_owned();
             let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
             if stored != Some(&claim) {
@@ -137,7 +141,7 @@ fn claim_volumes<'a>(
 fn take_over(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let (state, project) = (view.state, view.project);
     let Some((host, record)) =
-        project.taken_over.as_ref().and_then(|it| state.hosts.get_key_value(it))
+        project.taken_over.as_ref().and_then(|host| state.hosts.get_key_value(host))
     else {
         return;
     };
@@ -148,7 +152,8 @@ fn take_over(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let assigned = draft.plan.assignments.get(host).or(stored);
     let mut foreign = record.foreign_projects.get(view.name).into_iter().flatten();
     let takes_over = foreign.any(|(name, service)| {
-        is_replaced(service) && assigned.is_some_and(|it| it.instances.contains_key(name))
+        is_replaced(service)
+            && assigned.is_some_and(|assignment| assignment.instances.contains_key(name))
     });
     if takes_over != stored.is_some_and(|assignment| assignment.takes_over) {
         draft.assignment(host).takes_over = takes_over;

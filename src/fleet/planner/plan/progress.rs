@@ -1,79 +1,104 @@
-//! How many copies of a service may change now.
+//! How many copies of a service may change now. `update` explains the terms.
 
 use model::{Goal, OnFailure, RolloutStatus, Service, Standing, Trouble};
 
 use super::view::{Placed, PlanningView};
+use crate::reasons::Failure;
 
-/// The state of a service's change.
-pub(super) struct RolloutProgress {
-    /// How many more copies that work may be stopped or relieved.
-    pub room: usize,
-    /// How many more copies get their replacements ahead of time.
-    pub ahead: usize,
+/// How far the update, move or restart of a service's copies is.
+pub(super) struct RolloutProgress<'a> {
+    /// How many more working copies may be taken out of service.
+    pub turns: usize,
+    /// How many more copies get their replacements created ahead of time.
+    pub preparations: usize,
     /// Why a copy that has changed doesn't work. The others stay as they are then.
-    pub failure: Option<String>,
-    /// Whether all copies on hosts that are up have the new version, and have passed or failed.
-    pub is_judged: bool,
+    pub failure: Option<Failure<'a>>,
+    /// Whether all copies on hosts that are up have the new version, and have passed or failed their checks.
+    pub are_all_checked: bool,
 }
 
-impl RolloutProgress {
-    pub(super) fn of(view: &PlanningView<'_>, name: &str, service: &Service) -> Self {
-        let copies = || view.copies(name).iter().filter(|it| it.standing == Standing::Up);
-        let (mut changing, mut failure) = (0, breach(view, name, service));
-        let is_halted = failure.is_some();
-        for placed in copies().filter(|it| is_in_flux(view, it)) {
-            changing += 1;
-            let trouble = || {
-                let trouble = Trouble::of(placed.instance, placed.report);
-                trouble
-                    .filter(|_| placed.rollout_status().is_none())
-                    .map(|it| format!("{} {it}", placed.name))
-            };
-            failure = failure.or_else(|| placed.failure()).or_else(trouble);
-        }
-        let leaving = view.leaving.iter().filter(|it| it.instance.service == name);
-        let missed = |it: &&Placed<'_>| view.is_wanted(it) && view.successor(it).is_none();
-        changing += leaving.filter(|it| it.standing == Standing::Up).filter(missed).count();
-        // These change at once. A copy that works may be all that is left until they are back.
-        changing += copies().filter(|it| view.is_outdated(it.instance) && !it.is_at_work()).count();
-        let room = match service.policy().parallelism as usize {
-            _ if service.goal == Goal::Created => usize::MAX,
-            _ if is_halted => 0,
-            0 => usize::MAX,
-            most => most.saturating_sub(changing),
-        };
-        let is_judged = copies().all(|it| {
-            !view.is_outdated(it.instance)
-                && matches!(
-                    it.rollout_status(),
-                    None | Some(RolloutStatus::Passed | RolloutStatus::Failed(_))
-                )
+impl<'a> RolloutProgress<'a> {
+    pub(super) fn of(view: &PlanningView<'a>, name: &str, service: &Service) -> Self {
+        let copies = || view.copies(name).iter().filter(|copy| copy.standing == Standing::Up);
+        let coming_up = || copies().filter(|copy| is_coming_up(view, copy));
+        let fatal = fatal_failure(view, name, service);
+        let is_halted = fatal.is_some();
+
+        // These have left their hosts, and have no successors yet.
+        let moving = view.leaving.iter().filter(|copy| {
+            copy.instance.service == name
+                && copy.standing == Standing::Up
+                && view.is_wanted(copy)
+                && view.successor(copy).is_none()
         });
-        let ahead = if is_halted { 0 } else { service.policy().parallelism as usize };
-        Self { room, ahead, failure, is_judged }
+        // These are replaced without a turn. A copy that works may be all that is left until they are back.
+        let broken = copies().filter(|copy| view.is_outdated(copy.instance) && !copy.is_working());
+        let out_of_service = coming_up().count() + moving.count() + broken.count();
+
+        let parallelism = service.policy().parallelism as usize;
+        let turns = if service.goal == Goal::Created {
+            usize::MAX
+        } else if is_halted {
+            0
+        } else if parallelism == 0 {
+            usize::MAX
+        } else {
+            parallelism.saturating_sub(out_of_service)
+        };
+        Self {
+            turns,
+            preparations: if is_halted { 0 } else { parallelism },
+            failure: fatal.or_else(|| coming_up().find_map(why_not_working)),
+            are_all_checked: copies()
+                .all(|copy| !view.is_outdated(copy.instance) && is_checked(copy)),
+        }
     }
 }
 
 /// Whether a copy has changed, and the next one has to wait for it.
-fn is_in_flux(view: &PlanningView<'_>, placed: &Placed<'_>) -> bool {
-    let instance = placed.instance;
+fn is_coming_up(view: &PlanningView<'_>, copy: &Placed<'_>) -> bool {
+    let instance = copy.instance;
     !view.is_outdated(instance)
-        && (instance.wanted.is_active() || instance.ended.is_some())
-        && (!placed.is_ready() || placed.rollout_status() == Some(&RolloutStatus::Resting))
-        && !placed.has_failed_update()
+        && (instance.wanted.is_active() || instance.history.ended.is_some())
+        && (!copy.is_ready() || copy.rollout_status() == Some(&RolloutStatus::Resting))
+        && !copy.has_failed_update()
 }
 
-/// The failure that ends an update, if there is one.
-pub(super) fn breach(view: &PlanningView<'_>, name: &str, service: &Service) -> Option<String> {
-    excess(view, name, service).filter(|_| service.policy().on_failure != OnFailure::Continue)
+fn is_checked(copy: &Placed<'_>) -> bool {
+    matches!(copy.rollout_status(), None | Some(RolloutStatus::Passed | RolloutStatus::Failed(_)))
 }
 
-/// If more copies have failed in an update than its policy allows: the first one, and why.
-pub(super) fn excess(view: &PlanningView<'_>, name: &str, service: &Service) -> Option<String> {
-    let (copies, policy) = (view.copies(name), service.policy());
-    let counts = |it: &&Placed<'_>| it.has_failed_update() && view.is_current(service, it.instance);
-    let mut failed = copies.iter().filter(counts);
-    let allowed = copies.len() * policy.failures_a_million as usize / 1_000_000;
-    let is_too_many = failed.clone().count() > allowed;
-    failed.next().filter(|_| is_too_many)?.failure()
+fn why_not_working<'a>(copy: &Placed<'a>) -> Option<Failure<'a>> {
+    if copy.rollout_status().is_some() {
+        return copy.failure();
+    }
+    let trouble = Trouble::of(copy.instance, copy.report)?;
+    Some(Failure::Unchecked { container: copy.name, trouble })
+}
+
+/// The failure that pauses an update or rolls it back, if there is one.
+pub(super) fn fatal_failure<'a>(
+    view: &PlanningView<'a>,
+    name: &str,
+    service: &Service,
+) -> Option<Failure<'a>> {
+    let goes_on = service.policy().on_failure == OnFailure::Continue;
+    failure_over_limit(view, name, service).filter(|_| !goes_on)
+}
+
+/// If more copies have failed in an update than its policy tolerates: the failure of the first one.
+pub(super) fn failure_over_limit<'a>(
+    view: &PlanningView<'a>,
+    name: &str,
+    service: &Service,
+) -> Option<Failure<'a>> {
+    let copies = view.copies(name);
+    let tolerated = copies.len() * service.policy().failures_a_million as usize / 1_000_000;
+    let mut failed = copies
+        .iter()
+        .filter(|copy| copy.has_failed_update() && view.is_current(service, copy.instance));
+    if failed.clone().count() <= tolerated {
+        return None;
+    }
+    failed.next()?.failure()
 }

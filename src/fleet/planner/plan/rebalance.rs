@@ -9,14 +9,14 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use model::api::Action;
-use model::{Goal, Instance, Move, Resources, Restart, Standing, State, Strain, Wanted};
+use model::{Goal, Move, Resources, Restart, Standing, State, Strain, Wanted};
 
-use super::dependencies::Gate;
 use super::draft::Draft;
 use super::removal::{remove, why_not_ready};
 use super::service::{Missing, ServicePlanner};
-use super::update::Rollout;
+use super::updater::Updater;
 use super::view::{Placed, PlanningView};
+use crate::reasons::{Cause, Imbalance, WhyHere};
 
 /// A host that uses this much gives copies.
 const OVERLOADED: u64 = 850;
@@ -57,7 +57,7 @@ impl<'a> Round<'a> {
             let running = assignment
                 .instances
                 .values()
-                .filter(|it| it.wanted == Wanted::Run && it.run.is_none());
+                .filter(|instance| instance.wanted == Wanted::Run && instance.run.is_none());
             let count = u32::try_from(running.count()).unwrap_or(0);
             free.entry(host).and_modify(|all| *all += count);
         }
@@ -69,7 +69,7 @@ impl<'a> Round<'a> {
     }
 
     fn shares(&self, host: &str, used: Resources) -> Shares {
-        let whole = self.state.hosts.get(host).map(|it| it.capacity).unwrap_or_default();
+        let whole = self.state.hosts.get(host).map(|record| record.capacity).unwrap_or_default();
         [(used.millicpus, whole.millicpus), (used.memory, whole.memory)]
             .map(|(part, whole)| part.saturating_mul(1000) / whole.max(1))
     }
@@ -123,25 +123,33 @@ impl<'a> Spread<'a> {
 
 impl<'a> ServicePlanner<'_, '_, 'a> {
     pub(super) fn rebalance(&mut self, round: &mut Round<'a>) {
-        let Rollout { view, name, .. } = self.rollout;
+        let Updater { view, name, .. } = self.updater;
         if !view.state.occasion.projects.contains(view.name) || !self.is_calm() {
             return;
         }
         let copies = view.copies(name);
         let mut movable: Vec<_> = copies
             .iter()
-            .filter(|it| round.free.contains_key(it.host) && self.may_move(it))
+            .filter(|copy| round.free.contains_key(copy.host) && self.may_move(copy))
             .collect();
         if movable.is_empty() {
             return;
         }
         let mut spread = self.spread(round);
-        movable.sort_by_cached_key(|it| {
+        movable.sort_by_cached_key(|copy| {
             let relief =
-                round.overload(it.host).map(|at| round.shares(it.host, self.use_of(it))[at]);
-            let (containers, is_displaced) =
-                (round.free.get(it.host).copied(), it.instance.moved == Some(Move::Displaced));
-            Reverse((relief, spread.copies(it.host), containers, is_displaced, it.instance.number))
+                round.overload(copy.host).map(|at| round.shares(copy.host, self.use_of(copy))[at]);
+            let (containers, is_displaced) = (
+                round.free.get(copy.host).copied(),
+                copy.instance.history.moved == Some(Move::Displaced),
+            );
+            Reverse((
+                relief,
+                spread.copies(copy.host),
+                containers,
+                is_displaced,
+                copy.instance.number,
+            ))
         });
         let mut room = copies.len().div_ceil(COPIES_A_MOVE);
         for placed in movable {
@@ -163,32 +171,32 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
     /// Whether the service can move a copy without a loss, and nothing else happens to it.
     fn is_calm(&self) -> bool {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let (copies, now) = (view.copies(name), view.state.now);
         // Clients may know the host or the address of such a copy.
         let is_addressed = service.reach.is_dnsrr || !service.placement.ports.is_empty();
-        let is_steady = |it: &Placed<'_>| {
-            let has_failed = matches!(it.instance.moved, Some(Move::Failed(at)) if now < at + REST_AFTER_FAILURE);
-            it.standing == Standing::Up
-                && it.is_at_work()
-                && it.instance.rollout_check.is_none()
+        let is_steady = |copy: &Placed<'_>| {
+            let has_failed = matches!(copy.instance.history.moved, Some(Move::Failed(at)) if now < at + REST_AFTER_FAILURE);
+            copy.standing == Standing::Up
+                && copy.is_working()
+                && copy.instance.rollout.check.is_none()
                 && !has_failed
-                && !self.draft.has_changed(it)
+                && !self.draft.has_changed(copy)
         };
         service.upkeep.rebalances.unwrap_or(!is_addressed && !service.placement.packs)
             && service.goal == Goal::Running
             && !(service.is_global || service.is_changing() || service.one_off_of.is_some())
             && self.pin.is_none()
-            && self.rollout.gate == Gate::Open
+            && self.updater.are_dependencies_ready()
             && view.may_overlap(name, service)
             && copies.len() == service.replicas as usize
             && copies.iter().all(is_steady)
-            && view.leaving.iter().all(|it| it.instance.service != name)
+            && view.leaving.iter().all(|copy| copy.instance.service != name)
     }
 
     fn may_move(&self, placed: &Placed<'a>) -> bool {
-        let Rollout { view, service, .. } = self.rollout;
-        let Instance { moved, restart, .. } = *placed.instance;
+        let Updater { view, service, .. } = self.updater;
+        let (moved, restart) = (placed.instance.history.moved, placed.instance.spec.restart);
         // The only copy may have data in its container. One that neither listens nor restarts is a task.
         let is_replaceable = (service.replicas > 1 || moved == Some(Move::Displaced))
             && (placed.report.is_serving || restart == Restart::Always);
@@ -198,19 +206,20 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     }
 
     fn zone(&self, host: &'a str) -> Zone<'a> {
-        let attributes = self.rollout.service.placement.spread_over.iter();
-        attributes.map(|attribute| self.rollout.view.state.attribute(host, attribute)).collect()
+        let attributes = self.updater.service.placement.spread_over.iter();
+        attributes.map(|attribute| self.updater.view.state.attribute(host, attribute)).collect()
     }
 
     fn use_of(&self, placed: &Placed<'_>) -> Resources {
-        let view = self.rollout.view;
+        let view = self.updater.view;
         let sample = view.state.samples.get(placed.host);
-        let used = sample.and_then(|it| it.containers.get(view.name)?.get(placed.name));
-        used.map(|it| Resources { millicpus: it.millicpus, memory: it.memory }).unwrap_or_default()
+        let used = sample.and_then(|sample| sample.containers.get(view.name)?.get(placed.name));
+        used.map(|used| Resources { millicpus: used.millicpus, memory: used.memory })
+            .unwrap_or_default()
     }
 
     fn spread(&mut self, round: &Round<'a>) -> Spread<'a> {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let mut spread = Spread {
             by_host: BTreeMap::new(),
             most: 0,
@@ -240,7 +249,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         placed: &Placed<'a>,
         spread: &Spread<'a>,
         round: &Round<'a>,
-    ) -> Option<(&'a str, String)> {
+    ) -> Option<(&'a str, Imbalance<'a>)> {
         let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
         let at = round.overload(from).filter(|at| {
             round.free.contains_key(from) && round.shares(from, used)[*at] >= NOTICEABLE
@@ -257,11 +266,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         };
         let to = zones.flat_map(|(_, hosts)| hosts.iter().copied()).find(has_room)?;
         let percent = |host| round.shares(host, round.strain(host).lasting)[at] / 10;
-        let what = ["processors", "memory"][at];
-        Some((
-            to,
-            format!("{from} uses {} % of its {what}, and {to} {} %", percent(from), percent(to)),
-        ))
+        let resource = ["processors", "memory"][at];
+        Some((to, Imbalance::Load { from, to, resource, percent: [percent(from), percent(to)] }))
     }
 
     /// The host that has less than its share, with the reason.
@@ -270,8 +276,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         placed: &Placed<'a>,
         spread: &Spread<'a>,
         round: &Round<'a>,
-    ) -> Option<(&'a str, String)> {
-        let Rollout { name, service, .. } = self.rollout;
+    ) -> Option<(&'a str, Imbalance<'a>)> {
+        let Updater { name, service, .. } = self.updater;
         let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
         let (copies, all) = (spread.copies(from), *round.free.get(from)?);
         let relieved = round.fullest(from, used, u64::saturating_sub);
@@ -283,21 +289,14 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 let (its_copies, burdened) =
                     (spread.copies(to), round.fullest(to, used, u64::saturating_add));
                 let why = match (of_zones, copies.cmp(&(its_copies + 1))) {
-                    (Ordering::Greater, _) => {
-                        let attributes =
-                            service.placement.spread_over.iter().map(ToString::to_string);
-                        format!(
-                            "its copies are not even over {}",
-                            attributes.collect::<Vec<_>>().join(" and ")
-                        )
-                    }
+                    (Ordering::Greater, _) => Imbalance::Zones(&service.placement.spread_over),
                     (Ordering::Equal, Ordering::Greater) => {
-                        format!("{from} has {copies} copies of {name}, and {to} has {its_copies}")
+                        Imbalance::Copies { from, to, service: name, copies: [copies, its_copies] }
                     }
                     (Ordering::Equal, Ordering::Equal)
                         if copies >= spread.most && all > its_all + 1 + its_all / 10 =>
                     {
-                        format!("{from} runs {all} containers, and {to} runs {its_all}")
+                        Imbalance::Containers { from, to, containers: [all, its_all] }
                     }
                     _ => break,
                 };
@@ -312,26 +311,24 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         None
     }
 
-    fn send(&mut self, placed: &Placed<'a>, to: &'a str, why: String) {
-        let Rollout { view, name, service, .. } = self.rollout;
+    fn send(&mut self, placed: &Placed<'a>, to: &'a str, why: Imbalance<'a>) {
+        let Updater { view, name, service, .. } = self.updater;
         let now = view.state.now;
-        let reason = format!("it moves from {}: {why}", placed.host);
-        self.draft.tell(Action::Rebalance, name, (placed.name, to), &reason);
-        let leaving = Instance {
-            wanted: Wanted::Retire,
-            moved: Some(Move::Leaving(now)),
-            ..placed.instance.clone()
-        };
-        self.draft.order(placed.host, placed.name, leaving);
+        let reason = Cause::Rebalanced { from: placed.host, why };
+        self.draft.log(Action::Rebalance, name, (placed.name, to), &reason);
+        self.draft.edit_and_order(placed, |next| {
+            next.wanted = Wanted::Retire;
+            next.history.moved = Some(Move::Leaving(now));
+        });
         self.loads.of(to).add(name, service);
         let container = Missing {
             name: placed.name.to_owned(),
             number: placed.instance.number,
             instead_of: Some(*placed),
         };
-        self.create(&container, to, why);
+        self.create(&container, to, WhyHere::Rebalanced(why));
         if let Some(instance) = self.draft.assignment(to).instances.get_mut(placed.name) {
-            instance.moved = Some(Move::Arrived(now));
+            instance.history.moved = Some(Move::Arrived(now));
         }
     }
 }
@@ -339,15 +336,17 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 /// Lets the copies stay whose successors don't work. Returns whether there is one.
 pub(super) fn undo_failed_moves(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let (now, mut has_undone) = (view.state.now, false);
-    for placed in view.leaving.iter().filter(|it| it.instance.wanted == Wanted::Retire) {
-        let (Some(Move::Leaving(at)), Some(next)) = (placed.instance.moved, view.successor(placed))
+    for placed in view.leaving.iter().filter(|copy| copy.instance.wanted == Wanted::Retire) {
+        let (Some(Move::Leaving(at)), Some(next)) =
+            (placed.instance.history.moved, view.successor(placed))
         else {
             continue;
         };
         let service = view.project.services.get(&placed.instance.service);
         // After a command, the successor has what is wanted.
-        let is_current = service
-            .is_some_and(|it| it.goal == Goal::Running && !view.is_outdated(placed.instance));
+        let is_current = service.is_some_and(|service| {
+            service.goal == Goal::Running && !view.is_outdated(placed.instance)
+        });
         if !is_current
             || placed.standing != Standing::Up
             || !placed.report.phase.is_alive()
@@ -356,18 +355,18 @@ pub(super) fn undo_failed_moves(view: &PlanningView<'_>, draft: &mut Draft<'_>) 
             continue;
         }
         draft.wake_at(at + REST);
-        let is_late = (now >= at + REST)
-            .then(|| format!("it is not ready on {} after {} minutes", next.host, REST / 60));
-        let is_lost = view.may_abandon(next).then(|| format!("{} is gone", next.host));
-        let Some(why) = why_not_ready(next).or(is_lost).or(is_late) else { continue };
-        draft.tell(Action::Stay, &placed.instance.service, (placed.name, placed.host), &why);
-        remove(view, next, &why, draft);
-        let staying = Instance {
-            wanted: Wanted::Run,
-            moved: Some(Move::Failed(now)),
-            ..placed.instance.clone()
+        let is_late =
+            (now >= at + REST).then_some(Cause::NotReady { host: next.host, minutes: REST / 60 });
+        let is_lost = view.may_abandon(next).then_some(Cause::HostGone(next.host));
+        let Some(why) = why_not_ready(next).map(Cause::Failed).or(is_lost).or(is_late) else {
+            continue;
         };
-        draft.order(placed.host, placed.name, staying);
+        draft.log(Action::Stay, &placed.instance.service, (placed.name, placed.host), &why);
+        remove(view, next, &why, draft);
+        draft.edit_and_order(placed, |staying| {
+            staying.wanted = Wanted::Run;
+            staying.history.moved = Some(Move::Failed(now));
+        });
         has_undone = true;
     }
     if has_undone {

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::Action;
-use model::{Goal, Instance, Standing, Trouble, Wanted};
+use model::{Goal, Standing, Trouble, Wanted};
 
-use super::dependencies::{Gate, gate, is_still_needed};
+use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
 use super::view::{Placed, PlanningView};
+use crate::reasons::{Cause, Failure, Stuck};
 
 /// Orders the removal of a container.
 pub(super) fn remove(
     view: &PlanningView<'_>,
     placed: &Placed<'_>,
-    why: &str,
+    why: &Cause<'_>,
     draft: &mut Draft<'_>,
 ) {
     let project = view.project;
@@ -22,7 +23,7 @@ pub(super) fn remove(
         || project.purged.contains(&placed.instance.service);
     let wanted = if purges { Wanted::Purge } else { Wanted::Remove };
     draft.decide(Action::Remove, placed.name, placed.host, why);
-    draft.order(placed.host, placed.name, Instance { wanted, ..placed.instance.clone() });
+    draft.edit_and_order(placed, |next| next.wanted = wanted);
 }
 
 /// Forgets the containers whose removal is over, and returns them by name.
@@ -39,16 +40,16 @@ pub(super) fn finish_removals<'a>(
         let may_wait = placed.instance.wanted == Wanted::Purge
             && placed.standing == Standing::Lost
             && placed.instance.run.is_none();
-        if placed.is_done() && placed.standing == Standing::Up
+        if placed.is_order_done() && placed.standing == Standing::Up
             || view.may_abandon(placed) && !may_wait
         {
             draft.forget(placed);
             gone.insert(placed.name, *placed);
         } else if placed.standing == Standing::Up {
-            draft.plan.progress.is_busy = true;
+            draft.mark_busy();
         } else {
-            draft.plan.waits_for_time |= placed.instance.is_singleton;
-            draft.stuck(placed, &format!("it is to be removed, but {} is down", placed.host));
+            draft.plan.waits_for_time |= placed.instance.spec.is_singleton;
+            draft.stuck(placed, &Stuck::RemovalWaitsFor(placed.host));
         }
     }
     gone
@@ -60,68 +61,65 @@ pub(super) fn finish_retirements<'a>(
     draft: &mut Draft<'_>,
 ) -> BTreeSet<&'a str> {
     let mut services = BTreeSet::new();
-    for placed in view.leaving.iter().filter(|it| it.instance.wanted == Wanted::Retire) {
+    for placed in view.leaving.iter().filter(|copy| copy.instance.wanted == Wanted::Retire) {
         let name = placed.instance.service.as_str();
-        let service = view.project.services.get(name).filter(|it| {
-            it.goal == Goal::Running
-                && !it.is_global
+        let service = view.project.services.get(name).filter(|service| {
+            service.goal == Goal::Running
+                && !service.is_global
                 && view.is_wanted(placed)
                 && !view.project.is_ending
         });
         let serves = placed.standing == Standing::Up && placed.report.phase.is_alive();
         let successor = view.successor(placed);
-        let is_relieved = |service| {
-            successor.filter(|it| it.standing == Standing::Up).is_some_and(|next| {
+        let may_end = |service| {
+            successor.filter(|next| next.standing == Standing::Up).is_some_and(|next| {
                 match next.instance.wanted {
                     // It may start only after this one has ended, and has its image by now.
                     Wanted::Prepare => {
-                        let may_start = next.instance.has_run
+                        let may_start = next.instance.history.has_run
                             && view.is_current(service, next.instance)
-                            || gate(view, service) == Gate::Open;
+                            || gate(view, service).is_open();
                         let waits = view.must_end_first(placed, service);
-                        next.is_done() && may_start && waits
+                        next.is_order_done() && may_start && waits
                     }
                     _ => next.is_ready(),
                 }
             })
         };
-        if !serves || service.is_none_or(is_relieved) {
-            let why = successor.map_or_else(
-                || "it leaves its host".to_owned(),
-                |it| format!("it moves to {}", it.host),
-            );
+        if !serves || service.is_none_or(may_end) {
+            let why = successor.map_or(Cause::LeavesHost, |next| Cause::MovesTo(next.host));
             remove(view, placed, &why, draft);
             services.insert(name);
         } else if let Some(why) = successor.and_then(why_not_ready) {
-            draft.plan.progress.stuck.insert(placed.name.to_owned(), why);
-            draft.plan.progress.held_back.insert(placed.name.to_owned());
+            draft.hold_back(placed, &Stuck::SuccessorFailed(why));
         }
     }
     services
 }
 
-pub(super) fn why_not_ready(successor: &Placed<'_>) -> Option<String> {
+pub(super) fn why_not_ready<'a>(successor: &Placed<'a>) -> Option<Failure<'a>> {
     let Placed { name, host, instance, report, .. } = *successor;
-    let error = || Trouble::of(instance, report).filter(|it| matches!(it, Trouble::Error(_)));
-    successor.failure().or_else(|| Some(format!("{name} on {host} {}", error()?)))
+    let error =
+        || Trouble::of(instance, report).filter(|trouble| matches!(trouble, Trouble::Error(_)));
+    successor
+        .failure()
+        .or_else(|| Some(Failure::Order { container: name, host, trouble: error()? }))
 }
 
 /// Removes the containers that the project no longer has.
 pub(super) fn remove_unwanted(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     for (name, copies) in &view.staying {
         let why = match view.project.services.get(*name) {
-            _ if view.project.is_ending => "the project is removed".to_owned(),
-            Some(service) => {
-                format!("{name} has {} containers now", service.replicas)
-            }
-            None => format!("the project no longer has {name}"),
+            _ if view.project.is_ending => Cause::ProjectRemoved,
+            Some(service) => Cause::FewerCopies { service: name, replicas: service.replicas },
+            None => Cause::ServiceRemoved(name),
         };
         if view.project.is_ending && is_still_needed(view, name) {
-            draft.plan.progress.is_busy = true;
+            draft.mark_busy();
             continue;
         }
         let spared = stand_in(view, name, draft);
-        for placed in copies.iter().filter(|it| view.project.is_ending || !view.is_wanted(it)) {
+        for placed in copies.iter().filter(|copy| view.project.is_ending || !view.is_wanted(copy)) {
             if Some(placed.name) != spared {
                 remove(view, placed, &why, draft);
             }
@@ -137,25 +135,23 @@ fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> O
         || !service.placement.ports.is_empty()
         || service.placement.home.is_some();
     let copies = view.copies(name);
-    let first = copies.iter().find(|it| it.standing == Standing::Up && it.is_at_work())?;
+    let first = copies.iter().find(|copy| copy.standing == Standing::Up && copy.is_working())?;
     if view.is_wanted(first) || shares || service.replicas == 0 || service.goal != Goal::Running {
         return None;
     }
-    let is_coming = |it: &Placed<'_>| {
-        let is_starting =
-            it.instance.wanted == Wanted::Run && Trouble::of(it.instance, it.report).is_none();
-        view.is_wanted(it) && it.standing == Standing::Up && is_starting && it.failure().is_none()
+    let is_coming = |copy: &Placed<'_>| {
+        let is_starting = copy.instance.wanted == Wanted::Run
+            && Trouble::of(copy.instance, copy.report).is_none();
+        view.is_wanted(copy)
+            && copy.standing == Standing::Up
+            && is_starting
+            && copy.failure().is_none()
     };
-    let progress = &mut draft.plan.progress;
     if copies.iter().any(is_coming) {
-        progress.is_busy = true;
-        progress.busy_services.insert(name.to_owned());
+        draft.mark_busy();
+        draft.plan.progress.busy_services.insert(name.to_owned());
     } else {
-        progress.stuck.insert(
-            first.name.to_owned(),
-            "it stays until one of the other copies works".to_owned(),
-        );
-        progress.held_back.insert(first.name.to_owned());
+        draft.hold_back(first, &Stuck::LastThatWorks);
     }
     Some(first.name)
 }
@@ -164,16 +160,18 @@ fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> O
 pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let (state, project) = (view.state, view.project);
     let mut by_host = BTreeMap::<&str, BTreeSet<String>>::new();
-    let own = project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+    let own =
+        project.volumes.iter().filter(|(_, volume)| project.deletes_volumes && !volume.is_external);
     for (name, volume) in own {
         // Global services and file servers give several hosts a volume. In all other cases, a volume
         // with this name on another host is not ours.
-        let mut users = project.services.values().filter(|it| it.placement.volumes.contains(name));
+        let mut users =
+            project.services.values().filter(|service| service.placement.volumes.contains(name));
         let is_spread = volume.is_remote || users.any(|service| service.is_global);
         let is_labelled = |of: &Option<String>| is_spread && of.as_deref() == Some(view.name);
         let recorded = state.volumes.get(name);
         let hosts = state.hosts.iter().filter(|(host, record)| {
-            recorded.is_some_and(|it| it.host == **host && it.id == record.id)
+            recorded.is_some_and(|owner| owner.host == **host && owner.id == record.id)
                 || record.volumes.get(name).is_some_and(is_labelled)
         });
         for (host, _) in hosts {
@@ -183,21 +181,22 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let assignments = state.assignments.get(view.name);
     let mut is_done = true;
     for (&host, names) in &by_host {
-        let asked = assignments.and_then(|all| all.get(host)).map(|it| &it.delete_volumes);
+        let asked =
+            assignments.and_then(|all| all.get(host)).map(|assignment| &assignment.delete_volumes);
         let status = state.statuses.get(view.name).and_then(|all| all.get(host));
         if asked.is_none_or(|asked| !asked.is_superset(names)) {
             draft.assignment(host).delete_volumes.extend(names.clone());
             for name in names {
-                draft.decide(Action::DeleteVolume, name, host, "down deletes the volumes");
+                draft.decide(Action::DeleteVolume, name, host, &Cause::VolumesDeleted);
             }
         } else if status.is_some_and(|status| status.deleted_volumes.is_superset(names)) {
             continue;
         }
         is_done = false;
         if state.standing(host) == Standing::Up {
-            draft.plan.progress.is_busy = true;
+            draft.mark_busy();
         } else {
-            let why = || format!("it is to be deleted, but {host} is down");
+            let why = || Stuck::DeletionWaitsFor(host).to_string();
             draft.plan.progress.stuck.extend(names.iter().map(|name| (name.clone(), why())));
         }
     }
@@ -208,7 +207,7 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         *draft.assignment(host) = model::Assignment::default();
     }
     let deleted =
-        project.volumes.iter().filter(|(_, it)| project.deletes_volumes && !it.is_external);
+        project.volumes.iter().filter(|(_, volume)| project.deletes_volumes && !volume.is_external);
     draft.plan.volumes.extend(deleted.map(|(name, _)| (name.clone(), None)));
     draft.plan.has_ended = true;
 }

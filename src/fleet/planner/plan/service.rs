@@ -3,19 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::Action;
-use model::{Goal, Instance, Move, Phase, Service, Standing, Wanted};
+use model::{Goal, Move, Phase, Service, Standing, Wanted};
 
 use super::choose::Chooser;
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
 use super::draft::Draft;
-use super::fit::{Loads, Unfit, admits, has_room, suits};
+use super::fit::{Loads, admits, has_room, suits};
 use super::healing::heal;
 use super::pins::Pin;
 use super::progress::RolloutProgress;
 use super::rebalance::Round;
 use super::removal::remove;
-use super::update::{Rollout, keep_if_ended};
+use super::update::keep_if_ended;
+use super::updater::Updater;
 use super::view::{Placed, PlanningView};
+use crate::reasons::{
+    Blocker, Cause, Immovable, NoHostFits, NoPlace, Stuck, Unfit, WhyHere, WhyLeave,
+};
 
 /// A container that needs a host.
 pub(super) struct Missing<'a> {
@@ -27,12 +31,12 @@ pub(super) struct Missing<'a> {
 
 /// Plans one service.
 pub(super) struct ServicePlanner<'p, 's, 'a> {
-    pub rollout: Rollout<'s, 'a>,
+    pub updater: Updater<'s, 'a>,
     pub pin: Option<&'p Pin<'a>>,
     pub loads: &'p mut Loads<'a>,
     pub draft: &'p mut Draft<'a>,
     /// Whether any host would take one more container; an error says why none does.
-    vacancy: Option<Result<(), String>>,
+    vacancy: Option<Result<(), NoHostFits<'a>>>,
 }
 
 impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
@@ -43,9 +47,10 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         loads: &'p mut Loads<'a>,
         draft: &'p mut Draft<'a>,
     ) -> Self {
-        let leaving = view.leaving.iter().filter(|it| it.instance.service == name);
-        let resumes =
-            |it: &Placed<'_>| it.instance.resumes && view.is_current(service, it.instance);
+        let leaving = view.leaving.iter().filter(|copy| copy.instance.service == name);
+        let resumes = |copy: &Placed<'_>| {
+            copy.instance.history.resumes && view.is_current(service, copy.instance)
+        };
         let gate = if service.cron.is_some() {
             gate_of_upkeep
         } else if view.copies(name).iter().chain(leaving).any(resumes) {
@@ -53,21 +58,21 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         } else {
             gate
         };
-        let rollout = Rollout {
+        let updater = Updater {
             view,
             name,
             service,
             gate: gate(view, service),
-            is_needed: service.goal == Goal::Stopped && is_still_needed(view, name),
+            has_running_dependents: service.goal == Goal::Stopped && is_still_needed(view, name),
             progress: RolloutProgress::of(view, name, service),
-            is_gated: false,
+            waits_at_gate: false,
         };
-        Self { rollout, pin, loads, draft, vacancy: None }
+        Self { updater, pin, loads, draft, vacancy: None }
     }
 
     /// `gone` has the containers that were removed in this plan, by name.
     pub(super) fn plan(mut self, gone: &BTreeMap<&str, Placed<'a>>, round: &mut Round<'a>) {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         if let Some(cron) = &service.cron {
             return self.plan_job(cron);
         }
@@ -85,7 +90,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         // A name is free when its last container is gone.
         let mut taken = None;
         let mut is_taken = |name: &str| {
-            let all = || view.names().filter(|it| !gone.contains_key(it)).collect::<BTreeSet<_>>();
+            let all =
+                || view.names().filter(|other| !gone.contains_key(other)).collect::<BTreeSet<_>>();
             taken.get_or_insert_with(all).contains(name)
         };
         let last = if service.is_global { u32::MAX } else { service.replicas };
@@ -102,16 +108,15 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             missing.extend(free);
             self.add(&missing);
         }
-        heal(&self.rollout, self.draft);
+        heal(&self.updater, self.draft);
         self.rebalance(round);
-        let progress = &mut self.draft.plan.progress;
-        match self.rollout.gate {
-            Gate::Waiting(what) if self.rollout.is_gated => {
-                progress.is_busy = true;
-                progress.waiting.insert(name.to_owned(), what);
+        match self.updater.gate {
+            Gate::Waiting(what) if self.updater.waits_at_gate => {
+                self.draft.mark_busy();
+                self.draft.wait(name, what);
             }
-            Gate::Blocked(why) if self.rollout.is_gated => {
-                progress.blocked.insert(name.to_owned(), why);
+            Gate::Blocked(why) if self.updater.waits_at_gate => {
+                self.draft.block(name, &Blocker::Dependency(why));
             }
             _ => {}
         }
@@ -119,7 +124,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
 
     /// Decides about a container that has a host. Returns whether it needs another one now.
     fn review(&mut self, placed: &Placed<'a>) -> bool {
-        let Rollout { view, service, .. } = self.rollout;
+        let Updater { view, service, .. } = self.updater;
         let instance = placed.instance;
         // The report may be the last one of a host that is down or drained by now.
         let is_current = service.goal == Goal::Running && view.is_current(service, instance);
@@ -130,22 +135,22 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let is_abandoned = view.may_abandon(placed);
         let has_begun = service.one_off_of.is_some() && instance.wanted != Wanted::Pull;
         if is_at_rest || service.goal == Goal::Stopped || has_begun {
-            self.rollout.update(placed, self.draft);
+            self.updater.advance(placed, self.draft);
             return false;
         }
         let Some(why) = self.why_leave(placed) else {
-            self.rollout.update(placed, self.draft);
+            self.updater.advance(placed, self.draft);
             return false;
         };
         let is_gone = matches!(placed.standing, Standing::Lost | Standing::Removed);
-        let obstacle = self.obstacle(placed).or_else(|| {
-            (is_gone && !is_abandoned).then(|| "this singleton may still run there".to_owned())
-        });
+        let obstacle = self
+            .obstacle(placed)
+            .or_else(|| (is_gone && !is_abandoned).then_some(Immovable::Singleton));
         self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
         if let Some(obstacle) = obstacle {
-            self.draft.stuck(placed, &format!("{why}, but {obstacle}"));
+            self.draft.stuck(placed, &Stuck::CantMove(why, obstacle));
             let is_with_its_data =
-                self.pin.is_none_or(|it| !it.is_fixed || it.host == Some(placed.host));
+                self.pin.is_none_or(|pin| !pin.is_fixed || pin.host == Some(placed.host));
             let is_unsuited =
                 placed.standing == Standing::Up && suits(view, service, placed.host).is_err();
             let is_too_large = self.outgrows_host(placed);
@@ -153,26 +158,26 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 self.draft.plan.progress.held_back.insert(placed.name.to_owned());
             }
             if is_with_its_data && !is_too_large {
-                self.rollout.update(placed, self.draft);
+                self.updater.advance(placed, self.draft);
             }
         } else if is_abandoned {
-            self.draft.decide(Action::Remove, placed.name, placed.host, &why);
+            self.draft.decide(Action::Remove, placed.name, placed.host, &Cause::Leaves(why));
             self.draft.forget(placed);
             return true;
-        } else if placed.standing == Standing::Up && self.rollout.disturb(placed, self.draft) {
-            return self.send_away(placed, &why);
+        } else if placed.standing == Standing::Up && self.updater.take_turn(placed, self.draft) {
+            return self.send_away(placed, why);
         }
         false
     }
 
     /// Whether an update of a container reserves more than its host has left.
     fn outgrows_host(&mut self, placed: &Placed<'a>) -> bool {
-        let Rollout { view, service, .. } = self.rollout;
+        let Updater { view, service, .. } = self.updater;
         let has_grown = service
             .previous
             .as_ref()
-            .is_some_and(|it| it.placement.reserved != service.placement.reserved);
-        has_grown && placed.is_at_work() && view.is_outdated(placed.instance) && {
+            .is_some_and(|previous| previous.placement.reserved != service.placement.reserved);
+        has_grown && placed.is_working() && view.is_outdated(placed.instance) && {
             let others = self.loads.of(placed.host).without(service);
             matches!(
                 has_room(view, service, placed.host, &others),
@@ -182,22 +187,21 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     /// Takes a container from its host. Returns whether it runs on until its successor is ready.
-    fn send_away(&mut self, placed: &Placed<'a>, why: &str) -> bool {
-        let Rollout { view, service, .. } = self.rollout;
-        let serves = placed.is_at_work() || placed.instance.relieves.is_some();
+    fn send_away(&mut self, placed: &Placed<'a>, why: WhyLeave<'a>) -> bool {
+        let Updater { view, service, .. } = self.updater;
+        let serves = placed.is_working() || placed.instance.rollout.predecessor.is_some();
         let retires = serves && self.pin.is_none() && service.goal == Goal::Running;
         if retires {
-            let instance = Instance { wanted: Wanted::Retire, ..placed.instance.clone() };
-            self.draft.order(placed.host, placed.name, instance);
+            self.draft.edit_and_order(placed, |next| next.wanted = Wanted::Retire);
         } else {
-            remove(view, placed, why, self.draft);
+            remove(view, placed, &Cause::Leaves(why), self.draft);
         }
         retires
     }
 
     /// Why a container should not stay on its host.
-    fn why_leave(&mut self, placed: &Placed<'a>) -> Option<String> {
-        let Rollout { view, service, .. } = self.rollout;
+    fn why_leave(&mut self, placed: &Placed<'a>) -> Option<WhyLeave<'a>> {
+        let Updater { view, service, .. } = self.updater;
         let (host, instance) = (placed.host, placed.instance);
         let unfit = match placed.standing {
             Standing::Lost => Err(Unfit::Down),
@@ -218,69 +222,71 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             has_room(view, service, host, &others)
         });
         if let Err(unfit) = unfit {
-            return Some(format!("{host} {unfit}"));
+            return Some(WhyLeave::Unfit(unfit.of(host)));
         }
         let elsewhere =
-            self.pin.filter(|it| it.host != Some(host) && (it.is_fixed || it.host.is_some()));
-        elsewhere.map(|pin| pin.reason.clone()).or_else(|| self.why_go_home(placed))
+            self.pin.filter(|pin| pin.host != Some(host) && (pin.is_fixed || pin.host.is_some()));
+        elsewhere
+            .map(|pin| WhyLeave::PinnedElsewhere(pin.reason.clone()))
+            .or_else(|| self.why_go_home(placed))
     }
 
     /// A command brings one copy with fixed ports back to the home host, where users expect them.
-    fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<String> {
-        let Rollout { view, name, service, .. } = self.rollout;
+    fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<WhyLeave<'a>> {
+        let Updater { view, name, service, .. } = self.updater;
         let (home, copies) = (view.project.home.as_str(), view.copies(name));
         let may_go = !service.placement.ports.is_empty()
             && self.pin.is_none()
             // Its replacement would have to wait, perhaps for a migration that fails.
-            && self.rollout.gate == Gate::Open
-            && service.started > placed.instance.revision
+            && self.updater.are_dependencies_ready()
+            && service.started > placed.instance.basis.revision
             && copies.first().is_some_and(|first| first.name == placed.name)
             && copies.iter().all(|copy| copy.host != home)
             && view.leaving.iter().all(|copy| copy.instance.service != name)
             && view.own_data(service, placed).is_none()
             && self.has_place(home);
-        may_go.then(|| format!("its ports are expected at the home host {home}"))
+        may_go.then_some(WhyLeave::PortsAtHome(home))
     }
 
     /// Why a container can't go to another host.
-    fn obstacle(&mut self, placed: &Placed<'a>) -> Option<String> {
-        let Rollout { view, name, service, .. } = self.rollout;
+    fn obstacle(&mut self, placed: &Placed<'a>) -> Option<Immovable<'a>> {
+        let Updater { view, name, service, .. } = self.updater;
         if placed.standing == Standing::Removed {
             return None;
         }
         if let Some(why) = view.own_data(service, placed) {
-            return Some(format!("it has data on {}: {why}", placed.host));
+            return Some(Immovable::OwnData { host: placed.host, why });
         }
         let runs = placed.standing == Standing::Up && placed.report.phase == Phase::Running;
         if runs && view.project.is_job(name) {
-            return Some("another service waits for its end, so it may finish".to_owned());
+            return Some(Immovable::Awaited);
         }
         match self.pin {
             Some(Pin { host: Some(host), reason, .. }) if *host != placed.host => {
                 let unfit = self.check_pinned_host(host).err()?;
-                Some(format!("{reason}, and {host} {unfit}"))
+                Some(Immovable::PinnedToUnfit(reason.clone(), unfit.of(host)))
             }
-            Some(pin) => Some(pin.reason.clone()),
+            Some(pin) => Some(Immovable::Pinned(pin.reason.clone())),
             None => {
                 let vacancy = self.vacancy.get_or_insert_with(|| {
                     let chooser = Chooser::new(view, (name, service), self.loads, 0);
                     if chooser.has_host() { Ok(()) } else { Err(chooser.why_none()) }
                 });
-                vacancy.clone().err()
+                vacancy.clone().err().map(Immovable::NoHostFits)
             }
         }
     }
 
     /// Whether a host takes one more container.
     pub(super) fn has_place(&mut self, host: &'a str) -> bool {
-        let Rollout { view, service, .. } = self.rollout;
+        let Updater { view, service, .. } = self.updater;
         admits(view, service, host).is_ok()
             && has_room(view, service, host, self.loads.of(host)).is_ok()
     }
 
     /// Checks a host that is not a matter of choice. It may be drained, because there is no other one.
     fn check_pinned_host(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
-        let Rollout { view, service, .. } = self.rollout;
+        let Updater { view, service, .. } = self.updater;
         match admits(view, service, host) {
             Ok(()) | Err(Unfit::Drained) => has_room(view, service, host, self.loads.of(host)),
             unfit => unfit,
@@ -288,30 +294,35 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     pub(super) fn add(&mut self, missing: &[Missing<'a>]) {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let mut chooser = None;
-        let copies = view.copies(name).iter().filter(|it| it.instance.run.is_none()).count()
-            - missing.iter().filter(|it| it.is_lost()).count();
+        let copies = view.copies(name).iter().filter(|copy| copy.instance.run.is_none()).count()
+            - missing.iter().filter(|container| container.is_lost()).count();
         for (at, container) in missing.iter().enumerate() {
             let found = if let Some((host, reason)) = self.fixed_host(container) {
                 let most =
                     service.placement.copies_a_host.filter(|most| copies + at >= *most as usize);
-                let is_fit =
-                    most.map_or_else(|| self.check_pinned_host(host), |it| Err(Unfit::Copies(it)));
-                let is_fit = is_fit.map_err(|unfit| format!("{reason}, but {host} {unfit}"));
-                is_fit.map(|()| self.loads.of(host).add(name, service)).map(|()| (host, reason))
+                let is_fit = most
+                    .map_or_else(|| self.check_pinned_host(host), |most| Err(Unfit::Copies(most)));
+                match is_fit {
+                    Ok(()) => {
+                        self.loads.of(host).add(name, service);
+                        Ok((host, reason))
+                    }
+                    Err(unfit) => Err(NoPlace::OnlyHostUnfit(reason, unfit.of(host))),
+                }
             } else if let Some(pin) = self.pin {
-                Err(pin.reason.clone())
+                Err(NoPlace::Pinned(pin.reason.clone()))
             } else {
                 let seed = self.draft.random();
                 let chooser = chooser
                     .get_or_insert_with(|| Chooser::new(view, (name, service), self.loads, seed));
-                chooser.take(self.loads).ok_or_else(|| chooser.why_none())
+                chooser.take(self.loads).ok_or_else(|| NoPlace::NoHostFits(chooser.why_none()))
             };
             match found {
                 Ok((host, reason)) => self.create(container, host, reason),
                 Err(why) => {
-                    let names = missing[at..].iter().map(|it| it.name.as_str());
+                    let names = missing[at..].iter().map(|container| container.name.as_str());
                     return self.draft.unplaced(name, names, &why);
                 }
             }
@@ -319,23 +330,28 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     /// The host of a new container, if there is no choice.
-    fn fixed_host(&self, container: &Missing<'a>) -> Option<(&'a str, String)> {
+    fn fixed_host(&self, container: &Missing<'a>) -> Option<(&'a str, WhyHere<'a>)> {
         if let Some(pin) = self.pin {
-            return pin.host.map(|host| (host, pin.reason.clone()));
+            return pin.host.map(|host| (host, WhyHere::Pinned(pin.reason.clone())));
         }
-        let view = self.rollout.view;
+        let view = self.updater.view;
         let host = view.project.taken_over.as_deref()?;
         let foreign = view.state.hosts.get(host)?.foreign_projects.get(view.name)?;
         let was_there = foreign.contains_key(&container.name);
-        was_there.then(|| (host, "Docker Compose has run it here".to_owned()))
+        was_there.then_some((host, WhyHere::TakenOver))
     }
 
-    pub(super) fn create(&mut self, container: &Missing<'a>, host: &'a str, mut reason: String) {
-        let Rollout { view, service, .. } = self.rollout;
+    pub(super) fn create(
+        &mut self,
+        container: &Missing<'a>,
+        host: &'a str,
+        mut reason: WhyHere<'a>,
+    ) {
+        let Updater { view, service, .. } = self.updater;
         let retiring = || {
             view.leaving
                 .iter()
-                .find(|it| it.name == container.name && it.instance.wanted == Wanted::Retire)
+                .find(|copy| copy.name == container.name && copy.instance.wanted == Wanted::Retire)
         };
         let container = &Missing {
             instead_of: container.instead_of.or_else(|| retiring().copied()),
@@ -344,82 +360,85 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         };
         let before = container.instead_of.filter(|placed| placed.host != host);
         if let Some(before) = before {
-            reason = format!("was on {}; {reason}", before.host);
+            reason = WhyHere::Moved { from: before.host, why: Box::new(reason) };
         }
         // Conditions hold for `up`. A container that has only lost its host doesn't wait for them again.
         let goes_on = container.instead_of.is_some_and(|Placed { instance, .. }| {
-            instance.has_run && service.goal == Goal::Running && view.is_current(service, instance)
+            instance.history.has_run
+                && service.goal == Goal::Running
+                && view.is_current(service, instance)
         });
         // Nor does a copy that the load asks for, beside others of its version that work.
         let grows = || {
-            let works = |it: &Placed<'_>| it.is_at_work() && !view.is_outdated(it.instance);
+            let works = |copy: &Placed<'_>| copy.is_working() && !view.is_outdated(copy.instance);
             service.goal == Goal::Running
                 && !service.is_changing()
-                && view.copies(self.rollout.name).iter().any(works)
+                && view.copies(self.updater.name).iter().any(works)
         };
-        let resumes = goes_on && container.instead_of.is_some_and(|it| it.instance.resumes);
+        let resumes =
+            goes_on && container.instead_of.is_some_and(|old| old.instance.history.resumes);
         let (goes_on, is_free) =
             (goes_on || service.upkeep.autoscale.is_some() && grows(), self.pin.is_none());
         let mut wanted =
-            if goes_on && is_free { Wanted::Run } else { self.rollout.first_order(host) };
-        let serving = container.instead_of.filter(|it| {
-            it.standing == Standing::Up
-                && matches!(it.instance.wanted, Wanted::Run | Wanted::Retire)
+            if goes_on && is_free { Wanted::Run } else { self.updater.first_order(host) };
+        let serving = container.instead_of.filter(|old| {
+            old.standing == Standing::Up
+                && matches!(old.instance.wanted, Wanted::Run | Wanted::Retire)
         });
         let other = serving.or_else(|| retiring().copied());
-        let waits = other.is_some_and(|it| view.must_end_first(&it, service));
+        let waits = other.is_some_and(|old| view.must_end_first(&old, service));
         if wanted == Wanted::Run && waits {
             wanted = Wanted::Prepare;
         }
-        self.draft.decide(Action::Create, &container.name, host, &reason);
-        let fresh = self.rollout.fresh(container.number, reason, self.draft);
-        let is_tried = serving.is_some() || service.is_changing();
-        let rollout_check =
-            self.rollout.rollout_check(serving.as_ref(), self.draft).filter(|_| is_tried);
-        let has_run = goes_on && is_free;
-        let moved = before.map(|_| Move::Displaced);
-        self.draft.order(
-            host,
-            &container.name,
-            Instance { wanted, has_run, rollout_check, moved, resumes, ..fresh },
-        );
+        self.draft.decide_creation(&container.name, host, &reason);
+        let mut new = self.updater.new_instance(container.number, reason.to_string(), self.draft);
+        new.wanted = wanted;
+        let needs_check = serving.is_some() || service.is_changing();
+        new.rollout.check =
+            self.updater.new_rollout_check(serving.as_ref(), self.draft).filter(|_| needs_check);
+        new.history.has_run = goes_on && is_free;
+        new.history.moved = before.map(|_| Move::Displaced);
+        new.history.resumes = resumes;
+        self.draft.order(host, &container.name, new);
     }
 
     /// A container of a global service never moves, and waits for its host.
     fn review_global(&mut self, placed: &Placed<'a>) {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let unfit = match suits(view, service, placed.host) {
             Ok(()) if view.state.is_drained(placed.host) => Err(Unfit::Drained),
             other => other,
         };
         // The service may have had several copies on a host before it was global.
-        let of_host = view.state.assignments.get(view.name).and_then(|it| it.get(placed.host));
-        let is_second = of_host.iter().flat_map(|it| it.instances.values()).any(|other| {
-            other.service == name
-                && other.number < placed.instance.number
-                && !other.wanted.is_leaving()
-        });
-        match (unfit.map_err(|it| format!("{} {it}", placed.host)), view.own_data(service, placed))
-        {
-            (Ok(()), _) if is_second => remove(view, placed, "each host runs one", self.draft),
-            (Ok(()), _) => self.rollout.update(placed, self.draft),
-            (Err(why), None) => remove(view, placed, &why, self.draft),
-            (Err(why), Some(data)) => {
-                self.draft.stuck(placed, &format!("{why}, but it has data there: {data}"));
-                self.rollout.update(placed, self.draft);
+        let of_host = view.state.assignments.get(view.name).and_then(|all| all.get(placed.host));
+        let is_second =
+            of_host.iter().flat_map(|assignment| assignment.instances.values()).any(|other| {
+                other.service == name
+                    && other.number < placed.instance.number
+                    && !other.wanted.is_leaving()
+            });
+        match (unfit.map_err(|unfit| unfit.of(placed.host)), view.own_data(service, placed)) {
+            (Ok(()), _) if is_second => remove(view, placed, &Cause::SecondOnHost, self.draft),
+            (Ok(()), _) => self.updater.advance(placed, self.draft),
+            (Err(host), None) => {
+                remove(view, placed, &Cause::Leaves(WhyLeave::Unfit(host)), self.draft);
+            }
+            (Err(host), Some(why)) => {
+                self.draft.stuck(placed, &Stuck::GlobalWithData { host, why });
+                self.updater.advance(placed, self.draft);
             }
         }
     }
 
     fn add_global(&mut self, mut free: impl Iterator<Item = Missing<'a>>) {
-        let Rollout { view, name, service, .. } = self.rollout;
+        let Updater { view, name, service, .. } = self.updater;
         let leaving = view.leaving.iter().filter(|placed| placed.instance.service == name);
         let served: BTreeSet<_> =
-            view.copies(name).iter().chain(leaving).map(|it| it.host).collect();
+            view.copies(name).iter().chain(leaving).map(|copy| copy.host).collect();
         let mut refusals = Vec::new();
         for host in view.state.hosts.keys().filter(|host| !served.contains(host.as_str())) {
             if let Err(unfit) = admits(view, service, host) {
-                refusals.push((host.as_str(), unfit));
+                refusals.push(unfit.of(host));
                 continue;
             }
             let Some(container) = free.next() else { return };
@@ -427,17 +446,21 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 self.draft.unplaced(
                     name,
                     [&*container.name].into_iter(),
-                    &format!("{host} {unfit}"),
+                    &NoPlace::Global(unfit.of(host)),
                 );
                 continue;
             }
             self.loads.of(host).add(name, service);
             let container = Missing { instead_of: None, ..container };
-            self.create(&container, host, "each host runs one".to_owned());
+            self.create(&container, host, WhyHere::Global);
         }
         if refusals.len() == view.state.hosts.len() && served.is_empty() {
             let first = service.container(view.name, name, 1);
-            self.draft.unplaced(name, [&*first].into_iter(), &super::fit::explain(refusals));
+            self.draft.unplaced(
+                name,
+                [&*first].into_iter(),
+                &NoPlace::NoHostFits(refusals.into_iter().collect()),
+            );
         }
     }
 }

@@ -1,416 +1,315 @@
-//! The next order for a container that stays on its host.
+//! Decides the next order for a container that stays on its host.
+//!
+//! The scheduler works in rounds. The planner gives a host an *order* for a container, such as "run it". The host
+//! carries the order out and sends a *report*, and the next plan starts from that report. So no function here waits.
+//! If a container can't take its next step yet, the function returns, and a later plan looks at it again.
+//!
+//! Start reading at [`Updater::advance`]. It compares one *copy*, which is one container of a service, with what the
+//! user wants for that service, and chooses between stopping, replacing, starting and watching it.
+//!
+//! # Terms
+//!
+//! - The *goal* of a service is what the last command has asked for: its containers run, are stopped, or only exist.
+//! - A copy's *record* is its [`Instance`]. It has the order, which is a value of [`Wanted`]. A new container goes
+//!   through `Pull` (get the image), `Prepare` (create the container) and `Run`, and skips the first two if nothing
+//!   delays it. Until `Run` it is *unstarted*. `Stop` stops it. `Keep` leaves a container alone that has ended by itself.
+//! - A container is *alive* if it runs, is paused, or is being restarted by Docker. It is *working* if it runs and is
+//!   ready for requests.
+//! - The *revision* of a project counts its commands. A record has the revision at which it got its order.
+//! - A copy is *outdated* if its image or settings differ from those of its service. It has to be replaced.
+//! - A copy is *current* if it is not outdated, and no command has asked to start or restart it since its last order.
+//! - A *rollout check* is a trial period. The host watches a replaced, moved or restarted container, and reports whether
+//!   it works. Only a check with `is_update` can fail an *update*, which is the change of a service to a new version.
+//! - A *predecessor* is an older container on the same host, which keeps running until its replacement works.
+//! - A *turn* is the permission to take a working copy out of service. A service has only a few turns at a time
+//!   (`parallelism` in the Compose file), so that its other copies keep serving. A copy keeps its turn until it works
+//!   again, so the others don't follow a copy that has failed.
+//!
+//! # Results
+//!
+//! All results go into the [`Draft`] of the plan:
+//!
+//! | call | effect |
+//! |---|---|
+//! | `order` | stores a record under a new order id, so the host acts on it and reports again |
+//! | `store` | stores a record under the same order id, so the host has nothing new to do |
+//! | `edit_and_order`, `edit_and_store` | the same for a copy's present record, which a closure changes first |
+//! | `decide` | explains an action to the user, for example in `--dry-run` |
+//! | `mark_busy` | says that the project will get further by itself, so `up` keeps waiting |
+//! | `block` | says that the service won't get further without help, and why |
 
 use model::api::Action;
-use model::{
-    Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, Service, Standing, Wanted,
-};
+use model::{Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, Standing, Wanted};
 
-use super::dependencies::Gate;
 use super::draft::Draft;
-use super::progress::{RolloutProgress, breach};
-use super::view::{Placed, PlanningView};
+use super::progress::fatal_failure;
+use super::updater::Updater;
+use super::view::Placed;
+use crate::reasons::{Blocker, Cause};
 
-/// One service in one plan.
-pub(super) struct Rollout<'s, 'a> {
-    pub view: &'s PlanningView<'a>,
-    pub name: &'a str,
-    pub service: &'a Service,
-    pub gate: Gate,
-    /// Whether a dependent has to stop before this service does.
-    pub is_needed: bool,
-    pub progress: RolloutProgress,
-    /// Whether a container waits for the gate.
-    pub is_gated: bool,
-}
-
-impl Rollout<'_, '_> {
-    /// An instance with all that the service has now, for a new container.
-    pub(super) fn fresh(&self, number: u32, reason: String, draft: &mut Draft<'_>) -> Instance {
-        let version = &self.view.target(self.name).version;
-        let incarnation = format!("{version}.{:08x}", draft.random() & 0xffff_ffff);
-        let service = self.name.to_owned();
-        self.current(&Instance { service, number, incarnation, reason, ..Instance::default() })
-    }
-
-    /// The same container, with an order that includes all commands.
-    fn current(&self, instance: &Instance) -> Instance {
-        let service = self.service;
-        Instance {
-            template: service.template.clone(),
-            credentials: service.credentials.clone(),
-            is_singleton: service.is_singleton,
-            restart: service.restart,
-            stop_seconds: service.stop_seconds,
-            counts_connections: service.upkeep.autoscale.is_some_and(|it| it.connections.is_some()),
-            ended: None,
-            vacates: false,
-            attached_to: self.view.target(self.name).attached_to,
-            revision: self.view.project.revision,
-            follows: self.view.target(self.name).follows,
-            ..instance.clone()
+impl<'a> Updater<'_, 'a> {
+    /// Takes one copy a step towards the goal of its service.
+    pub(super) fn advance(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        let (instance, goal) = (copy.instance, self.service.goal);
+        // A stop is also ordered for a host that is down, which carries it out when it is back.
+        if goal == Goal::Stopped {
+            return self.stop(copy, draft);
         }
-    }
-
-    /// The rollout check of a container that takes the place of `before`. A job has none, because it is never
-    /// rolled back.
-    pub(super) fn rollout_check(
-        &self,
-        before: Option<&Placed<'_>>,
-        draft: &mut Draft<'_>,
-    ) -> Option<RolloutCheck> {
-        let Self { view, name, service, .. } = *self;
-        if service.goal != Goal::Running
-            || service.one_off_of.is_some()
-            || view.project.is_job(name)
-        {
-            return None;
-        }
-        let has_listened = before.is_some_and(|Placed { instance, report, .. }| {
-            report.is_serving && report.health.is_none()
-                || instance.rollout_check.is_some_and(|it| it.needs_port)
-        });
-        // A task that was still under way may finish sooner in its new version.
-        let must_run = before.is_some_and(|it| {
-            it.report.is_serving
-                || it.is_at_work() && view.copies(name).len() > 1
-                || it.instance.rollout_check.is_some_and(|rollout_check| rollout_check.must_run)
-        });
-        // A database may migrate its data for long before it listens, and no other copy waits for it.
-        let is_awaited = view.copies(name).len() > 1 || service.why_exclusive().is_none();
-        let policy = service.policy();
-        Some(RolloutCheck {
-            id: draft.random(),
-            is_update: service.is_changing(),
-            needs_port: has_listened && is_awaited,
-            must_run,
-            delay_ms: policy.delay_ms,
-            monitor_ms: policy.monitor_ms.filter(|_| service.is_changing()),
-        })
-    }
-
-    /// Whether a container that has moved still waits for the end of its predecessor.
-    fn is_preceded(&self, placed: &Placed<'_>) -> bool {
-        let mut others = self.view.leaving.iter().filter(|it| it.name == placed.name);
-        others.any(|it| self.view.must_end_first(it, self.service))
-    }
-
-    /// Whether a container on this host may start. One that leaves the host may still have its volume or
-    /// its port, for example after a service got another name.
-    fn may_start(&mut self, host: &str) -> bool {
-        self.is_gated |= self.gate != Gate::Open;
-        let placement = &self.service.placement;
-        let shares = !placement.volumes.is_empty()
-            || !placement.ports.is_empty()
-            || placement.home.is_some();
-        let unwanted = || {
-            let staying = self.view.staying.values().flatten();
-            staying.filter(|it| it.host == host).any(|it| !self.view.is_wanted(it))
-        };
-        let is_crowded = || self.view.leaving.iter().any(|it| it.host == host) || unwanted();
-        self.gate == Gate::Open && !(shares && is_crowded())
-    }
-
-    /// The first order of a new container.
-    pub(super) fn first_order(&mut self, host: &str) -> Wanted {
-        let is_attached = self.service.depends_on.values().any(|it| it.is_attached);
-        match (self.service.goal, self.may_start(host)) {
-            (Goal::Running, true) => Wanted::Run,
-            (Goal::Created, true) => Wanted::Prepare,
-            (Goal::Running, false) if !is_attached => Wanted::Prepare,
-            (Goal::Stopped, _) => Wanted::Stop,
-            (_, false) => Wanted::Pull,
-        }
-    }
-
-    /// Whether a container may be stopped for a change. If so, the next one has to wait.
-    pub(super) fn disturb(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
-        if !placed.is_at_work() || draft.is_dry_run {
-            return true;
-        }
-        let may = self.progress.room > 0;
-        self.progress.room = self.progress.room.saturating_sub(1);
-        match &self.progress.failure {
-            _ if may => {}
-            Some(why) => {
-                let why = format!("{why}, so the other copies stay as they are");
-                draft.plan.progress.blocked.insert(self.name.to_owned(), why);
-            }
-            None => draft.plan.progress.is_busy = true,
-        }
-        may
-    }
-
-    pub(super) fn update(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let instance = placed.instance;
-        if self.service.goal == Goal::Stopped {
-            return self.stop(placed, draft);
-        }
-        if placed.standing != Standing::Up {
+        // Everything else waits until the host is up.
+        if copy.standing != Standing::Up {
             return;
         }
+        // `compose run` makes a one-off service. After the `Prepare` order, the command line starts it itself.
         if self.service.one_off_of.is_some() && instance.wanted != Wanted::Pull {
-            // The command line has started it, and nothing replaces it. At its end, it frees its ports.
-            if instance.wanted == Wanted::Prepare && placed.report.phase == Phase::Exited {
-                draft.note(placed.host, placed.name, kept(instance, placed.report.exit_code));
-            }
-        } else if self.view.is_outdated(instance)
-            || placed.has_failed_update() && !self.view.is_current(self.service, instance)
-        {
-            self.replace(placed, draft);
-        } else if instance.upcoming.is_some() {
-            // A rollback has come first.
-            draft.note(placed.host, placed.name, Instance { upcoming: None, ..instance.clone() });
-            draft.plan.progress.is_busy = true;
-        } else if self.service.goal == Goal::Created {
-            if instance.wanted == Wanted::Pull && self.may_start(placed.host) {
-                let prepared = Instance { wanted: Wanted::Prepare, ..self.current(instance) };
-                draft.order(placed.host, placed.name, prepared);
-            }
-        } else if instance.wanted == Wanted::Keep && placed.report.phase.is_alive() {
-            // Somebody has run `docker start`.
-            self.start(placed, draft);
-        } else if matches!(instance.wanted, Wanted::Run | Wanted::Keep)
-            && self.view.is_current(self.service, instance)
-        {
-            keep_if_ended(placed, draft);
-            self.review_rollout_check(placed, draft);
-        } else {
-            self.start(placed, draft);
+            return keep_one_off_if_ended(copy, draft);
         }
-    }
 
-    /// Ends a rollout check that is over, or holds the update up for it.
-    fn review_rollout_check(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let (instance, Some(rollout_status)) = (placed.instance, placed.rollout_status()) else {
-            return;
+        let is_current = self.view.is_current(self.service, instance);
+        // After a failed update, a new command such as `up` gives the copy another try.
+        let gets_another_try = copy.has_failed_update() && !is_current;
+        if self.view.is_outdated(instance) || gets_another_try {
+            return self.replace(copy, draft);
+        }
+        // The host was asked to create a replacement ahead of time, but after a rollback none is needed.
+        if instance.rollout.upcoming.is_some() {
+            draft.edit_and_store(copy, |next| next.rollout.upcoming = None);
+            return draft.mark_busy();
+        }
+        if goal == Goal::Created {
+            return self.create_without_starting(copy, draft);
+        }
+
+        let only_needs_watching = match instance.wanted {
+            Wanted::Run => is_current,
+            // If a container that had ended is alive, a user has run `docker start`. `start` then orders `Run`.
+            Wanted::Keep => is_current && !copy.report.phase.is_alive(),
+            _ => false,
         };
-        let is_last = self.progress.is_judged;
-        if *rollout_status == RolloutStatus::Passed && placed.is_done() {
-            draft.note(
-                placed.host,
-                placed.name,
-                Instance { rollout_check: None, relieves: None, ..instance.clone() },
-            );
-        } else if !placed.has_failed_update() {
-            // A container that has only moved or restarted may recover.
-            draft.plan.progress.is_busy |= placed.failure().is_none();
-            let why = placed.failure().filter(|_| instance.relieves.is_some());
-            draft.plan.progress.blocked.extend(why.map(|why| (self.name.to_owned(), why)));
-            return;
-        } else if let Some(why) = breach(self.view, self.name, self.service) {
-            let what = if self.service.is_restoring { "rollback" } else { "update" };
-            draft
-                .plan
-                .progress
-                .blocked
-                .insert(self.name.to_owned(), format!("{why}, so the {what} is paused"));
-            return;
-        } else if instance.relieves.is_some() || is_last {
-            // The failure is tolerated. It counts until the last copy is judged.
-            let rollout_check = instance.rollout_check.filter(|_| !is_last);
-            draft.order(
-                placed.host,
-                placed.name,
-                Instance { rollout_check, relieves: None, ..instance.clone() },
-            );
+        if only_needs_watching {
+            keep_if_ended(copy, draft);
+            self.follow_rollout_check(copy, draft);
         } else {
-            return;
-        }
-        draft.plan.progress.is_busy = true;
-    }
-
-    fn stop(&self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let instance = placed.instance;
-        let is_back = instance.wanted != Wanted::Stop && placed.report.phase.is_alive();
-        if !instance.wanted.is_active() && !is_back {
-            return;
-        }
-        draft.plan.progress.is_busy = true;
-        if !self.is_needed {
-            draft.decide(Action::Stop, placed.name, placed.host, "a command stops it");
-            draft.order(
-                placed.host,
-                placed.name,
-                Instance { wanted: Wanted::Stop, ended: None, ..instance.clone() },
-            );
+            self.start(copy, draft);
         }
     }
 
-    fn replace(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let instance = placed.instance;
-        let wanted = match self.first_order(placed.host) {
-            Wanted::Run if self.is_preceded(placed) => Wanted::Prepare,
-            wanted => wanted,
+    /// Stops a copy, after the services that depend on it have stopped. The host keeps it stopped from then on.
+    fn stop(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        let wanted = copy.instance.wanted;
+        let was_started_by_hand = wanted == Wanted::Keep && copy.report.phase.is_alive();
+        // An active order is `Pull`, `Prepare` or `Run`.
+        if !wanted.is_active() && !was_started_by_hand {
+            return;
+        }
+        draft.mark_busy();
+        if self.has_running_dependents {
+            return;
+        }
+        draft.decide(Action::Stop, copy.name, copy.host, &Cause::StopCommand);
+        draft.edit_and_order(copy, |next| {
+            next.wanted = Wanted::Stop;
+            next.history.ended = None;
+        });
+    }
+
+    /// Creates the container of a copy that so far has only its image.
+    fn create_without_starting(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        if copy.instance.wanted == Wanted::Pull && self.may_start(copy.host) {
+            let next = Instance { wanted: Wanted::Prepare, ..self.made_current(copy.instance) };
+            draft.order(copy.host, copy.name, next);
+        }
+    }
+
+    /// Starts or restarts a copy, as soon as nothing delays it.
+    fn start(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        let must_restart = self.view.needs_restart(self.service, copy.instance);
+        let is_alive = copy.report.phase.is_alive();
+        let may_keep_running = is_alive && !must_restart;
+        let is_start_pending = !is_alive && !copy.is_order_done();
+        if copy.instance.wanted == Wanted::Run && (may_keep_running || is_start_pending) {
+            return self.confirm_start(copy, draft);
+        }
+        if self.postpone_start(copy, draft) {
+            return;
+        }
+
+        // The copies of a service restart in turns. A single copy has no other to wait for, and
+        // `take_turn` never refuses a copy that is not working.
+        let has_other_copies = self.view.copies(self.name).len() > 1;
+        let needs_turn = must_restart && !copy.is_unstarted() && has_other_copies;
+        if needs_turn && !self.take_turn(copy, draft) {
+            return;
+        }
+
+        let mut next = Instance { wanted: Wanted::Run, ..self.made_current(copy.instance) };
+        next.rollout.check = if needs_turn && copy.is_working() {
+            self.check_for_restart(copy, draft)
+        } else {
+            // If the copy has an unfinished check, a new id makes the host begin that check again.
+            next.rollout.check.map(|check| RolloutCheck { id: draft.random(), ..check })
         };
-        let is_untouched = matches!(instance.wanted, Wanted::Pull | Wanted::Prepare);
-        let last = if self.service.goal == Goal::Running { Wanted::Run } else { Wanted::Prepare };
-        if wanted != last && !is_untouched {
-            draft.plan.progress.is_busy |= self.gate == Gate::Open;
-            return;
+        // For a plain `Run`, a host starts a container only once. For a further start, the order names the time of
+        // the last one. That time changes with the start, so the host never starts it twice for one order.
+        let starts_again = needs_another_start(copy, must_restart);
+        next.options.restart_if_started_at = starts_again.then(|| copy.report.started_at.clone());
+        if starts_again {
+            self.explain_another_start(copy, draft);
         }
-        let name = self.service.container(self.view.name, self.name, instance.number);
-        if name != placed.name && self.view.names().any(|other| other == name) {
-            let why = format!("another container still has the name {name}");
-            draft.plan.progress.blocked.insert(self.name.to_owned(), why);
-            return;
-        }
-        let may_start_first = wanted == Wanted::Run
-            && name == placed.name
-            && !(instance.is_singleton || placed.report.keeps_data.is_some())
-            && self.service.placement.ports.is_empty()
-            && self.view.may_overlap(self.name, self.service);
-        if !self.disturb(placed, draft) {
-            if may_start_first {
-                self.announce(placed, draft);
-            }
-            return;
-        }
-        draft.decide(Action::Replace, &name, placed.host, self.why_replace(placed, &name));
-        let is_renamed = name != placed.name;
-        let former_name =
-            is_renamed.then(|| placed.name.to_owned()).or_else(|| instance.former_name.clone());
-        if is_renamed {
-            draft.forget(placed);
-        }
-        let mut fresh = self.fresh(instance.number, instance.reason.clone(), draft);
-        let is_tried =
-            self.service.is_changing() || placed.is_at_work() || instance.relieves.is_some();
-        fresh.rollout_check = self.rollout_check(Some(placed), draft).filter(|_| is_tried);
-        if may_start_first && fresh.rollout_check.is_some() {
-            if let Some(upcoming) = self.upcoming(instance) {
-                fresh.incarnation.clone_from(&upcoming.incarnation);
-            }
-            // Until a replacement works, the container that it relieves is the one that serves.
-            let serving = instance.relieves.as_ref().filter(|_| !placed.is_ready());
-            let serving = serving.unwrap_or(&instance.incarnation);
-            if *serving != instance.incarnation && self.view.target(self.name).has(serving) {
-                fresh.incarnation.clone_from(serving);
-            }
-            fresh.relieves = Some(serving.clone());
-        }
-        draft.order(
-            placed.host,
-            &name,
-            Instance { wanted, former_name, moved: instance.moved, ..fresh },
-        );
+        draft.order(copy.host, copy.name, next);
     }
 
-    fn why_replace(&self, placed: &Placed<'_>, name: &str) -> &'static str {
-        let instance = placed.instance;
-        if self.service.is_restoring {
-            "it goes back to an earlier version"
-        } else if !self.view.is_outdated(instance) {
-            "it has failed, and a command tries again"
-        } else if self.service.recreated > instance.revision {
-            "a command replaces it"
-        } else if instance.template == self.service.template && name == placed.name {
-            "it shares a namespace or mounts with a container that is replaced"
+    /// The copy already does what a new command asks for, so this only marks it as current.
+    fn confirm_start(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        let next = self.made_current(copy.instance);
+        if copy.report.error.is_some() {
+            // A host pauses between its tries. A new order makes it try again at once.
+            draft.order(copy.host, copy.name, next);
         } else {
-            "its image, its settings or its files have changed"
+            draft.store(copy.host, copy.name, next);
         }
     }
 
-    /// The replacement that a container was promised, if it has the right version.
-    fn upcoming<'i>(&self, instance: &'i Instance) -> Option<&'i Instance> {
-        instance.upcoming.as_deref().filter(|it| self.view.target(self.name).has(&it.incarnation))
+    /// Returns whether the start of a copy has to wait. If so, this marks the plan as busy or the service as waiting
+    /// for its dependencies, and may repeat the order of an unstarted copy.
+    fn postpone_start(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) -> bool {
+        let is_current = self.view.is_current(self.service, copy.instance);
+        // `depends_on` delays only the start that a command asks for. A copy that has run on another host
+        // doesn't wait for its dependencies again.
+        let has_only_moved = copy.is_unstarted() && copy.instance.history.has_run && is_current;
+        let may_start = has_only_moved || self.may_start(copy.host);
+        // The host has not finished the last order, such as a stop. A `Pull` or `Prepare` need not finish first.
+        let is_host_busy = !copy.is_unstarted() && !copy.is_order_done();
+        if may_start && !is_host_busy && !self.waits_for_former_host(copy) {
+            return false;
+        }
+
+        // A wait for dependencies is reported once for the whole service. Any other wait ends by itself.
+        if has_only_moved || self.are_dependencies_ready() {
+            draft.mark_busy();
+        }
+        // The copy keeps its kind of order. The new id makes a host that has failed try again at once.
+        if copy.is_unstarted() && !is_current {
+            draft.order(copy.host, copy.name, self.made_current(copy.instance));
+        }
+        true
     }
 
-    /// Lets the host of a copy that is next get the image and create the replacement.
-    fn announce(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let instance = placed.instance;
-        let Some(rest) = self.progress.ahead.checked_sub(1) else { return };
-        self.progress.ahead = rest;
-        if self.upcoming(instance).is_none() {
-            let relieves = Some(instance.incarnation.clone());
-            let upcoming =
-                Instance { relieves, ..self.fresh(instance.number, String::new(), draft) };
-            draft.note(
-                placed.host,
-                placed.name,
-                Instance { upcoming: Some(Box::new(upcoming)), ..instance.clone() },
-            );
+    /// The rollout check for the restart of a working copy. The next copy restarts when this one works again.
+    fn check_for_restart(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) -> Option<RolloutCheck> {
+        let mut check = self.new_rollout_check(Some(copy), draft)?;
+        // If the copy has already passed the check of an update, a failed restart doesn't fail that update.
+        if copy.instance.rollout.check.is_none() {
+            check.is_update = false;
+        }
+        Some(check)
+    }
+
+    fn explain_another_start(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        // `restarted` is the revision of the last `compose restart`.
+        let is_commanded = self.service.restarted > copy.instance.basis.revision;
+        let (action, cause) = if !copy.report.phase.is_alive() {
+            (Action::Start, Cause::Stopped)
+        } else if is_commanded {
+            (Action::Restart, Cause::RestartCommand)
+        } else {
+            (Action::Restart, Cause::DependencyRestarted)
+        };
+        draft.decide(action, copy.name, copy.host, &cause);
+    }
+
+    /// Acts on what the host reports about the rollout check of a copy, if it has one.
+    fn follow_rollout_check(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        let Some(status) = copy.rollout_status() else { return };
+        if *status == RolloutStatus::Passed && copy.is_order_done() {
+            draft.edit_and_store(copy, |next| {
+                next.rollout.check = None;
+                next.rollout.predecessor = None;
+            });
+            draft.mark_busy();
+        } else if copy.has_failed_update() {
+            self.follow_failed_update(copy, draft);
+        } else if let Some(failure) = copy.failure() {
+            // The check was for a move or a restart, so the copy may still recover. This blocks the service
+            // if a predecessor has to keep running. `take_turn` blocks it if other copies wait for their turns.
+            if copy.instance.rollout.predecessor.is_some() {
+                draft.block(self.name, &Blocker::Failed(failure));
+            }
+        } else {
+            // The check is still under way.
+            draft.mark_busy();
         }
     }
 
-    /// Starts or restarts a container, as far as the commands ask for that.
-    fn start(&mut self, placed: &Placed<'_>, draft: &mut Draft<'_>) {
-        let Placed { instance, report, .. } = *placed;
-        let restarts = self.view.needs_restart(self.service, instance);
-        let current = Instance { wanted: Wanted::Run, ..self.current(instance) };
-        let is_under_way = !placed.is_done() || report.phase.is_alive();
-        if instance.wanted == Wanted::Run && is_under_way && !(restarts && report.phase.is_alive())
-        {
-            // A new order makes a host that has failed try again at once.
-            return if report.error.is_some() {
-                draft.order(placed.host, placed.name, current);
+    /// Pauses an update or lets it go on, after this copy has failed with the new version. A rollback is not
+    /// decided here, but for the whole project, before any copy is looked at.
+    fn follow_failed_update(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
+        if let Some(failure) = fatal_failure(self.view, self.name, self.service) {
+            let blocker = if self.service.is_restoring {
+                Blocker::RollbackPaused(failure)
             } else {
-                draft.note(placed.host, placed.name, current);
+                Blocker::UpdatePaused(failure)
             };
+            return draft.block(self.name, &blocker);
         }
-        let is_new = matches!(instance.wanted, Wanted::Pull | Wanted::Prepare);
-        // Conditions hold for `up`. A container that has only moved doesn't wait for them again.
-        let goes_on = is_new && instance.has_run && self.view.is_current(self.service, instance);
-        let may_start = goes_on || self.may_start(placed.host);
-        if !may_start || self.is_preceded(placed) || !is_new && !placed.is_done() {
-            draft.plan.progress.is_busy |= goes_on || self.gate == Gate::Open;
-            if is_new && !self.view.is_current(self.service, instance) {
-                draft.order(placed.host, placed.name, self.current(instance));
-            }
-            return;
+
+        // The policy tolerates this failure, so the host may remove the old container that it has kept running.
+        // The failed check stays until all copies are checked, because it counts towards the tolerated number.
+        let are_all_checked = self.progress.are_all_checked;
+        if copy.instance.rollout.predecessor.is_some() || are_all_checked {
+            draft.edit_and_order(copy, |next| {
+                next.rollout.predecessor = None;
+                if are_all_checked {
+                    next.rollout.check = None;
+                }
+            });
         }
-        let takes_turns = restarts && !is_new && self.view.copies(self.name).len() > 1;
-        if takes_turns && !self.disturb(placed, draft) {
-            return;
-        }
-        let is_tried = takes_turns && placed.is_at_work();
-        let rollout_check = match instance.rollout_check {
-            _ if is_tried => self.rollout_check(Some(placed), draft).map(|it| RolloutCheck {
-                is_update: it.is_update && instance.rollout_check.is_some(),
-                ..it
-            }),
-            earlier => earlier.map(|it| RolloutCheck { id: draft.random(), ..it }),
-        };
-        let is_stale = !report.started_at.is_empty() && (restarts || !report.phase.is_alive());
-        let stale_start = (is_stale && placed.is_done()).then(|| report.started_at.clone());
-        if stale_start.is_some() {
-            let (action, why) =
-                match (report.phase.is_alive(), self.service.restarted > instance.revision) {
-                    (true, true) => (Action::Restart, "a command restarts it"),
-                    (true, false) => (Action::Restart, "it restarts with a dependency"),
-                    (false, _) => (Action::Start, "it has stopped"),
-                };
-            draft.decide(action, placed.name, placed.host, why);
-        }
-        draft.order(placed.host, placed.name, Instance { stale_start, rollout_check, ..current });
     }
 }
 
-/// Stores the result of a container that has ended for good, so that nothing runs it again. Returns
-/// whether it has.
-pub(super) fn keep_if_ended(placed: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
-    let instance = placed.instance;
-    let Some(code) = placed
-        .exit_code()
-        .filter(|_| instance.wanted == Wanted::Run && instance.rollout_check.is_none())
-    else {
+/// Whether a container that was started before has to be started once more.
+fn needs_another_start(copy: &Placed<'_>, must_restart: bool) -> bool {
+    let was_started_before = !copy.report.started_at.is_empty();
+    // Until the host has carried out the last order, its report may describe an older container.
+    let is_report_fresh = copy.is_order_done();
+    was_started_before && is_report_fresh && (must_restart || !copy.report.phase.is_alive())
+}
+
+/// Stores the exit code of a container that has exited, if its restart policy won't start it again. Only a command
+/// starts it then, even if its host is lost. Returns whether that is the case.
+pub(super) fn keep_if_ended(copy: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
+    let instance = copy.instance;
+    // During a rollout check, that check decides what an exit means.
+    if instance.wanted != Wanted::Run || instance.rollout.check.is_some() {
         return false;
-    };
-    let is_final =
-        instance.restart == Restart::Never || instance.restart == Restart::OnFailure && code == 0;
-    if is_final {
-        draft.note(placed.host, placed.name, kept(instance, code));
     }
-    is_final
+    let Some(code) = copy.exit_code() else { return false };
+    let will_restart = match instance.spec.restart {
+        Restart::Never => false,
+        Restart::OnFailure => code != 0,
+        Restart::Always => true,
+    };
+    if !will_restart {
+        draft.edit_and_store(copy, |next| mark_ended(next, code));
+    }
+    !will_restart
 }
 
-pub(super) fn kept(instance: &Instance, code: i64) -> Instance {
-    Instance {
-        wanted: Wanted::Keep,
-        ended: Some(code),
-        is_singleton: false,
-        // The record outlives the host, and a later host with its name must not get the secrets.
-        template: String::new(),
-        credentials: None,
-        ..instance.clone()
+/// Stores the exit code of a one-off container, which frees its ports. Its order is `Prepare` even while it runs.
+fn keep_one_off_if_ended(copy: &Placed<'_>, draft: &mut Draft<'_>) {
+    if copy.instance.wanted == Wanted::Prepare && copy.report.phase == Phase::Exited {
+        draft.edit_and_store(copy, |next| mark_ended(next, copy.report.exit_code));
     }
+}
+
+/// Changes the record of a container to that of one that has ended with this exit code.
+pub(super) fn mark_ended(instance: &mut Instance, code: i64) {
+    instance.wanted = Wanted::Keep;
+    instance.history.ended = Some(code);
+    // It no longer runs, so the planner need not wait for its host if that is lost.
+    instance.spec.is_singleton = false;
+    // Both are ids, with which a host can read the service's secrets. A later start sets them again.
+    // The record may outlive its host, and a later host with the
+    // same name must not get them.
+    instance.spec.template = String::new();
+    instance.spec.credentials = None;
 }

@@ -9,6 +9,8 @@ use model::{
     Wanted,
 };
 
+use crate::reasons::Failure;
+
 static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
 
 /// A container that has a host.
@@ -21,18 +23,23 @@ pub(super) struct Placed<'a> {
     pub report: &'a Report,
 }
 
-impl Placed<'_> {
+impl<'a> Placed<'a> {
     /// Whether the host has carried out the order.
-    pub(super) fn is_done(&self) -> bool {
+    pub(super) fn is_order_done(&self) -> bool {
         self.instance.wanted == Wanted::Keep || self.report.order == self.instance.order
     }
 
     /// The exit code, if it was started as ordered and has ended.
     pub(super) fn exit_code(&self) -> Option<i64> {
-        let has_run = self.instance.wanted == Wanted::Run && self.is_done();
+        let has_run = self.instance.wanted == Wanted::Run && self.is_order_done();
         let reported =
             (has_run && self.report.phase == Phase::Exited).then_some(self.report.exit_code);
-        self.instance.ended.or(reported)
+        self.instance.history.ended.or(reported)
+    }
+
+    /// Whether its order doesn't let it start yet.
+    pub(super) fn is_unstarted(&self) -> bool {
+        matches!(self.instance.wanted, Wanted::Pull | Wanted::Prepare)
     }
 
     /// Whether it does its work, or has done it.
@@ -41,30 +48,30 @@ impl Placed<'_> {
             return rollout_status.works();
         }
         let Report { phase, health, is_crashing, .. } = *self.report;
-        let runs = self.instance.wanted == Wanted::Run && self.is_done() && phase == Phase::Running;
+        let runs =
+            self.instance.wanted == Wanted::Run && self.is_order_done() && phase == Phase::Running;
         runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
             || self.exit_code() == Some(0)
     }
 
-    /// Whether to stop it would take something from its users.
-    pub(super) fn is_at_work(&self) -> bool {
+    /// Whether it is ready and runs, so that its users would miss it.
+    pub(super) fn is_working(&self) -> bool {
         self.is_ready() && self.report.phase == Phase::Running
     }
 
-    pub(super) fn rollout_status(&self) -> Option<&RolloutStatus> {
+    pub(super) fn rollout_status(&self) -> Option<&'a RolloutStatus> {
         self.instance.rollout_status(self.report)
     }
 
-    /// Why it has failed its rollout check, as a sentence.
-    pub(super) fn failure(&self) -> Option<String> {
+    /// Why it has failed its rollout check.
+    pub(super) fn failure(&self) -> Option<Failure<'a>> {
         let RolloutStatus::Failed(why) = self.rollout_status()? else { return None };
-        Some(format!("{} on {} {why}", self.name, self.host))
+        Some(Failure::Check { container: self.name, host: self.host, why })
     }
 
     /// Whether it has failed in an update, so that only a command gives it another try.
     pub(super) fn has_failed_update(&self) -> bool {
-        self.instance.rollout_check.is_some_and(|rollout_check| rollout_check.is_update)
-            && self.failure().is_some()
+        self.instance.rollout.check.is_some_and(|check| check.is_update) && self.failure().is_some()
     }
 }
 
@@ -73,10 +80,10 @@ impl Placed<'_> {
 pub(super) struct Target {
     /// The first part of [`Instance::incarnation`].
     pub version: String,
-    /// See [`Instance::follows`].
-    pub follows: u64,
-    /// See [`Instance::attached_to`]. It is also 0 while one of those containers changes.
-    pub attached_to: u64,
+    /// See [`model::Basis::restart_hash`].
+    pub restart_hash: u64,
+    /// See [`model::Basis::attachment_hash`]. It is also 0 while one of those containers changes.
+    pub attachment_hash: u64,
 }
 
 impl Target {
@@ -105,7 +112,8 @@ impl<'a> PlanningView<'a> {
             let status = state.statuses.get(name).and_then(|statuses| statuses.get(host));
             let standing = state.standing(host);
             for (name, instance) in &assignment.instances {
-                let report = status.and_then(|it| it.reports.get(name)).unwrap_or(&NO_REPORT);
+                let report =
+                    status.and_then(|status| status.reports.get(name)).unwrap_or(&NO_REPORT);
                 let placed = Placed { name, host, standing, instance, report };
                 if instance.wanted.is_leaving() {
                     leaving.push(placed);
@@ -142,10 +150,17 @@ impl<'a> PlanningView<'a> {
     /// Whether the project has a service with such a container.
     pub(super) fn is_wanted(&self, placed: &Placed<'_>) -> bool {
         let Instance { service, number, run, .. } = placed.instance;
-        self.project.services.get(service).is_some_and(|it| match run {
-            Some(_) => it.cron.is_some(),
-            None => it.is_global || *number <= it.replicas,
+        self.project.services.get(service).is_some_and(|service| match run {
+            Some(_) => service.cron.is_some(),
+            None => service.is_global || *number <= service.replicas,
         })
+    }
+
+    /// Whether a container on this host is being removed, or is about to be.
+    pub(super) fn has_removals_on(&self, host: &str) -> bool {
+        let mut staying = self.staying.values().flatten().filter(|copy| copy.host == host);
+        self.leaving.iter().any(|copy| copy.host == host)
+            || staying.any(|copy| !self.is_wanted(copy))
     }
 
     /// The names of all containers, but for those that wait for a successor.
@@ -157,57 +172,59 @@ impl<'a> PlanningView<'a> {
     /// The container that takes the place of one that leaves.
     pub(super) fn successor(&self, leaving: &Placed<'_>) -> Option<&Placed<'a>> {
         let copies = self.copies(&leaving.instance.service);
-        let at = copies.binary_search_by_key(&leaving.instance.number, |it| it.instance.number);
+        let at = copies.binary_search_by_key(&leaving.instance.number, |copy| copy.instance.number);
         copies.get(at.ok()?)
     }
 
     /// Whether a container that leaves has to end before its successor starts.
     pub(super) fn must_end_first(&self, leaving: &Placed<'_>, service: &Service) -> bool {
-        leaving.instance.is_singleton || !self.may_overlap(&leaving.instance.service, service)
+        leaving.instance.spec.is_singleton || !self.may_overlap(&leaving.instance.service, service)
     }
 
     /// Whether a copy may run beside its replacement on another host.
     pub(super) fn may_overlap(&self, name: &str, service: &Service) -> bool {
         let mut dependencies =
-            self.project.services.values().filter_map(|it| it.depends_on.get(name));
+            self.project.services.values().filter_map(|other| other.depends_on.get(name));
         !service.policy().stops_first
             && service.why_exclusive().is_none()
-            && !service.depends_on.values().any(|it| it.is_attached)
-            && !dependencies.any(|it| it.is_attached || it.condition == Condition::Completed)
+            && !service.depends_on.values().any(|dependency| dependency.is_attached)
+            && !dependencies.any(|dependency| {
+                dependency.is_attached || dependency.condition == Condition::Completed
+            })
     }
 
     /// Whether a container has to be replaced.
     pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
         let target = self.target(&instance.service);
-        let are_known = instance.attached_to != 0 && target.attached_to != 0;
+        let are_known = instance.basis.attachment_hash != 0 && target.attachment_hash != 0;
         !target.has(&instance.incarnation)
-            || are_known && instance.attached_to != target.attached_to
+            || are_known && instance.basis.attachment_hash != target.attachment_hash
     }
 
     /// Whether a container has to be restarted.
     pub(super) fn needs_restart(&self, service: &Service, instance: &Instance) -> bool {
-        service.restarted > instance.revision
+        service.restarted > instance.basis.revision
             || instance.wanted == Wanted::Run
-                && instance.follows != self.target(&instance.service).follows
+                && instance.basis.restart_hash != self.target(&instance.service).restart_hash
     }
 
     /// Whether the order of a container includes all commands for its service.
     pub(super) fn is_current(&self, service: &Service, instance: &Instance) -> bool {
-        service.started <= instance.revision
+        service.started <= instance.basis.revision
             && !self.is_outdated(instance)
             && !self.needs_restart(service, instance)
     }
 
-    /// Whether a container may be forgotten without a word from its host.
+    /// Whether a container may be forgotten although its host has not reported its removal.
     pub(super) fn may_abandon(&self, placed: &Placed<'_>) -> bool {
         let Placed { host, instance, standing, .. } = *placed;
-        let grace = std::time::Duration::from_secs(instance.stop_seconds.into());
+        let grace = std::time::Duration::from_secs(instance.spec.stop_seconds.into());
         let has_stopped = || {
             let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
             !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
         };
         matches!(standing, Standing::Lost | Standing::Removed)
-            && (!instance.is_singleton || has_stopped())
+            && (!instance.spec.is_singleton || has_stopped())
     }
 
     /// Why a container can't be created anew on another host.
@@ -230,7 +247,7 @@ fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'
     targets.insert(name, Target::default());
     let own = service.recreated << 1 | u64::from(service.is_singleton);
     let own = mix(own, service.container_name.as_deref().unwrap_or_default());
-    let (mut version, mut follows) = (mix(own, &service.template), 0);
+    let (mut version, mut restart_hash) = (mix(own, &service.template), 0);
     for (other, dependency) in &service.depends_on {
         add_target(project, other, targets);
         let Some((target, other)) = targets.get(&**other).zip(project.services.get(other)) else {
@@ -240,10 +257,13 @@ fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'
             version = mix(version, &target.version);
         }
         if dependency.restarts {
-            follows = mix(follows ^ other.restarted, &target.version);
+            restart_hash = mix(restart_hash ^ other.restarted, &target.version);
         }
     }
-    targets.insert(name, Target { version: format!("{version:016x}"), follows, attached_to: 0 });
+    targets.insert(
+        name,
+        Target { version: format!("{version:016x}"), restart_hash, attachment_hash: 0 },
+    );
 }
 
 /// A container keeps the namespaces of another one's present run. The Engine may restart that one, and a
@@ -254,17 +274,19 @@ fn add_attachments(
     target: &mut Target,
 ) {
     let (mut ids, mut are_running) = (0, true);
-    for (name, dependency) in service.depends_on.iter().filter(|(_, it)| it.is_attached) {
+    for (name, dependency) in
+        service.depends_on.iter().filter(|(_, dependency)| dependency.is_attached)
+    {
         let Some(other) = staying.get(name.as_str()).and_then(|copies| copies.first()) else {
             continue;
         };
-        are_running &= other.is_done() && !other.report.id.is_empty();
+        are_running &= other.is_order_done() && !other.report.id.is_empty();
         ids = mix(ids, &other.report.id);
         if dependency.restarts {
-            target.follows = mix(target.follows, &other.report.started_at);
+            target.restart_hash = mix(target.restart_hash, &other.report.started_at);
         }
     }
-    target.attached_to = if are_running { ids } else { 0 };
+    target.attachment_hash = if are_running { ids } else { 0 };
 }
 
 /// A hash that is the same in every release: FNV-1a, and then the last step of SplitMix64.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use model::api::{Action, Decision};
 use model::volumes::{Kind, Transfer};
-use model::{Goal, Instance, Project, Service, Standing, State, Wanted};
+use model::{Goal, Project, Service, Standing, State, Wanted};
 
 use super::draft::{Draft, Plan};
 use super::fit::{Loads, admits, has_room};
@@ -15,6 +15,7 @@ use super::pins;
 use super::pins::groups;
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
+use crate::reasons::{Awaited, Cause, Misfit, Unfit, UserMisfit, WhyWait};
 
 /// A service that stops for a transfer.
 pub struct User<'a> {
@@ -29,7 +30,7 @@ pub struct User<'a> {
     /// Whether one of its containers runs.
     pub runs: bool,
     /// Why it should not be stopped now.
-    pub why_wait: Option<&'static str>,
+    pub why_wait: Option<WhyWait>,
 }
 
 /// Whether a service has one of these volumes, also by `volumes_from`, or needs the namespaces of one that has.
@@ -40,7 +41,7 @@ fn uses(project: &Project, service: &Service, is_meant: impl Fn(&String) -> bool
             return true;
         }
         let attached =
-            service.depends_on.iter().filter(|(it, on)| on.is_attached && seen.insert(*it));
+            service.depends_on.iter().filter(|(name, on)| on.is_attached && seen.insert(*name));
         next.extend(attached.filter_map(|(name, _)| project.services.get(name)));
     }
     false
@@ -48,15 +49,17 @@ fn uses(project: &Project, service: &Service, is_meant: impl Fn(&String) -> bool
 
 /// The projects with one of these volumes.
 fn views<'a>(state: &'a State, volumes: &BTreeSet<String>) -> Vec<PlanningView<'a>> {
-    let has_one = |it: &Service| !it.placement.volumes.is_disjoint(volumes);
-    let projects = state.projects.iter().filter(|(_, it)| it.services.values().any(has_one));
+    let has_one = |service: &Service| !service.placement.volumes.is_disjoint(volumes);
+    let projects =
+        state.projects.iter().filter(|(_, project)| project.services.values().any(has_one));
     projects.map(|(name, project)| PlanningView::new(state, name, project)).collect()
 }
 
 fn users_in<'a>(view: &PlanningView<'a>, transfer: &Transfer) -> Vec<(&'a str, &'a Service)> {
     let project = view.project;
-    let all = project.services.iter().map(|(name, it)| (name.as_str(), it));
-    all.filter(|(_, it)| uses(project, it, |volume| transfer.volumes.contains(volume))).collect()
+    let all = project.services.iter().map(|(name, service)| (name.as_str(), service));
+    all.filter(|(_, service)| uses(project, service, |volume| transfer.volumes.contains(volume)))
+        .collect()
 }
 
 /// The containers of a user that a transfer concerns. Each copy of a global service has its own volume.
@@ -65,11 +68,11 @@ fn concerned<'s, 'a>(
     (name, service): (&'s str, &'s Service),
     transfer: &'s Transfer,
 ) -> impl Iterator<Item = &'s Placed<'a>> {
-    let leaving = view.leaving.iter().filter(move |it| it.instance.service == name);
+    let leaving = view.leaving.iter().filter(move |copy| copy.instance.service == name);
     view.copies(name)
         .iter()
         .chain(leaving)
-        .filter(|it| !service.is_global || it.host == transfer.to)
+        .filter(|copy| !service.is_global || copy.host == transfer.to)
 }
 
 /// The users of a transfer's volumes in all projects.
@@ -78,17 +81,18 @@ pub fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> {
     for view in views(state, &transfer.volumes) {
         for (name, service) in users_in(&view, transfer) {
             let up = || {
-                concerned(&view, (name, service), transfer).filter(|it| it.standing == Standing::Up)
+                concerned(&view, (name, service), transfer)
+                    .filter(|copy| copy.standing == Standing::Up)
             };
             let is_open_run =
-                |it: &Placed<'_>| it.instance.run.is_some() && it.instance.wanted.is_active();
-            let runs = up().any(|it| it.report.phase.is_alive() || is_open_run(it));
+                |copy: &Placed<'_>| copy.instance.run.is_some() && copy.instance.wanted.is_active();
+            let runs = up().any(|copy| copy.report.phase.is_alive() || is_open_run(copy));
             let is_task =
                 service.one_off_of.is_some() || service.cron.is_some() || view.project.is_job(name);
             let why_wait = if runs && is_task {
-                Some("has not ended; wait for that, or stop it")
+                Some(WhyWait::Task)
             } else if runs && service.is_changing() {
-                Some("is being updated; wait for that, or stop it")
+                Some(WhyWait::Update)
             } else {
                 None
             };
@@ -113,7 +117,7 @@ pub(crate) fn have_stopped(state: &State, transfer: &Transfer) -> bool {
                     continue;
                 }
                 let is_at_rest = instance.wanted == Wanted::Pull
-                    || !instance.wanted.is_active() && placed.is_done();
+                    || !instance.wanted.is_active() && placed.is_order_done();
                 let has_left = !transfer.relocates() || report.id.is_empty();
                 have_stopped &= is_at_rest && has_left && !report.phase.is_alive();
             }
@@ -129,8 +133,8 @@ pub(crate) fn companions(state: &State, volumes: &BTreeSet<String>) -> BTreeSet<
         let before = all.len();
         for view in views(state, &all) {
             for group in groups(&view) {
-                let own = || group.iter().flat_map(|(_, it)| pins::volumes(&view, it));
-                if own().any(|it| all.contains(it)) {
+                let own = || group.iter().flat_map(|(_, service)| pins::volumes(&view, service));
+                if own().any(|volume| all.contains(volume)) {
                     all.extend(own().map(str::to_owned));
                 }
             }
@@ -142,30 +146,34 @@ pub(crate) fn companions(state: &State, volumes: &BTreeSet<String>) -> BTreeSet<
 }
 
 /// Checks that the users of a transfer's volumes, and all that stay with them, can run on its new host.
-pub(crate) fn check_host(state: &State, transfer: &Transfer) -> Result<(), String> {
+pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result<(), Misfit<'a>> {
     let Some((to, _)) = state.hosts.get_key_value(&transfer.to) else {
-        return Err(format!("{} has left the fleet", transfer.to));
+        return Err(Misfit::HostRemoved(&transfer.to));
     };
     let mut load = Loads::new(state).of(to).clone();
     for view in views(state, &transfer.volumes) {
-        let has_one = |it: &Service| !it.placement.volumes.is_disjoint(&transfer.volumes);
-        let groups = groups(&view).into_iter().filter(|it| it.iter().any(|(_, it)| has_one(it)));
+        let has_one = |service: &Service| !service.placement.volumes.is_disjoint(&transfer.volumes);
+        let groups = groups(&view)
+            .into_iter()
+            .filter(|group| group.iter().any(|(_, service)| has_one(service)));
         for (name, service) in groups.flatten() {
-            let refusal = |why: String| format!("{name} of {} can't run on {to}: {why}", view.name);
+            let refusal = |why| Misfit::User { project: view.name, service: name, host: to, why };
+            let unfit = |unfit: Unfit<'a>| refusal(UserMisfit::Unfit(unfit.of(to)));
             let (home, copies) = (&view.project.home, view.copies(name));
             if let Some(why) = service.placement.home.as_ref().filter(|_| home != to) {
-                return Err(refusal(format!("it needs the home host {home}: {why}")));
+                return Err(refusal(UserMisfit::Home { home, why }));
             }
-            for placed in copies.iter().filter(|it| it.host != to) {
+            for placed in copies.iter().filter(|copy| copy.host != to) {
                 if let Some(why) = view.own_data(service, placed) {
-                    return Err(refusal(format!("it has other data on {}: {why}", placed.host)));
+                    return Err(refusal(UserMisfit::OtherData { host: placed.host, why }));
                 }
             }
-            admits(&view, service, to).map_err(|unfit| refusal(format!("{to} {unfit}")))?;
-            let there = copies.iter().filter(|it| it.host == to && it.instance.wanted.is_active());
+            admits(&view, service, to).map_err(unfit)?;
+            let there =
+                copies.iter().filter(|copy| copy.host == to && copy.instance.wanted.is_active());
             let wanted = if service.goal == Goal::Stopped { 0 } else { service.replicas as usize };
             for _ in there.count()..wanted {
-                has_room(&view, service, to, &load).map_err(|it| refusal(format!("{to} {it}")))?;
+                has_room(&view, service, to, &load).map_err(unfit)?;
                 load.add(name, service);
             }
         }
@@ -181,61 +189,64 @@ pub(super) fn hold(
 ) -> bool {
     let transfers = &view.state.transfers;
     // A container that has ended would keep its host from renaming the old data.
-    for placed in view.copies(name).iter().filter(|it| transfers.leftovers.contains_key(it.host)) {
+    for placed in
+        view.copies(name).iter().filter(|copy| transfers.leftovers.contains_key(copy.host))
+    {
         if uses(view.project, service, |volume| transfers.is_leftover(placed.host, volume)) {
             vacate(placed, draft);
         }
     }
-    let is_its = |it: &&Transfer| uses(view.project, service, |volume| it.volumes.contains(volume));
-    let Some(transfer) = transfers.list.iter().filter(|it| it.holds()).find(is_its) else {
+    let is_its = |transfer: &&Transfer| {
+        uses(view.project, service, |volume| transfer.volumes.contains(volume))
+    };
+    let Some(first) = transfers.list.iter().filter(|transfer| transfer.holds()).find(is_its) else {
         return false;
     };
-    let what = format!("the {} of volume {}", transfer.kind, transfer.names());
-    for transfer in transfers.list.iter().filter(|it| it.holds()).filter(is_its) {
+    for transfer in transfers.list.iter().filter(|transfer| transfer.holds()).filter(is_its) {
         for placed in concerned(view, (name, service), transfer) {
             let instance = placed.instance;
             if instance.run.is_none() && keep_if_ended(placed, draft) {
                 continue;
             }
             if matches!(instance.wanted, Wanted::Run | Wanted::Prepare) {
-                draft.decide(Action::Stop, placed.name, placed.host, &format!("for {what}"));
-                let (wanted, vacates) = (Wanted::Stop, transfer.relocates());
-                draft.order(
-                    placed.host,
-                    placed.name,
-                    Instance { wanted, vacates, resumes: instance.has_run, ..instance.clone() },
-                );
+                draft.decide(Action::Stop, placed.name, placed.host, &Cause::Transfer(first));
+                draft.edit_and_order(placed, |next| {
+                    next.wanted = Wanted::Stop;
+                    next.options.vacates = transfer.relocates();
+                    next.history.resumes = next.history.has_run;
+                });
             } else if transfer.relocates() {
                 vacate(placed, draft);
             }
         }
     }
-    let progress = &mut draft.plan.progress;
-    progress.is_busy = true;
-    progress.busy_services.insert(name.to_owned());
-    progress.waiting.insert(name.to_owned(), what);
+    draft.mark_busy();
+    draft.plan.progress.busy_services.insert(name.to_owned());
+    draft.wait(name, Awaited::Transfer(first));
     true
 }
 
-fn vacate(Placed { host, name, instance, .. }: &Placed<'_>, draft: &mut Draft<'_>) {
-    if matches!(instance.wanted, Wanted::Stop | Wanted::Keep) && !instance.vacates {
-        draft.note(host, name, Instance { vacates: true, ..(*instance).clone() });
+fn vacate(placed: &Placed<'_>, draft: &mut Draft<'_>) {
+    let instance = placed.instance;
+    if matches!(instance.wanted, Wanted::Stop | Wanted::Keep) && !instance.options.vacates {
+        draft.edit_and_store(placed, |next| next.options.vacates = true);
     }
 }
 
 /// Whether `down -v` has to wait, because a transfer still works on a volume.
 pub(super) fn delays_end(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let project = view.project;
-    let mut volumes = view.state.transfers.open().flat_map(|it| &it.volumes);
-    let waits = project.deletes_volumes && volumes.any(|it| project.volumes.contains_key(it));
+    let mut volumes = view.state.transfers.open().flat_map(|transfer| &transfer.volumes);
+    let waits =
+        project.deletes_volumes && volumes.any(|volume| project.volumes.contains_key(volume));
     draft.plan.progress.is_busy |= waits;
     waits
 }
 
 /// Adds the step of a transfer to the journal of a plan's project.
-pub fn tell(state: &State, plan: &mut Plan, Decision { action, name, host, reason }: &Decision) {
+pub fn log_transfer(state: &State, plan: &mut Plan, decision: &Decision) {
     let mut draft = Draft::new(state, &plan.project, 0, false);
     draft.plan = std::mem::take(plan);
-    draft.tell(*action, "", (name, host), reason);
+    draft.log_decision("", decision.clone());
     *plan = draft.plan;
 }

@@ -40,7 +40,7 @@ fn a_run_is_skipped_while_the_last_one_goes_on_and_five_are_kept() {
     }
     let hosts = fleet.hosts("job");
     assert!(hosts == ["h1"; 5].join(" ") || hosts == ["h2"; 5].join(" "), "{hosts}");
-    assert!(fleet.steps.concat().iter().any(|it| it.starts_with("Purge p-job-3")));
+    assert!(fleet.steps.concat().iter().any(|order| order.starts_with("Purge p-job-3")));
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn a_container_with_a_new_name_is_replaced_where_its_data_is() {
     fleet.up(&json!({"db": {"container_name": "mine", "placement": {"stays": "it has an anonymous volume"}}}));
     assert_eq!(fleet.steps, [[format!("Run mine@{host}")]]);
     assert_eq!(
-        fleet.state.assignments["p"][&host].instances["mine"].former_name.as_deref(),
+        fleet.state.assignments["p"][&host].instances["mine"].options.former_name.as_deref(),
         Some("p-db-1")
     );
 }
@@ -320,7 +320,10 @@ fn a_drain_moves_one_copy_at_a_time_and_keeps_those_that_fit_nowhere_else() {
     fleet.up(&json!({"web": {"replicas": 4}, "each": {"is_global": true}, "fixed": {"placement": {"constraints": on("H2")}}}));
     assert_eq!(fleet.hosts("each"), "h1 h2");
     fleet.drain("h2");
-    assert_eq!(["web", "each", "fixed"].map(|it| fleet.hosts(it)), ["h1 h1 h1 h1", "h1", "h2"]);
+    assert_eq!(
+        ["web", "each", "fixed"].map(|service| fleet.hosts(service)),
+        ["h1 h1 h1 h1", "h1", "h2"]
+    );
     assert_eq!(fleet.ordered(Wanted::Run).len(), 2);
     assert!(fleet.progress().stuck["p-fixed-1"].contains("h1 doesn't meet node.hostname == H2"));
 }
@@ -381,7 +384,8 @@ fn a_dry_run_names_all_steps_and_the_same_seed_gives_the_same_plan() {
     fleet.submit(&Fleet::deployment(&changed));
     assert_eq!(plan(&fleet.state, ["p"], 7), plan(&fleet.state, ["p"], 7));
     let decisions = dry_run(&mut fleet.state, "p", 7);
-    let shown: Vec<_> = decisions.iter().map(|it| (it.action, it.name.as_str())).collect();
+    let shown: Vec<_> =
+        decisions.iter().map(|decision| (decision.action, decision.name.as_str())).collect();
     let replaced = ["p-web-1", "p-web-2", "p-web-3"].map(|name| (Action::Replace, name));
     assert_eq!(
         shown,
@@ -397,10 +401,12 @@ fn the_checker_refuses_what_must_never_happen() {
     let (good, stored) =
         (plan(&fleet.state, ["p"], 1).remove(0), fleet.state.assignments["p"]["h1"].clone());
     let rules = |changes: &[(&str, &model::Assignment)]| {
-        let assignments =
-            changes.iter().map(|(host, it)| ((*host).to_owned(), (*it).clone())).collect();
+        let assignments = changes
+            .iter()
+            .map(|(host, assignment)| ((*host).to_owned(), (*assignment).clone()))
+            .collect();
         let violations = check(&fleet.state, &crate::plan::Plan { assignments, ..good.clone() });
-        violations.iter().map(|it| it.rule).collect::<Vec<_>>()
+        violations.iter().map(|violation| violation.rule).collect::<Vec<_>>()
     };
     assert_eq!(rules(&[("h1", &stored)]), [""; 0]);
     assert_eq!(

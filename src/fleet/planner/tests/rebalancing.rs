@@ -31,14 +31,16 @@ impl Watched {
         (self.now, state.now) = (self.now + Duration::from_secs(1), state.now + 1);
         for host in state.hosts.keys() {
             let mut sample = Sample::default();
-            let instances =
-                state.assignments["p"].get(host).into_iter().flat_map(|it| &it.instances);
-            let busy = instances.filter(|(_, it)| it.service == "busy");
+            let instances = state.assignments["p"]
+                .get(host)
+                .into_iter()
+                .flat_map(|assignment| &assignment.instances);
+            let busy = instances.filter(|(_, instance)| instance.service == "busy");
             let used = ContainerUse { millicpus: 1000, ..ContainerUse::default() };
             let busy = sample
                 .containers
                 .entry("p".to_owned())
-                .or_insert(busy.map(|(it, _)| (it.clone(), used.clone())).collect());
+                .or_insert(busy.map(|(name, _)| (name.clone(), used.clone())).collect());
             sample.host.millicpus =
                 10 + 1000 * busy.len() as u64 + if host == "h1" { other } else { 0 };
             state.samples.insert(host.clone(), sample);
@@ -71,16 +73,19 @@ fn a_new_host_gets_its_share_one_copy_at_a_time_and_then_nothing_moves() {
     watched.pass(30, 0);
     watched.look(0);
     watched.fleet.step();
-    let instances =
-        watched.fleet.state.assignments["p"].values().flat_map(|it| it.instances.values());
-    let timeouts: Vec<_> =
-        instances.filter(|it| it.wanted == Wanted::Remove).map(|it| it.timeout).collect();
+    let instances = watched.fleet.state.assignments["p"]
+        .values()
+        .flat_map(|assignment| assignment.instances.values());
+    let timeouts: Vec<_> = instances
+        .filter(|instance| instance.wanted == Wanted::Remove)
+        .map(|instance| instance.options.timeout)
+        .collect();
     assert_eq!(timeouts, [None], "the --timeout of an earlier command would cut requests off");
     watched.pass(3600, 0);
     let fleet = &watched.fleet;
     assert_eq!(fleet.hosts("web"), "h1 h1 h1 h2 h2 h2 h3 h3 h3");
     let times: Vec<_> =
-        fleet.journal().iter().map(|it| it.split(" p-").next().unwrap().to_owned()).collect();
+        fleet.journal().iter().map(|entry| entry.split(" p-").next().unwrap().to_owned()).collect();
     assert_eq!(times, ["31 rebalance", "41 rebalance", "51 rebalance"]);
     // The old copy is removed in a later step than that which starts the new one.
     assert_eq!(fleet.ordered(Wanted::Retire), fleet.ordered(Wanted::Remove));
@@ -115,14 +120,17 @@ fn what_could_lose_data_or_requests_stays() {
 
 #[test]
 fn single_copies_that_lost_their_host_fill_it_again() {
-    let services: serde_json::Map<_, _> = (1..=9).map(|it| (format!("s{it}"), web(1))).collect();
+    let services: serde_json::Map<_, _> =
+        (1..=9).map(|number| (format!("s{number}"), web(1))).collect();
     let mut watched = Watched::with_new_host(4, &services.into());
     watched.fleet.drain("h4");
     watched.fleet.cut(&["h3"], 60);
     watched.fleet.bring_back("h3");
     watched.pass(180, 0);
-    let counts: Vec<_> =
-        watched.fleet.state.assignments["p"].values().map(|it| it.instances.len()).collect();
+    let counts: Vec<_> = watched.fleet.state.assignments["p"]
+        .values()
+        .map(|assignment| assignment.instances.len())
+        .collect();
     assert_eq!(counts, [3, 3, 3]);
 }
 

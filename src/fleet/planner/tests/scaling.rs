@@ -48,7 +48,10 @@ impl Loaded {
         let hosts = state.assignments["p"].iter().filter(|(host, _)| *host != self.silent);
         let samples = hosts.map(|(host, assignment)| {
             let used = |number| ContainerUse { millicpus: of(number), ..ContainerUse::default() };
-            let all = assignment.instances.iter().map(|(name, it)| (name.clone(), used(it.number)));
+            let all = assignment
+                .instances
+                .iter()
+                .map(|(name, instance)| (name.clone(), used(instance.number)));
             (
                 host.clone(),
                 Sample {
@@ -88,7 +91,7 @@ fn copies_come_at_once_and_go_after_two_quiet_minutes() {
     );
     assert_eq!([loaded.bear(120, 600), loaded.bear(1, 600)], [20, 2]);
     let reasons: Vec<_> =
-        loaded.fleet.state.journals["p"].entries.iter().map(|it| &it.reason).collect();
+        loaded.fleet.state.journals["p"].entries.iter().map(|entry| &entry.reason).collect();
     assert_eq!(
         reasons[0],
         "from 2 to 10 copies: 2 copies use 6.00 processors, and each should use 0.60 processors"
@@ -162,7 +165,11 @@ fn a_load_that_keeps_coming_back_keeps_its_copies() {
 fn two_thousand_copies_on_a_thousand_hosts_become_five_thousand_in_one_step_and_back() {
     let mut loaded = Loaded::new(1000, &web(2000, 9000, None));
     let counts = |loaded: &Loaded| {
-        let counts = || loaded.fleet.state.assignments["p"].values().map(|it| it.instances.len());
+        let counts = || {
+            loaded.fleet.state.assignments["p"]
+                .values()
+                .map(|assignment| assignment.instances.len())
+        };
         (counts().count(), counts().min().unwrap(), counts().max().unwrap())
     };
     loaded.bear(3, 5000 * TARGET);
@@ -175,7 +182,7 @@ fn two_thousand_copies_on_a_thousand_hosts_become_five_thousand_in_one_step_and_
 fn assert_no_oscillation(name: &str, minutes: &[u64], turns_max: usize) {
     let mut loaded = Loaded::new(3, &web(2, 30, None));
     let (mut changes, mut short, mut had, mut needed) = (Vec::new(), 0, 0, 0);
-    for (second, load) in (0..).step_by(2).zip(minutes.iter().flat_map(|it| [*it; 30])) {
+    for (second, load) in (0..).step_by(2).zip(minutes.iter().flat_map(|load| [*load; 30])) {
         let before = loaded.copies();
         loaded.look(2, |_| load * (900 + mix(second, name) % 201) / 1000 / before);
         changes.extend(
@@ -185,9 +192,12 @@ fn assert_no_oscillation(name: &str, minutes: &[u64], turns_max: usize) {
         short += 2 * u64::from(load * 100 > before * TARGET * 125);
         (had, needed) = (had + before, needed + load.div_ceil(TARGET).max(2));
     }
-    let turns: Vec<_> = changes.windows(2).filter(|it| it[0].1 != it[1].1).collect();
-    let relapses: Vec<_> =
-        turns.iter().filter(|it| it[1].1 && it[1].0 - it[0].0 < 300).map(|it| it[1].0).collect();
+    let turns: Vec<_> = changes.windows(2).filter(|pair| pair[0].1 != pair[1].1).collect();
+    let relapses: Vec<_> = turns
+        .iter()
+        .filter(|turn| turn[1].1 && turn[1].0 - turn[0].0 < 300)
+        .map(|turn| turn[1].0)
+        .collect();
     println!(
         "{name}: {} changes, {} turns, {} copies back within five minutes; {short} s short by a quarter; {} % of the needed copies",
         changes.len(),
@@ -196,7 +206,7 @@ fn assert_no_oscillation(name: &str, minutes: &[u64], turns_max: usize) {
         had * 100 / needed
     );
     assert!(
-        turns.len() <= turns_max && relapses.windows(2).all(|it| it[1] - it[0] > 3600),
+        turns.len() <= turns_max && relapses.windows(2).all(|pair| pair[1] - pair[0] > 3600),
         "{changes:?}"
     );
     assert!(short < 60 && had * 100 < needed * 125);
@@ -210,6 +220,6 @@ fn a_day_shows_no_oscillation() {
     };
     // One copy serves 10,000 requests a minute, so the day needs from 2 to 22.
     let loads: Vec<_> =
-        recorded.lines().map(|it| it.parse::<u64>().unwrap() * TARGET / 10_000).collect();
+        recorded.lines().map(|line| line.parse::<u64>().unwrap() * TARGET / 10_000).collect();
     assert_no_oscillation("World Cup", &loads, 24);
 }

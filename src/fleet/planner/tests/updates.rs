@@ -16,18 +16,20 @@ impl Fleet {
     }
 
     fn instance(&self, name: &str) -> &Instance {
-        let all = self.state.assignments["p"].values().filter_map(|it| it.instances.get(name));
-        all.into_iter().find(|it| !it.wanted.is_leaving()).unwrap()
+        let all = self.state.assignments["p"]
+            .values()
+            .filter_map(|assignment| assignment.instances.get(name));
+        all.into_iter().find(|instance| !instance.wanted.is_leaving()).unwrap()
     }
 
-    /// Plans until a container is on rollout check, and lets its host give this status.
-    fn judge(&mut self, name: &str, rollout_status: &RolloutStatus) {
-        let is_tried =
+    /// Plans until a container has a rollout check, and lets its host give this status.
+    fn report_check(&mut self, name: &str, rollout_status: &RolloutStatus) {
+        let has_check =
             |fleet: &Self| fleet.instance(name).rollout_status(&model::Report::default()).is_some();
-        while !is_tried(self) {
+        while !has_check(self) {
             assert!(self.step(), "{name} gets no rollout check");
         }
-        let id = self.instance(name).rollout_check.unwrap().id;
+        let id = self.instance(name).rollout.check.unwrap().id;
         let reports = self.state.statuses.get_mut("p").unwrap().values_mut();
         for report in reports.filter_map(|status| status.reports.get_mut(name)) {
             report.rollout_status = Some((id, rollout_status.clone()));
@@ -35,7 +37,7 @@ impl Fleet {
     }
 
     fn fail(&mut self, name: &str) {
-        self.judge(name, &RolloutStatus::Failed("is unhealthy".to_owned()));
+        self.report_check(name, &RolloutStatus::Failed("is unhealthy".to_owned()));
     }
 
     fn with(services: &Value) -> Self {
@@ -80,7 +82,7 @@ fn the_next_copy_waits_until_the_last_one_works_and_has_rested() {
     for (rollout_status, count) in
         [(RolloutStatus::Pending, 1), (RolloutStatus::Resting, 1), (RolloutStatus::Monitored, 4)]
     {
-        fleet.judge("p-web-1", &rollout_status);
+        fleet.report_check("p-web-1", &rollout_status);
         fleet.settle();
         assert_eq!(fleet.ordered(Wanted::Run).len(), count);
         assert!(fleet.web().is_changing() && fleet.progress().is_busy);
@@ -105,7 +107,11 @@ fn the_new_copy_starts_first_unless_something_forbids_it() {
         service["version"] = json!(2);
         fleet.begin(&json!({"web": service}));
         fleet.step();
-        assert_eq!(fleet.instance("p-web-1").relieves.is_some(), starts_first, "{service}");
+        assert_eq!(
+            fleet.instance("p-web-1").rollout.predecessor.is_some(),
+            starts_first,
+            "{service}"
+        );
     }
 }
 
@@ -120,7 +126,7 @@ fn a_failed_update_goes_back_and_keeps_the_container_that_still_serves() {
     fleet.settle();
     assert_eq!(fleet.ordered(Wanted::Run), ["web-2", "web-1"]);
     assert_eq!((&fleet.web().template, &fleet.instance("p-web-2").incarnation), (&good, &serving));
-    assert_eq!(fleet.instance("p-web-1").template, good);
+    assert_eq!(fleet.instance("p-web-1").spec.template, good);
     let why = fleet.web().setback.clone().unwrap().why;
     assert!(why.starts_with("p-web-2 on h") && why.ends_with(" is unhealthy"), "{why}");
     assert_eq!(fleet.project().history[1].failure, Some(format!("{why}, so it was rolled back")));
@@ -138,17 +144,17 @@ fn a_second_up_takes_over_and_falls_back_to_what_has_last_worked() {
     let mut fleet = Fleet::with(&plain(1));
     let good = fleet.web().template.clone();
     fleet.begin(&plain(2));
-    fleet.judge("p-web-1", &RolloutStatus::Pending);
-    let promised = fleet.instance("p-web-2").upcoming.clone().unwrap().incarnation;
-    assert_eq!(fleet.instance("p-web-3").upcoming, None);
-    fleet.judge("p-web-1", &RolloutStatus::Passed);
-    fleet.judge("p-web-2", &RolloutStatus::Pending);
+    fleet.report_check("p-web-1", &RolloutStatus::Pending);
+    let promised = fleet.instance("p-web-2").rollout.upcoming.clone().unwrap().incarnation;
+    assert_eq!(fleet.instance("p-web-3").rollout.upcoming, None);
+    fleet.report_check("p-web-1", &RolloutStatus::Passed);
+    fleet.report_check("p-web-2", &RolloutStatus::Pending);
     assert_eq!(fleet.instance("p-web-2").incarnation, promised);
     fleet.begin(&plain(3));
     fleet.step();
     fleet.fail("p-web-2");
     fleet.settle();
-    assert!((1..=4).all(|it| fleet.instance(&format!("p-web-{it}")).template == good));
+    assert!((1..=4).all(|number| fleet.instance(&format!("p-web-{number}")).spec.template == good));
 }
 
 #[test]
@@ -161,17 +167,18 @@ fn a_failure_pauses_or_is_tolerated_as_the_policy_says() {
     ] {
         let mut fleet = Fleet::with(&plain(1));
         fleet.begin(&web(2, &policy));
-        let failing: Vec<_> = (1..=failures).map(|it| format!("p-web-{it}")).collect();
+        let failing: Vec<_> = (1..=failures).map(|number| format!("p-web-{number}")).collect();
         // These hosts repeat their status after each order.
         while fleet.step() {
             for name in &failing {
-                if fleet.instance(name).rollout_check.is_some() {
+                if fleet.instance(name).rollout.check.is_some() {
                     fleet.fail(name);
                 }
             }
         }
-        let is_new =
-            |it: &u32| fleet.instance(&format!("p-web-{it}")).template == fleet.web().template;
+        let is_new = |number: &u32| {
+            fleet.instance(&format!("p-web-{number}")).spec.template == fleet.web().template
+        };
         assert_eq!((1..=4).filter(is_new).count(), changed, "{policy}");
         let is_paused = fleet.progress().blocked.contains_key("web");
         assert_eq!(
@@ -179,7 +186,10 @@ fn a_failure_pauses_or_is_tolerated_as_the_policy_says() {
             [changed < 4, changed < 4, false]
         );
         let goes_on = policy["on_failure"] == "continue";
-        assert_eq!(fleet.web().setback.as_ref().map(|it| it.has_gone_on), goes_on.then_some(true));
+        assert_eq!(
+            fleet.web().setback.as_ref().map(|setback| setback.has_gone_on),
+            goes_on.then_some(true)
+        );
         assert_eq!(fleet.project().history[1].failure.is_some(), is_paused || goes_on);
         fleet.up(&web(2, &policy));
         assert!(!fleet.web().is_changing(), "the same command goes on");
@@ -192,7 +202,7 @@ fn nothing_goes_back_to_a_version_that_never_worked() {
     fleet.report("p-web-1").health = Some(model::Health::Unhealthy);
     fleet.begin(&json!({"web": {"version": 2}}));
     fleet.step();
-    assert_eq!((fleet.web().is_changing(), fleet.instance("p-web-1").rollout_check), (false, None));
+    assert_eq!((fleet.web().is_changing(), fleet.instance("p-web-1").rollout.check), (false, None));
 }
 
 #[test]
@@ -210,7 +220,7 @@ fn dependents_stay_with_a_dependency_that_goes_back() {
         before
             .services
             .iter()
-            .all(|(name, it)| fleet.project().services[name].template == it.template)
+            .all(|(name, service)| fleet.project().services[name].template == service.template)
     );
 }
 
@@ -223,7 +233,8 @@ fn a_copy_leaves_a_drained_host_when_its_successor_is_ready() {
         let mut fleet = Fleet::with(&json!({"web": service}));
         fleet.drain(&fleet.hosts("web"));
         let words = |step: &Vec<String>| {
-            let mut words: Vec<_> = step.iter().filter_map(|it| it.split(' ').next()).collect();
+            let mut words: Vec<_> =
+                step.iter().filter_map(|order| order.split(' ').next()).collect();
             words.sort_unstable();
             words.join(" ")
         };
@@ -255,8 +266,9 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
         fleet.up(&version(number));
         templates.push(fleet.web().template.clone());
     }
-    let numbers =
-        |fleet: &Fleet| fleet.project().history.iter().map(|it| it.number).collect::<Vec<_>>();
+    let numbers = |fleet: &Fleet| {
+        fleet.project().history.iter().map(|version| version.number).collect::<Vec<_>>()
+    };
     assert_eq!(numbers(&fleet), (3..=12).collect::<Vec<_>>());
     let is_kept = |at: usize| fleet.project().kept_blobs.contains(&templates[at]);
     assert_eq!([is_kept(1), is_kept(2)], [false, true]);
@@ -264,10 +276,14 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
     for (wanted, restored) in [(None, 11), (Some(5), 5), (None, 11)] {
         fleet.change(&Change::Rollback(wanted));
         assert_eq!(
-            (&fleet.instance("p-web-2").template, fleet.web().replicas),
+            (&fleet.instance("p-web-2").spec.template, fleet.web().replicas),
             (&templates[restored - 1], 2)
         );
-        assert!(fleet.steps.concat().iter().all(|it| it.contains("p-web-")), "{:?}", fleet.steps);
+        assert!(
+            fleet.steps.concat().iter().all(|order| order.contains("p-web-")),
+            "{:?}",
+            fleet.steps
+        );
     }
     for number in 20..32 {
         fleet.begin(&version(number));
@@ -284,10 +300,10 @@ fn rollback_brings_a_version_back_and_leaves_the_migration_alone() {
 }
 
 #[test]
-fn failures_add_up_until_the_last_copy_is_judged() {
+fn failures_add_up_until_the_last_copy_is_checked() {
     let mut fleet = Fleet::with(&plain(1));
     fleet.begin(&web(2, &json!({"parallelism": 0, "failures_a_million": 250_000})));
-    fleet.judge("p-web-4", &RolloutStatus::Pending);
+    fleet.report_check("p-web-4", &RolloutStatus::Pending);
     for _ in 0..4 {
         fleet.fail("p-web-1");
         fleet.step();
@@ -307,7 +323,7 @@ fn rollback_passes_over_versions_that_have_failed_or_are_equal() {
     fleet.settle();
     fleet.up(&plain(2));
     fleet.change(&Change::Rollback(None));
-    assert_eq!(fleet.instance("p-web-1").template, first);
+    assert_eq!(fleet.instance("p-web-1").spec.template, first);
 }
 
 #[test]
@@ -338,7 +354,7 @@ fn a_route_gets_its_new_port_when_a_new_copy_works() {
     let mut fleet = Fleet::with(&routed(80));
     fleet.begin(&routed(81));
     for (rollout_status, port) in [(RolloutStatus::Pending, 80), (RolloutStatus::Resting, 81)] {
-        fleet.judge("p-web-1", &rollout_status);
+        fleet.report_check("p-web-1", &rollout_status);
         fleet.settle();
         assert_eq!(fleet.web().served(&fleet.web().routes[0]).port, port);
     }

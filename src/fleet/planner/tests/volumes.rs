@@ -57,7 +57,8 @@ impl Fleet {
     }
 
     fn command(&mut self, change: &VolumeChange) -> Result<(), String> {
-        let (update, _) = apply(&self.state, change, (7, 0)).map_err(|it| it.to_string())?;
+        let (update, _) =
+            apply(&self.state, change, (7, 0)).map_err(|refusal| refusal.to_string())?;
         self.write(update);
         Ok(())
     }
@@ -68,7 +69,7 @@ impl Fleet {
             self.write(update);
         }
         self.settle();
-        self.state.transfers.list.last().map(|it| it.step.clone()).unwrap_or_default()
+        self.state.transfers.list.last().map(|transfer| transfer.step.clone()).unwrap_or_default()
     }
 
     /// Begins a move to h3, and takes it to where the copy has the volume's name.
@@ -117,17 +118,20 @@ fn a_move_that_cannot_finish_starts_the_users_at_the_old_place() {
     type Fault = fn(&mut Fleet) -> Facts;
     let faults: [(Fault, &str); 4] = [
         (|_| result(Err("the disk is full")), "the disk is full"),
-        (|it| it.command(&VolumeChange::Cancel(7)).map(|()| result(Ok(()))).unwrap(), "cancelled"),
         (
-            |it| {
-                it.cut(&["h3"], 6);
+            |fleet| fleet.command(&VolumeChange::Cancel(7)).map(|()| result(Ok(()))).unwrap(),
+            "cancelled",
+        ),
+        (
+            |fleet| {
+                fleet.cut(&["h3"], 6);
                 result(Ok(()))
             },
             "h3 is down",
         ),
         (
-            |it| {
-                it.drain("h3");
+            |fleet| {
+                fleet.drain("h3");
                 result(Ok(()))
             },
             "h3 is drained",
@@ -162,7 +166,11 @@ fn down_deletes_a_volume_only_after_its_move() {
     let mut fleet = fleet(&services());
     fleet.copy();
     fleet.change(&Change::Down { volumes: true, only: None });
-    assert!(fleet.state.assignments["p"].values().all(|it| it.delete_volumes.is_empty()));
+    assert!(
+        fleet.state.assignments["p"]
+            .values()
+            .all(|assignment| assignment.delete_volumes.is_empty())
+    );
     assert_eq!(fleet.lead(&result(Ok(()))), Step::Done);
     assert!(fleet.state.projects.is_empty() && fleet.state.volumes.is_empty());
 }

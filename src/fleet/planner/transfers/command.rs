@@ -35,19 +35,24 @@ pub fn apply(
             let transfer = Transfer { id, began: now, ..begin(state, intent)? };
             // From now on two hosts may list the volume, so the record has to say which one counts.
             if let Some(from) = transfer.from.as_ref().filter(|_| transfer.kind == Kind::Move) {
-                let hosts = transfer.volumes.iter().map(|it| (it.clone(), placed(state, it, from)));
+                let hosts = transfer
+                    .volumes
+                    .iter()
+                    .map(|volume| (volume.clone(), placed(state, volume, from)));
                 update.hosts.extend(hosts);
             }
             update.transfers.add(transfer.clone());
             return Ok((update, Some(transfer)));
         }
-        VolumeChange::Forget(volume) => return forget(state, volume, update).map(|it| (it, None)),
+        VolumeChange::Forget(volume) => {
+            return forget(state, volume, update).map(|update| (update, None));
+        }
         VolumeChange::Renew(id)
         | VolumeChange::Install(id, _)
         | VolumeChange::Finish(id)
         | VolumeChange::Cancel(id) => *id,
     };
-    let Some(transfer) = update.transfers.list.iter_mut().find(|it| it.id == id) else {
+    let Some(transfer) = update.transfers.list.iter_mut().find(|transfer| transfer.id == id) else {
         return Err(Refusal::NotFound("the servers no longer know this transfer".to_owned()));
     };
     match (change, &transfer.step, transfer.kind) {
@@ -69,15 +74,18 @@ pub fn apply(
 
 /// The record of a volume on this host. It keeps its project.
 pub(super) fn placed(state: &State, volume: &str, host: &str) -> Option<VolumeHost> {
-    let project = state.volumes.get(volume).map(|it| it.project.clone()).unwrap_or_default();
+    let project =
+        state.volumes.get(volume).map(|record| record.project.clone()).unwrap_or_default();
     Some(VolumeHost { host: host.to_owned(), id: state.hosts.get(host)?.id.clone(), project })
 }
 
 /// The host with the present data of a volume. `None` if no host has it.
 fn locate(state: &State, volume: &str) -> Result<Option<String>> {
     let is_there = |host: &&String| state.has_volume(host, volume);
-    let recorded = state.volumes.get(volume).map(|it| &it.host);
-    if let Some(host) = recorded.filter(|it| is_there(it) || state.standing(it) != Standing::Up) {
+    let recorded = state.volumes.get(volume).map(|record| &record.host);
+    if let Some(host) =
+        recorded.filter(|host| is_there(host) || state.standing(host) != Standing::Up)
+    {
         return Ok(Some(host.clone()));
     }
     let mut hosts = state.hosts.keys().filter(is_there);
@@ -92,11 +100,11 @@ fn locate(state: &State, volume: &str) -> Result<Option<String>> {
 /// Checks that a command may work on this volume.
 fn check_volume(state: &State, name: &str) -> Result {
     let is_name = is_volume_name(name) && (2..=NAME_BYTES_MAX).contains(&name.len());
-    let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !is_name || is_anonymous || incoming_for(name).is_some() {
         return refuse(format!("{name:?} can't be the name of a named volume"));
     }
-    if let Some(other) = state.transfers.open().find(|it| it.volumes.contains(name)) {
+    if let Some(other) = state.transfers.open().find(|transfer| transfer.volumes.contains(name)) {
         let kind = other.kind;
         return refuse(format!("a {kind} of {name} is under way; \"volume cancel\" gives it up"));
     }
@@ -127,7 +135,7 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     volumes.iter().try_for_each(|name| check_volume(state, name))?;
     let step = if kind == Kind::Restore { Step::Receiving } else { Step::Stopping };
     let mut transfer = Transfer { kind, volumes, step, replaces, ..Transfer::default() };
-    let global = users(state, &transfer).into_iter().find(|it| it.is_global);
+    let global = users(state, &transfer).into_iter().find(|user| user.is_global);
     transfer.from = match (&global, &host) {
         (Some(user), _) if kind == Kind::Move || host.is_none() => {
             let (name, advice) =
@@ -163,7 +171,9 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
         }
         _ => return refuse(format!("{to} is down")),
     }
-    if let Some(name) = transfer.volumes.iter().find(|it| state.transfers.is_leftover(to, it)) {
+    if let Some(name) =
+        transfer.volumes.iter().find(|volume| state.transfers.is_leftover(to, volume))
+    {
         return refuse(format!(
             "{to} has not yet renamed its old {name}; remove the containers that use it there"
         ));
@@ -209,7 +219,7 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
     if !transfer.relocates() {
         return Ok(());
     }
-    check_host(state, transfer).map_err(Refusal::Invalid)?;
+    check_host(state, transfer).map_err(|misfit| Refusal::Invalid(misfit.to_string()))?;
     let together = companions(state, &transfer.volumes);
     if transfer.kind == Kind::Move && together != transfer.volumes {
         let (all, to) = (Vec::from_iter(together).join(" "), &transfer.to);
@@ -225,7 +235,7 @@ fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
     let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) else {
         return Err(Refusal::NotFound(format!("no service waits for a volume {volume}")));
     };
-    let is_same = state.hosts.get(host).is_some_and(|it| it.id == *id);
+    let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
     if state.standing(host) == Standing::Up && (is_same || state.has_volume(host, volume)) {
         return refuse(format!("{host} is up; \"volume move\" takes {volume} to another host"));
     }

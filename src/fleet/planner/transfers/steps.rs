@@ -9,6 +9,7 @@ use model::{Standing, State};
 
 use super::command::placed;
 use crate::plan::{check_host, have_stopped, users};
+use crate::reasons::{Abort, TransferEvent};
 
 /// How long a host may be down before its transfer is given up. A new leader may have ended its lease.
 const ABSENCE_MAX: Duration = Duration::from_secs(5);
@@ -16,7 +17,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(5);
 /// What the leader knows besides the records.
 #[derive(Debug, Default)]
 pub struct Facts {
-    /// The transfers whose command has not been heard of for long.
+    /// The transfers whose command has sent no renewal for long.
     pub silent: BTreeSet<u64>,
     /// Those whose users have not stopped for long.
     pub late: BTreeSet<u64>,
@@ -32,21 +33,28 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
     for (host, volumes) in &mut update.transfers.leftovers {
         // Until the host's list follows, the planner would find the volume in it.
         let is_listed =
-            |name| state.hosts.get(host).is_some_and(|it| it.volumes.contains_key(name));
+            |name| state.hosts.get(host).is_some_and(|record| record.volumes.contains_key(name));
         let is_gone = |name: &String| facts.renamed.contains(&(host.clone(), name.clone()));
-        *volumes = volumes.iter().filter(|it| !is_gone(it) || is_listed(*it)).cloned().collect();
+        *volumes = volumes
+            .iter()
+            .filter(|volume| !is_gone(volume) || is_listed(*volume))
+            .cloned()
+            .collect();
     }
     update.transfers.leftovers.retain(|_, volumes| !volumes.is_empty());
-    for (at, transfer) in state.transfers.list.iter().enumerate().filter(|(_, it)| it.is_open()) {
-        let step = next(state, transfer, facts).unwrap_or_else(Step::Failed);
+    for (at, transfer) in
+        state.transfers.list.iter().enumerate().filter(|(_, transfer)| transfer.is_open())
+    {
+        let step = next(state, transfer, facts).unwrap_or_else(|why| Step::Failed(why.to_string()));
         if step == transfer.step {
             continue;
         }
         let volumes = transfer.volumes.iter().cloned();
         match step {
             Step::Done if transfer.relocates() => {
-                let hosts =
-                    volumes.clone().map(|it| (it.clone(), placed(state, &it, &transfer.to)));
+                let hosts = volumes
+                    .clone()
+                    .map(|volume| (volume.clone(), placed(state, &volume, &transfer.to)));
                 update.hosts.extend(hosts);
                 if let Some(from) = &transfer.from {
                     update.transfers.leave(from, volumes);
@@ -59,48 +67,50 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
             _ => {}
         }
         let (name, host, reason) =
-            (transfer.names(), transfer.to.clone(), explain(transfer, &step));
+            (transfer.names(), transfer.to.clone(), TransferEvent(transfer, &step).to_string());
         let decision = Decision { action: Action::MoveVolume, name, host, reason };
-        let projects: BTreeSet<_> = users(state, transfer).iter().map(|it| it.project).collect();
-        update.decisions.extend(projects.into_iter().map(|it| (it.to_owned(), decision.clone())));
+        let projects: BTreeSet<_> =
+            users(state, transfer).iter().map(|user| user.project).collect();
+        update
+            .decisions
+            .extend(projects.into_iter().map(|project| (project.to_owned(), decision.clone())));
         update.transfers.list[at].step = step;
     }
     (update.transfers != state.transfers).then_some(update)
 }
 
 /// An error says why the transfer is given up.
-fn next(state: &State, transfer: &Transfer, facts: &Facts) -> Result<Step, String> {
+fn next<'a>(state: &'a State, transfer: &'a Transfer, facts: &'a Facts) -> Result<Step, Abort<'a>> {
     let Transfer { id, kind, from, to, step, .. } = transfer;
-    // The data may be replaced already, and then the command must not hear that it is not.
     let is_replacing = *kind == Kind::Restore && *step == Step::Working && !transfer.relocates();
-    let doubt = if is_replacing { ", perhaps after the data was replaced" } else { "" };
     if transfer.is_cancelled {
-        return Err(format!("its command has failed, or it was cancelled{doubt}"));
+        return Err(Abort::Cancelled { is_replacing });
     }
     let needs_command = *kind == Kind::Backup || *step == Step::Receiving;
     if needs_command && facts.silent.contains(id) {
-        return Err("its command is gone".to_owned());
+        return Err(Abort::CommandGone);
     }
     for host in from.iter().filter(|_| *kind == Kind::Move).chain([to]) {
         let is_gone = match state.standing(host) {
             Standing::Up => false,
             Standing::Removed => true,
-            _ => !is_replacing && state.down_for.get(host).is_some_and(|it| *it >= ABSENCE_MAX),
+            _ => {
+                !is_replacing
+                    && state.down_for.get(host).is_some_and(|duration| *duration >= ABSENCE_MAX)
+            }
         };
         if is_gone {
-            return Err(format!("{host} is down"));
+            return Err(Abort::HostDown(host));
         }
     }
     match (step, facts.results.get(id)) {
         (Step::Stopping, _) if have_stopped(state, transfer) => Ok(Step::Working),
-        (Step::Stopping, _) if facts.late.contains(id) => {
-            Err("its users don't stop; \"compose ps\" shows why".to_owned())
-        }
-        (Step::Working, Some(Err(why))) => Err(format!("{why}{doubt}")),
-        // If the host's list lacked the volume, the planner would take it for deleted.
+        (Step::Stopping, _) if facts.late.contains(id) => Err(Abort::UsersRun),
+        (Step::Working, Some(Err(error))) => Err(Abort::Failed { error, is_replacing }),
+        // If the host's list lacked the volume, the planner would treat it as deleted.
         (Step::Working, Some(Ok(()))) if has_arrived(state, transfer) => {
             if transfer.relocates() {
-                check_host(state, transfer)?;
+                check_host(state, transfer).map_err(Abort::Misfit)?;
             }
             Ok(Step::Done)
         }
@@ -110,19 +120,6 @@ fn next(state: &State, transfer: &Transfer, facts: &Facts) -> Result<Step, Strin
 
 /// Whether the new host is up and lists the volumes.
 pub fn has_arrived(state: &State, Transfer { to, volumes, .. }: &Transfer) -> bool {
-    let has = |name| state.hosts.get(to).is_some_and(|it| it.volumes.contains_key(name));
+    let has = |name| state.hosts.get(to).is_some_and(|record| record.volumes.contains_key(name));
     state.standing(to) == Standing::Up && volumes.iter().all(has)
-}
-
-fn explain(transfer: &Transfer, step: &Step) -> String {
-    let (kind, from) = (transfer.kind, transfer.from.as_deref().unwrap_or_default());
-    match (step, kind) {
-        (Step::Failed(why), _) => format!("the {kind} is given up: {why}"),
-        (Step::Done, Kind::Move) => {
-            format!("the copy is verified, and takes the place of that on {from}")
-        }
-        (Step::Done, _) => "the data of an archive has taken its place".to_owned(),
-        (_, Kind::Move) => format!("its users have stopped, so it is copied from {from}"),
-        (..) => format!("its users have stopped for a {kind}"),
-    }
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use model::{
-    Autoscale, ByProject, ContainerUse, Demand, Goal, Health, Phase, Report, Service, Standing,
-    State, Wanted,
+    Autoscale, ByProject, ContainerUse, Demand, Excess, Goal, Health, Phase, Report, ScalingReason,
+    Service, Standing, State, Wanted,
 };
 
 use super::moment::Moment;
-use super::reading::{Measured, Reading, read};
+use super::reading::{Measured, read};
 
 /// How long a load must last to add copies. One sample is visible for about this long.
 const CONFIRMATION: Duration = Duration::from_secs(2);
@@ -61,20 +61,21 @@ struct Look {
     at: Moment,
     /// The number of copies to keep.
     kept: u32,
-    /// [`Reading::urgent`] with its text, if that was more than the service had.
-    urgent: Option<(u32, String)>,
+    /// The number of copies that it needed at once, with the load, if that was more than the service had.
+    urgent: Option<(u32, Excess)>,
 }
 
 impl Demands {
     /// Looks at the samples, about once a second. Sets [`State::demands`], and returns the projects to plan.
     pub fn look(&mut self, state: &mut State, now: Moment) -> BTreeSet<String> {
         let (mut earlier, mut demands) = (std::mem::take(&mut self.tracks), ByProject::new());
-        for (project, record) in state.projects.iter().filter(|(_, it)| !it.is_ending) {
+        for (project, record) in state.projects.iter().filter(|(_, project)| !project.is_ending) {
             let mut all = None;
-            for (name, service) in record.services.iter().filter(|(_, it)| it.goal == Goal::Running)
+            for (name, service) in
+                record.services.iter().filter(|(_, service)| service.goal == Goal::Running)
             {
                 let Some(rule) = service.upkeep.autoscale else { continue };
-                let track = earlier.get_mut(project).and_then(|it| it.remove(name));
+                let track = earlier.get_mut(project).and_then(|tracks| tracks.remove(name));
                 let mut track = track.unwrap_or_else(|| Track::new(rule, service.replicas, now));
                 let copies =
                     all.get_or_insert_with(|| copies(state, project)).remove(name.as_str());
@@ -87,7 +88,10 @@ impl Demands {
         }
         let before = std::mem::replace(&mut state.demands, demands);
         let projects = before.keys().chain(state.demands.keys());
-        projects.filter(|it| before.get(*it) != state.demands.get(*it)).cloned().collect()
+        projects
+            .filter(|project| before.get(*project) != state.demands.get(*project))
+            .cloned()
+            .collect()
     }
 }
 
@@ -96,17 +100,17 @@ fn copies<'a>(state: &'a State, project: &str) -> BTreeMap<&'a str, Vec<Member<'
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
         let status = state.statuses.get(project).and_then(|all| all.get(host));
-        let sample = state.samples.get(host).and_then(|it| it.containers.get(project));
+        let sample = state.samples.get(host).and_then(|sample| sample.containers.get(project));
         let is_host_up = state.standing(host) == Standing::Up;
         for (name, instance) in
-            assignment.instances.iter().filter(|(_, it)| it.wanted != Wanted::Keep)
+            assignment.instances.iter().filter(|(_, instance)| instance.wanted != Wanted::Keep)
         {
             all.entry(instance.service.as_str()).or_default().push(Member {
                 host,
                 is_host_up,
                 is_leaving: instance.wanted.is_leaving(),
-                report: status.and_then(|it| it.reports.get(name)),
-                used: sample.and_then(|it| it.get(name)),
+                report: status.and_then(|status| status.reports.get(name)),
+                used: sample.and_then(|containers| containers.get(name)),
             });
         }
     }
@@ -147,13 +151,14 @@ impl Track {
     ) -> Option<Demand> {
         self.follow(rule, service.replicas, now);
         let Census { measured, idle, missing } = self.count(copies, now);
-        let Reading { enough, urgent, text } = read(&rule, self.replicas, &measured);
+        let reading = read(&rule, self.replicas, &measured);
+        let (enough, urgent) = reading.map_or((0, 0), |reading| (reading.enough, reading.urgent));
         let is_blind = missing.is_some() || measured.is_empty();
         let kept =
             if is_blind { self.replicas } else { enough.saturating_add(idle).min(self.replicas) };
-        let more = (urgent > self.replicas).then_some((urgent, text));
+        let more = reading.filter(|_| urgent > self.replicas).map(|reading| (urgent, reading.load));
         self.looks.push_front(Look { at: now, kept: kept.max(urgent), urgent: more });
-        while self.looks.back().is_some_and(|it| now - it.at > LONG_QUIET) {
+        while self.looks.back().is_some_and(|look| now - look.at > LONG_QUIET) {
             self.looks.pop_back();
         }
         self.missing_since = missing.map(|_| self.missing_since.unwrap_or(now));
@@ -164,9 +169,7 @@ impl Track {
         }
         let host =
             missing.filter(|_| self.missing_since.is_some_and(|at| now - at >= MISSING_MAX))?;
-        Some(Demand::Unknown(format!(
-            "{host} sends no measurements of it, so no copy is removed; \"compose stats\" says why"
-        )))
+        Some(Demand::Unknown { host: host.to_owned() })
     }
 
     /// Notes a change of the service.
@@ -189,8 +192,9 @@ impl Track {
         let (mut census, mut working) = (Census::default(), BTreeMap::new());
         let before = self.working.take();
         for copy in copies {
-            let works =
-                |it: &&Report| it.phase == Phase::Running && it.health != Some(Health::Starting);
+            let works = |report: &&Report| {
+                report.phase == Phase::Running && report.health != Some(Health::Starting)
+            };
             let Some(report) = copy.report.filter(works) else {
                 census.idle += u32::from(!copy.is_leaving);
                 continue;
@@ -199,8 +203,9 @@ impl Track {
             let since = before.as_ref().and_then(|all| all.get(&key).copied().unwrap_or(Some(now)));
             working.insert(key, since);
             let age = since.map_or(Duration::MAX, |since| now - since);
-            let is_complete =
-                |it: &&ContainerUse| it.connections.is_some() || self.rule.connections.is_none();
+            let is_complete = |used: &&ContainerUse| {
+                used.connections.is_some() || self.rule.connections.is_none()
+            };
             match copy.used.filter(is_complete).filter(|_| copy.is_host_up) {
                 Some(used) => {
                     census.measured.push(Measured { used, age });
@@ -217,32 +222,25 @@ impl Track {
     }
 
     /// The number of copies that all of the latest looks have asked for, if it is higher, with the reason.
-    fn higher(&self, now: Moment) -> Option<(u32, String)> {
-        let last = self.looks.iter().position(|it| now - it.at >= CONFIRMATION)?;
-        let (urgent, text) =
-            self.looks.iter().take(last + 1).map(|it| it.urgent.as_ref()).min()??;
-        let to = self.rule.bound(*urgent);
-        (to > self.replicas).then(|| (to, text.clone()))
+    fn higher(&self, now: Moment) -> Option<(u32, ScalingReason)> {
+        let last = self.looks.iter().position(|look| now - look.at >= CONFIRMATION)?;
+        let (urgent, load) = self.looks.iter().take(last + 1).map(|look| look.urgent).min()??;
+        let to = self.rule.bound(urgent);
+        (to > self.replicas).then_some((to, ScalingReason::Busy(load)))
     }
 
     /// The number of copies that a quiet time has needed, if it is lower, with the reason.
-    fn lower(&self, now: Moment) -> Option<(u32, String)> {
+    fn lower(&self, now: Moment) -> Option<(u32, ScalingReason)> {
         let is_wary = self.relapsed_at.is_some_and(|at| now - at < WARINESS);
         let quiet = if is_wary { LONG_QUIET } else { QUIET };
-        let recent = self.looks.iter().take_while(|it| now - it.at <= quiet);
-        let peak = recent.map(|it| it.kept).max().filter(|_| now - self.began >= quiet)?;
+        let recent = self.looks.iter().take_while(|look| now - look.at <= quiet);
+        let peak = recent.map(|look| look.kept).max().filter(|_| now - self.began >= quiet)?;
         let to = self.rule.bound(peak);
         // A load that falls slowly must not cause a decision with each sample.
         let is_worth_it = u64::from(to) * 10 <= u64::from(self.replicas) * 9
             || to == self.rule.min
             || now - self.changed_at >= quiet;
-        let reason = || {
-            format!(
-                "for {} minutes, the load has needed at most {}",
-                quiet.as_secs() / 60,
-                peak.max(1)
-            )
-        };
-        (to < self.replicas && is_worth_it).then(|| (to, reason()))
+        let reason = ScalingReason::Quiet { minutes: quiet.as_secs() / 60, needed: peak.max(1) };
+        (to < self.replicas && is_worth_it).then_some((to, reason))
     }
 }

@@ -34,7 +34,7 @@ impl Occasions {
             *strain = state.samples.get(host).map(|sample| {
                 let present =
                     Resources { millicpus: sample.host.millicpus, memory: sample.host.memory };
-                let before = strain.map_or(present, |it| it.lasting);
+                let before = strain.map_or(present, |strain| strain.lasting);
                 let blend = |old: u64, new: u64| {
                     old.saturating_mul(SMOOTHING - 1).saturating_add(new) / SMOOTHING
                 };
@@ -46,7 +46,7 @@ impl Occasions {
             });
         }
         self.projects.retain(|name, (_, seen)| {
-            state.projects.get(name).is_some_and(|it| it.revision == *seen)
+            state.projects.get(name).is_some_and(|project| project.revision == *seen)
         });
         for (name, project) in &state.projects {
             self.projects.entry(name.clone()).or_insert((now, project.revision));

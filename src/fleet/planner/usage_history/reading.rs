@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::{Autoscale, ContainerUse};
+use model::{Autoscale, ContainerUse, Excess, Metric};
 
 /// By how many percent the load must exceed the target before copies are added.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -24,14 +24,14 @@ pub(super) struct Measured<'a> {
 }
 
 /// What the load asks for.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     /// The number of copies that meets all targets.
     pub enough: u32,
     /// The same if the present copies are clearly too few, and else 0.
     pub urgent: u32,
-    /// The load that decides, in words.
-    pub text: String,
+    /// The load that decides.
+    pub load: Excess,
 }
 
 /// One thing to measure.
@@ -39,32 +39,28 @@ struct Gauge {
     target: Option<u64>,
     limit: Option<u64>,
     of: fn(&ContainerUse) -> u64,
-    show: fn(u64) -> String,
+    metric: Metric,
 }
 
-pub(super) fn read(rule: &Autoscale, replicas: u32, copies: &[Measured<'_>]) -> Reading {
+/// `None` without a copy, or without a target.
+pub(super) fn read(rule: &Autoscale, replicas: u32, copies: &[Measured<'_>]) -> Option<Reading> {
     let gauges = [
         Gauge {
             target: rule.millicpus,
             limit: rule.millicpus_max,
-            of: |it| it.millicpus,
-            show: |it| format!("{}.{:02} processors", it / 1000, it % 1000 / 10),
+            of: |used| used.millicpus,
+            metric: Metric::Processors,
         },
-        Gauge {
-            target: rule.memory,
-            limit: None,
-            of: |it| it.memory,
-            show: |it| format!("{} MiB", it >> 20),
-        },
+        Gauge { target: rule.memory, limit: None, of: |used| used.memory, metric: Metric::Memory },
         Gauge {
             target: rule.connections,
             limit: None,
-            of: |it| it.connections.unwrap_or(0).into(),
-            show: |it| format!("{it} connections"),
+            of: |used| used.connections.unwrap_or(0).into(),
+            metric: Metric::Connections,
         },
     ];
     let readings = gauges.iter().filter_map(|gauge| gauge.read(replicas, copies));
-    readings.max_by_key(|it| (it.urgent, it.enough)).unwrap_or_default()
+    readings.max_by_key(|reading| (reading.urgent, reading.enough))
 }
 
 impl Gauge {
@@ -72,12 +68,6 @@ impl Gauge {
         let (target, count) = (self.target?.max(1), copies.len() as u64);
         let total = self.total(copies)?;
         let mut enough = total.div_ceil(target);
-        let mut text = format!(
-            "{count} {} {}, and each should use {}",
-            if count == 1 { "copy uses" } else { "copies use" },
-            (self.show)(total),
-            (self.show)(target)
-        );
         let scaled = |one: u64, copies: u64, percent: u64| {
             u128::from(one) * u128::from(copies) * u128::from(percent) / 100
         };
@@ -87,22 +77,22 @@ impl Gauge {
         if is_throttled {
             // The limit hides how large the load is.
             enough = enough.max(count * 2).max(count + 4);
-            text.push_str("; they are at their limit");
         }
         let is_over = u128::from(total) > scaled(target, replicas.into(), 100 + TOLERANCE_PERCENT);
         let enough = u32::try_from(enough).unwrap_or(u32::MAX);
-        Some(Reading { enough, urgent: if is_over || is_throttled { enough } else { 0 }, text })
+        let load = Excess { copies: count, metric: self.metric, total, target, is_throttled };
+        Some(Reading { enough, urgent: if is_over || is_throttled { enough } else { 0 }, load })
     }
 
     /// `None` without a copy.
     fn total(&self, copies: &[Measured<'_>]) -> Option<u64> {
-        let oldest = copies.iter().map(|it| it.age).max()?;
+        let oldest = copies.iter().map(|copy| copy.age).max()?;
         let is_settled =
-            |it: &&Measured<'_>| it.age >= WARM_UP.min(oldest.saturating_sub(TOGETHER));
-        let settled = || copies.iter().filter(is_settled).map(|it| (self.of)(it.used));
+            |copy: &&Measured<'_>| copy.age >= WARM_UP.min(oldest.saturating_sub(TOGETHER));
+        let settled = || copies.iter().filter(is_settled).map(|copy| (self.of)(copy.used));
         let sum = settled().fold(0, u64::saturating_add);
         let usual = sum / settled().count().max(1) as u64;
-        let young = copies.iter().filter(|it| !is_settled(it));
-        Some(young.map(|it| (self.of)(it.used).min(usual)).fold(sum, u64::saturating_add))
+        let young = copies.iter().filter(|copy| !is_settled(copy));
+        Some(young.map(|copy| (self.of)(copy.used).min(usual)).fold(sum, u64::saturating_add))
     }
 }

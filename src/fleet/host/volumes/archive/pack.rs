@@ -70,7 +70,8 @@ fn walk(root: &File, mut visit: impl FnMut(&Found<'_>) -> Result) -> Result<u64>
         path.extend((!path.is_empty()).then_some(b'/'));
         path.extend(name);
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let opened = folder.fd().and_then(|it| rustix::fs::openat(it, name, flags, Mode::empty()));
+        let opened =
+            folder.fd().and_then(|parent| rustix::fs::openat(parent, name, flags, Mode::empty()));
         if matches!(opened, Err(Errno::NOENT)) {
             vanished += 1;
             continue;
@@ -152,7 +153,7 @@ impl<W: Write> Packer<W> {
         }
         let mut entry = Entry { path: path.to_vec(), kind, meta: self.meta(found)? };
         let (inode, changed) = ((stat.dev(), stat.ino()), (stat.ctime(), stat.ctime_nsec()));
-        if let Some(first) = self.links.get_mut(&inode).filter(|it| it.changed == changed) {
+        if let Some(first) = self.links.get_mut(&inode).filter(|link| link.changed == changed) {
             entry.kind = Kind::HardLink(first.path.clone());
             self.hash.add(path, &first.hash);
             first.others -= 1;
@@ -227,7 +228,8 @@ impl<W: Write> Packer<W> {
             }
             stored += extent.end - extent.start;
         }
-        let version = |it: &Metadata| (it.len(), it.ctime(), it.ctime_nsec());
+        let version =
+            |metadata: &Metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec());
         let has_changed = version(stat) != version(&file.metadata().map_err(at(path))?);
         self.packed.changed += u64::from(has_shrunk || has_changed);
         write::pad(&mut self.out, stored).map_err(Stream)

@@ -95,7 +95,9 @@ impl<R: Read> Reader<R> {
     pub(super) fn fill(&mut self, buffer: &mut [u8]) -> Result {
         self.position += buffer.len() as u64;
         let read = self.input.read_exact(buffer);
-        read.map_err(|it| if it.kind() == ErrorKind::UnexpectedEof { CutOff } else { Stream(it) })
+        read.map_err(
+            |error| if error.kind() == ErrorKind::UnexpectedEof { CutOff } else { Stream(error) },
+        )
     }
 
     fn skip_padding(&mut self) -> Result {
@@ -243,7 +245,7 @@ fn add_extent(extents: &mut Vec<Range<u64>>, offset: u64, length: u64) -> Result
 }
 
 fn sparse(size: u64, extents: Vec<Range<u64>>, stored: u64) -> Result<Kind> {
-    let sum: u64 = extents.iter().map(|it| it.end - it.start).sum();
+    let sum: u64 = extents.iter().map(|extent| extent.end - extent.start).sum();
     let fits = sum == stored && extents.last().is_none_or(|last| last.end <= size);
     if fits { Ok(Kind::File { size, extents }) } else { Err(BAD_MAP) }
 }

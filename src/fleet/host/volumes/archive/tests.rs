@@ -205,14 +205,15 @@ fn a_backup_names_the_link_that_a_restore_would_refuse() {
 fn an_archive_that_is_cut_off_or_damaged_is_refused() {
     let folder = tempdir().unwrap();
     shell(folder.path(), "seq 300 >a; truncate -s 1M b; echo x >>b");
-    let (whole, error) = (packed(folder.path()), |it: &[u8]| unpacked(it, false).unwrap_err());
+    let (whole, error) =
+        (packed(folder.path()), |archive: &[u8]| unpacked(archive, false).unwrap_err());
     for length in (0..whole.len()).step_by(256) {
         assert_eq!(error(&whole[..length]).to_string(), "the archive is cut off", "{length}");
     }
     assert!(error(&[0; 10240]).to_string().contains("no entries"));
     assert!(error(&whole.repeat(2)).to_string().contains("data after its end"));
     assert!(error(&[b'x'; 10240]).to_string().contains("no tar archive"));
-    let map = whole.windows(10).position(|it| it == b"2\n1048576\n").unwrap();
+    let map = whole.windows(10).position(|window| window == b"2\n1048576\n").unwrap();
     let mut beyond = whole.clone();
     beyond[map + 2] = b'9';
     assert!(error(&beyond).to_string().contains("sparse file"));

@@ -84,7 +84,7 @@ impl<R: Read> Unpacker<R> {
     /// Opens the folders with these names, creates those that are missing, and closes all others.
     fn enter(&mut self, names: &[&[u8]], path: &[u8]) -> Result {
         let common =
-            self.below.iter().zip(names).take_while(|(it, name)| it.name == **name).count();
+            self.below.iter().zip(names).take_while(|(folder, name)| folder.name == **name).count();
         self.below.drain(common..).rev().try_for_each(Level::close)?;
         for name in &names[common..] {
             let (parent, usual) = (&self.level().folder, Mode::from_raw_mode(0o755));

@@ -21,7 +21,7 @@ pub(super) fn begin(out: &mut impl Write, Entry { path, kind, meta }: &Entry) ->
             EntryType::Directory
         }
         Kind::File { size, extents } => {
-            stored = extents.iter().map(|it| it.end - it.start).sum();
+            stored = extents.iter().map(|extent| extent.end - extent.start).sum();
             if stored != *size {
                 map = sparse_map(*size, extents);
                 add(&mut records, b"GNU.sparse.major", b"1");
@@ -94,7 +94,7 @@ fn describe(header: &mut Header, meta: &Meta, size: u64, records: &mut Vec<u8>) 
     header.set_uid(fit(b"uid", meta.uid.into(), 21));
     header.set_gid(fit(b"gid", meta.gid.into(), 21));
     let (seconds, nanoseconds) = meta.mtime;
-    let plain = u64::try_from(seconds).ok().filter(|it| it >> 33 == 0);
+    let plain = u64::try_from(seconds).ok().filter(|seconds| seconds >> 33 == 0);
     header.set_mtime(plain.unwrap_or(0));
     if seconds < 0 {
         add(records, b"mtime", seconds.to_string().as_bytes());

@@ -1,0 +1,136 @@
+//! Why a container or a service doesn't get on. These are the texts of [`model::Progress`].
+
+use model::volumes::Transfer;
+use model::{Condition, CronError, Trouble};
+
+use super::placement::{NoHostFits, PinReason, UnfitHost, WhyHere, WhyLeave};
+
+/// Why a new or restarted container doesn't work.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Failure<'a> {
+    /// It has failed its rollout check. `why` is from the host's report.
+    #[error("{container} on {host} {why}")]
+    Check { container: &'a str, host: &'a str, why: &'a str },
+    /// Its host can't carry out the order.
+    #[error("{container} on {host} {trouble}")]
+    Order { container: &'a str, host: &'a str, trouble: Trouble },
+    /// It has no rollout check, and something is wrong with it.
+    #[error("{container} {trouble}")]
+    Unchecked { container: &'a str, trouble: Trouble },
+}
+
+/// What a service waits for. The text follows "waits for".
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Awaited<'a> {
+    #[error("{service} to {}", verb(*.condition))]
+    Dependency { service: &'a str, condition: Condition },
+    /// A job on a schedule is never blocked, because the dependency may be back before a later run.
+    #[error("{0}")]
+    FailedDependency(DependencyFailure<'a>),
+    #[error("the {} of volume {}", .0.kind, .0.names())]
+    Transfer(&'a Transfer),
+}
+
+fn verb(condition: Condition) -> &'static str {
+    match condition {
+        Condition::Started => "start",
+        Condition::Healthy => "be healthy",
+        Condition::Completed => "finish",
+    }
+}
+
+/// Why a dependency won't meet its condition without help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DependencyFailure<'a> {
+    /// The dependency is blocked itself. This quotes the reason that the last plan has stored.
+    #[error("{0}")]
+    Blocked(&'a str),
+    #[error("{service} has no host")]
+    Unplaced { service: &'a str },
+    #[error("the host of {container} is down")]
+    HostDown { container: &'a str },
+    #[error("{container} has exited with code {code}")]
+    Exited { container: &'a str, code: i64 },
+    #[error("{container} has no health check")]
+    NoHealthCheck { container: &'a str },
+    #[error("{container} is unhealthy")]
+    Unhealthy { container: &'a str },
+}
+
+/// Why a service can't go on.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Blocker<'a> {
+    #[error("{0}")]
+    Dependency(DependencyFailure<'a>),
+    #[error("{0}")]
+    Failed(Failure<'a>),
+    #[error("{0}, so the other copies stay as they are")]
+    OthersWait(Failure<'a>),
+    #[error("{0}, so the update is paused")]
+    UpdatePaused(Failure<'a>),
+    #[error("{0}, so the rollback is paused")]
+    RollbackPaused(Failure<'a>),
+    #[error("another container still has the name {0}")]
+    NameTaken(&'a str),
+    #[error("{0}")]
+    Schedule(CronError),
+}
+
+/// Why a container or a volume stays on a host that it should leave.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Stuck<'a> {
+    #[error("{0}, but {1}")]
+    CantMove(WhyLeave<'a>, Immovable<'a>),
+    /// The container of a global service has data. `why` is from a record.
+    #[error("{host}, but it has data there: {why}")]
+    GlobalWithData { host: UnfitHost<'a>, why: &'a str },
+    #[error("it is to be removed, but {0} is down")]
+    RemovalWaitsFor(&'a str),
+    #[error("it is to be deleted, but {0} is down")]
+    DeletionWaitsFor(&'a str),
+    #[error("{0}")]
+    SuccessorFailed(Failure<'a>),
+    #[error("it stays until one of the other copies works")]
+    LastThatWorks,
+    #[error("it is the run of a job, so it may finish")]
+    JobRun,
+}
+
+/// Why a container can't go to another host.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Immovable<'a> {
+    /// `why` is from a record.
+    #[error("it has data on {host}: {why}")]
+    OwnData { host: &'a str, why: &'a str },
+    #[error("another service waits for its end, so it may finish")]
+    Awaited,
+    #[error("{0}")]
+    Pinned(PinReason<'a>),
+    #[error("{0}, and {1}")]
+    PinnedToUnfit(PinReason<'a>, UnfitHost<'a>),
+    #[error("{0}")]
+    NoHostFits(NoHostFits<'a>),
+    #[error("this singleton may still run there")]
+    Singleton,
+}
+
+/// Why a new container has no host.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum NoPlace<'a> {
+    #[error("{0}")]
+    NoHostFits(NoHostFits<'a>),
+    #[error("{0}")]
+    Pinned(PinReason<'a>),
+    #[error("{0}, but {1}")]
+    OnlyHostUnfit(WhyHere<'a>, UnfitHost<'a>),
+    /// A host has no room for its container of a global service.
+    #[error("{0}")]
+    Global(UnfitHost<'a>),
+}
+
+/// Why a service can't scale by its load.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("{host} sends no measurements of it, so no copy is removed; \"compose stats\" says why")]
+pub(crate) struct Unmeasured<'a> {
+    pub host: &'a str,
+}

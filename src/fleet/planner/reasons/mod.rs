@@ -1,0 +1,27 @@
+//! The reasons for the planner's decisions, and their sentences.
+//!
+//! The planner passes reasons around as values. A reason becomes a sentence only when it goes into a record or
+//! into the answer to a command, and no code reads that sentence again. Some reasons quote a text from another
+//! record, such as a host's error.
+//!
+//! | module | the question that its reasons answer |
+//! |---|---|
+//! | `placement` | Why is a container on this host, and why doesn't another host fit? |
+//! | `cause` | Why is a container stopped, replaced, removed or run? |
+//! | `hindrance` | Why does nothing happen? |
+//! | `transfer` | What happens to a volume, and why was its transfer given up? |
+
+mod cause;
+mod hindrance;
+mod placement;
+mod transfer;
+
+pub(crate) use cause::{Cause, Missed, SkippedRun};
+pub(crate) use hindrance::{
+    Awaited, Blocker, DependencyFailure, Failure, Immovable, NoPlace, Stuck, Unmeasured,
+};
+pub(crate) use placement::{
+    Imbalance, NoHostFits, PinReason, Preference, Unfit, UnfitHost, WhyHere, WhyLeave,
+};
+pub use transfer::WhyWait;
+pub(crate) use transfer::{Abort, Misfit, TransferEvent, UserMisfit};
