@@ -38,7 +38,8 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 const UNDECIDED_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Keeps a copy out of the balancer as long as it exists. So a copy returns if its stop fails.
+/// Keeps a copy out of the balancer as long as it exists, and then until the container is inspected again. So a
+/// copy returns if its stop fails.
 pub(super) struct Absence<'a> {
     docker: &'a Docker,
     id: String,
@@ -46,7 +47,7 @@ pub(super) struct Absence<'a> {
 
 impl Drop for Absence<'_> {
     fn drop(&mut self) {
-        self.docker.cache.lock().serving.leaving.remove(&self.id);
+        self.docker.cache.lock().end_absence(&self.id);
         self.docker.touch(Some(&self.id));
     }
 }

@@ -123,6 +123,8 @@ pub(super) struct Serving {
     runs: BTreeMap<String, Run>,
     /// The containers that are being stopped.
     pub(super) leaving: BTreeSet<String>,
+    /// Those whose stop is over, and that were not inspected since. The cache may still say that they run.
+    pub(super) left: BTreeSet<String>,
     /// The containers that are ready, which the store didn't know at the last report.
     pub(super) unstored: Vec<String>,
 }
@@ -164,7 +166,9 @@ impl Serving {
             _ => self.runs.get(&report.id).is_some_and(listens),
         };
         Some(match report.phase {
-            Phase::Running | Phase::Paused if self.leaving.contains(&report.id) => {
+            Phase::Running | Phase::Paused
+                if self.leaving.contains(&report.id) || self.left.contains(&report.id) =>
+            {
                 CopyState::Leaving
             }
             Phase::Running if is_ready => CopyState::Ready,

@@ -81,6 +81,13 @@ pub(super) struct Cache {
 }
 
 impl Cache {
+    /// Notes that the stop of a copy has ended or failed. Only the next inspection shows which.
+    pub(super) fn end_absence(&mut self, id: &str) {
+        self.serving.leaving.remove(id);
+        self.serving.left.insert(id.to_owned());
+        self.mark(id);
+    }
+
     pub(super) fn new() -> Self {
         Self {
             connection: None,
@@ -249,6 +256,7 @@ impl Docker {
         {
             let cache = &mut *self.cache.lock();
             cache.serving.follow(&cache.containers);
+            cache.serving.left.retain(|id| cache.outdated.contains_key(id));
         }
         self.look_for_listeners().await;
         let mut cache = self.cache.lock();
