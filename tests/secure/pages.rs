@@ -56,7 +56,7 @@ pub(super) async fn measure(server: &Member, span: Duration) {
     let (http, began) = (server.agent.http(), Instant::now());
     let others = async |until| {
         let mut times = Vec::new();
-        while began.elapsed() < until {
+        while times.is_empty() || began.elapsed() < until {
             times.push(http.get("/v1/kv/other").await.took);
             sleep(Duration::from_millis(10)).await;
         }

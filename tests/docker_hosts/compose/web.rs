@@ -66,7 +66,7 @@ fn a_person_finds_each_problem_within_three_clicks_and_changes_the_fleet() {
     change_the_fleet(&browser, &web, &shop, all);
 
     Project::new(h1, "billing", BILLING).try_shell("compose up -d");
-    Project::new(h1, "reports", REPORTS).try_shell("timeout 3 portolan compose up -d");
+    Project::new(h1, "reports", REPORTS).try_shell("compose up -d");
     h2.run("docker run -d -p 80 -e SERVICE_NAME=search -e SERVICE_CHECK_HTTP=/health -e SERVICE_CHECK_INTERVAL=1s box:1 httpd -f");
     keep_the_focus(&browser, &web, || h3.power_off());
     find_the_problems(&browser, &web);
