@@ -83,6 +83,8 @@ async fn a_host_whose_clock_is_years_off_works_and_is_named() {
     }
     let server = Member::create("s1").await;
     let line = server.line().await;
+    // A host that had ended would be a worse problem than a wrong clock, as soon as the others noticed it.
+    let mut members = Vec::new();
     for (name, offset) in [("early", "-20y"), ("late", "+20y")] {
         let Member { agent, config } = Member::prepare(name, &["join", &line], &[]).await;
         let agent = agent
@@ -93,5 +95,6 @@ async fn a_host_whose_clock_is_years_off_works_and_is_named() {
         member.wait_until_confirmed().await;
         member.run(&["kv", "put", "a", "b"]).await;
         assert_eq!(member.wait_for(&["status"], "timedatectl set-ntp").await, 1);
+        members.push(member);
     }
 }
