@@ -51,7 +51,7 @@ pub struct PendingChange {
 pub struct Finished {
     /// Whether it has succeeded, and if not, why.
     pub outcome: Outcome,
-    /// Who has decided that.
+    /// Where the outcome was decided.
     pub decider: Decider,
     /// What the sender has waited for.
     pub expectation: Expectation,

@@ -16,7 +16,7 @@ const TIMED_PAUSE: Duration = Duration::from_millis(100);
 /// have been followed by one of an earlier release, which stores none.
 const CONTROLLER_LAG_MAX: Duration = Duration::from_secs(3);
 
-/// Who has decided an outcome.
+/// Where an outcome was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decider {
     /// The controller, which has stored it with the version.
