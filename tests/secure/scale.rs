@@ -230,8 +230,13 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
 
 async fn stays_idle(api: &Api, traffic: &Traffic, project: &str) {
     let span = Duration::from_secs(number("IDLE_SECONDS", 2) as u64);
-    let is_done = || async { Some(api.project(project).await).filter(|it| !it.progress.is_busy) };
-    let first = until("the leader has nothing to do", LIMIT, is_done).await.0.index;
+    // The outcome is the last write of a deployment. It follows the last report of a host.
+    let is_done = || async {
+        let view = api.project(project).await;
+        let has_outcome = view.project.outcome_of(view.project.revision).is_some();
+        (has_outcome && !view.progress.is_busy).then_some(view.index)
+    };
+    let (first, _) = until("the leader has nothing to do", LIMIT, is_done).await;
     let (began, writes, renewals) = (Instant::now(), traffic.writes(), traffic.renewals());
     let mut index = first;
     while began.elapsed() < span {
