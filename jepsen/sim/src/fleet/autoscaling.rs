@@ -25,6 +25,8 @@ use super::project::{AUTOSCALED, MILLICPUS_A_COPY, copy_name};
 const QUIET: Duration = Duration::from_mins(2);
 /// How much later the copies may go. A new leader has to take over, and begins the quiet time anew.
 const LATENESS_MAX: Duration = Duration::from_secs(40);
+/// A copy that starts counts as needed, so rebalancing can begin the quiet time again. It must end all the same.
+const FALL_MAX: Duration = Duration::from_mins(6);
 const STEP: Duration = Duration::from_millis(500);
 
 /// The requests to the service. All copies that work get equal shares of them.
@@ -73,13 +75,14 @@ impl Load {
         loop {
             sleep(STEP).await;
             let (waited, copies) = (fell.elapsed(), copies(engines));
+            let quiet = waited.min(last_start(engines).map_or(waited, |at| at.elapsed()));
             let problem = if copies < at_peak && waited + 2 * STEP < QUIET {
                 "that is too early"
             } else if copies < wanted {
                 "that is too few"
             } else if copies == wanted {
                 return Ok(before - copies);
-            } else if waited > QUIET + LATENESS_MAX {
+            } else if quiet > QUIET + LATENESS_MAX || waited > FALL_MAX {
                 "that is too many"
             } else {
                 continue;
@@ -112,6 +115,11 @@ fn working(engines: &Engines) -> impl Iterator<Item = String> {
         let works = report.phase == Phase::Running && report.health == Some(Health::Healthy);
         (works && program.name == AUTOSCALED).then_some(container.instance)
     })
+}
+
+fn last_start(engines: &Engines) -> Option<Instant> {
+    let runs = engines.values().flat_map(Engine::runs);
+    runs.filter(|run| run.program.name == AUTOSCALED).map(|run| run.started).max()
 }
 
 /// A copy that is being replaced has two containers of one name, and counts once.
