@@ -1,18 +1,22 @@
-//! Searches for each planted bug, first with the simulation and then with the unit tests.
+//! Searches for each planted bug, with the simulation and with the unit tests.
 //!
-//! A harness that finds nothing proves nothing. For each bug, this reports what found it, after how
-//! many seeds, and how to reproduce it. A failure counts only if it doesn't occur without the bug.
+//! A harness that finds nothing proves nothing. For each bug, this reports what found it, and how
+//! to reproduce it. A failure counts only if it doesn't occur without the bug.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use portolan_jepsen::planted::{BUGS, Bug};
 
-use crate::batch;
+use crate::{batch, fleet};
 
 /// Whether the planted bugs are built in. The patches in `jepsen/planted` set this.
 pub(crate) const BUILT_IN: bool = false;
+
+/// How many seeds are tried before the unit tests. Most bugs that the simulation finds at all, it finds so soon.
+const FIRST_SEEDS: u64 = 10;
 
 /// The options of the search.
 pub(crate) struct Search {
@@ -20,7 +24,7 @@ pub(crate) struct Search {
     pub(crate) from: u64,
     pub(crate) seeds: u64,
     pub(crate) jobs: usize,
-    /// Test binaries with the bugs built in. They are tried if the simulation finds nothing.
+    /// Test binaries with the bugs built in. They are tried if the first seeds find nothing.
     pub(crate) tests: Vec<PathBuf>,
     /// The bugs to search for. An empty list means all bugs.
     pub(crate) only: Vec<String>,
@@ -37,11 +41,7 @@ pub(crate) async fn search(search: &Search) -> anyhow::Result<(usize, usize)> {
     for bug in BUGS.iter().filter(is_selected) {
         planted += 1;
         let started = portolan::time::now();
-        let simulated = simulate(search, bug.number).await?;
-        let found_by = match simulated {
-            None => test(search, bug.number)?,
-            found => found,
-        };
+        let found_by = find(search, bug).await?;
         let seconds = started.elapsed().as_secs_f64();
         match found_by {
             Some(finder) => {
@@ -61,8 +61,29 @@ pub(crate) async fn search(search: &Search) -> anyhow::Result<(usize, usize)> {
     Ok((planted, found))
 }
 
-async fn simulate(search: &Search, bug: &str) -> anyhow::Result<Option<String>> {
-    let seeds = search.from..search.from + search.seeds;
+/// Describes what has found the bug.
+async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
+    let (middle, end) = (search.from + search.seeds.min(FIRST_SEEDS), search.from + search.seeds);
+    if is_in_scheduler(bug) {
+        return simulate(search, search.from..end, bug).await;
+    }
+    if let Some(finder) = simulate(search, search.from..middle, bug).await? {
+        return Ok(Some(finder));
+    }
+    match test(search, bug.number)? {
+        None => simulate(search, middle..end, bug).await,
+        found => Ok(found),
+    }
+}
+
+fn is_in_scheduler(bug: &Bug) -> bool {
+    bug.files.starts_with("src/fleet/")
+}
+
+/// Runs the seeds of the scheduler for a bug of the scheduler, and the other seeds for any other bug.
+async fn simulate(search: &Search, seeds: Range<u64>, bug: &Bug) -> anyhow::Result<Option<String>> {
+    let seeds = seeds.filter(|seed| fleet::is_scheduler_seed(*seed) == is_in_scheduler(bug));
+    let bug = bug.number;
     let totals = batch::run(seeds, search.jobs, true, Some(bug), |_, _| {}).await?;
     let Some((seed, violation)) = totals.failed.first() else { return Ok(None) };
     let control = batch::run(*seed..=*seed, 1, true, None, |_, _| {}).await?;
@@ -71,8 +92,7 @@ async fn simulate(search: &Search, bug: &str) -> anyhow::Result<Option<String>> 
     }
     let short: String = violation.chars().take(200).collect();
     Ok(Some(format!(
-        "the simulation, {} seeds: {short}\n    replay: PORTOLAN_PLANTED={bug} portolan-sim one --seed {seed}",
-        totals.seeds
+        "the simulation, seed {seed}: {short}\n    replay: PORTOLAN_PLANTED={bug} portolan-sim one --seed {seed}"
     )))
 }
 

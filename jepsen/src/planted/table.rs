@@ -227,6 +227,13 @@ pub const BUGS: &[Bug] = &[
         expected: &[Layer::Simulation],
     },
     Bug {
+        number: "B30",
+        description: "a job's run no longer holds up the next one once it has begun",
+        files: "src/fleet/planner/plan/jobs.rs",
+        symptom: "two runs of a job overlap",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
         number: "B31",
         description: "a move that is given up forgets that the new host may have a copy of the volume",
         files: "src/fleet/planner/transfers/steps.rs",
