@@ -41,7 +41,7 @@ impl<'a> Load<'a> {
     fn add(&self, wrapper: &str, url: &str, clients: u32, each_a_second: u32) {
         self.0.run(&format!(
             "for _ in $(seq {clients}); do
-                 setsid {wrapper} stdbuf -eL curl -s -m 5 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}\n' \
+                 setsid {wrapper} stdbuf -eL curl -s -m 15 -H 'Connection: close' --rate {each_a_second}/s -w '%{{stderr}}%{{http_code}}%{{errormsg}}\n' \
                      '{url}?[1-1000000]' </dev/null >/dev/null 2>>{file} &
              done",
             file = self.0.file("answers").display()

@@ -19,8 +19,9 @@ use tokio::time::{sleep, timeout};
 use super::observe::Observed;
 use super::runtime::Docker;
 
-/// How long the store may take to note that a copy leaves.
-const STORE_MAX: Duration = Duration::from_secs(2);
+/// How long the store may take to note that a copy leaves. Until then, other hosts still send requests to it.
+/// An election of the servers fits into this time.
+const STORE_MAX: Duration = Duration::from_secs(10);
 /// The least time for the other hosts to follow the store.
 const FOLLOW_MIN: Duration = Duration::from_millis(400);
 /// In an overloaded fleet they need longer. They get this many times as long as the store has taken.
