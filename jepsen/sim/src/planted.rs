@@ -12,11 +12,11 @@ use portolan_jepsen::planted::{BUGS, Bug};
 
 use crate::{batch, fleet};
 
-/// Whether the planted bugs are built in. The patches in `jepsen/planted` set this.
-pub(crate) const BUILT_IN: bool = false;
-
 /// How many seeds are tried before the unit tests. Most bugs that the simulation finds at all, it finds so soon.
 const FIRST_SEEDS: u64 = 10;
+
+/// Whether the planted bugs are built in. The patches in `jepsen/planted` set this.
+pub(crate) const BUILT_IN: bool = false;
 
 /// The options of the search.
 pub(crate) struct Search {
