@@ -262,13 +262,14 @@ async fn fill_acls(old: &Agent) -> Vec<String> {
     ]
 }
 
-/// An ACL record without its hash, and with its times in whole seconds.
+/// An ACL record without its hash, and with its times in whole seconds. A token that Consul has made during
+/// its start may have no time, which it shows as the year 1, and we as 1970.
 async fn acl_record(http: &Http, path: &str) -> Value {
     let mut record = sorted_response(http, path).await;
     record["Hash"] = Value::Null;
     for time in ["CreateTime", "ExpirationTime"] {
         let parsed = record[time].as_str().map(chrono::DateTime::parse_from_rfc3339);
-        record[time] = parsed.map(|it| it.expect("the time is valid").timestamp()).into();
+        record[time] = parsed.map(|it| it.expect("the time is valid").timestamp().max(0)).into();
     }
     record
 }
