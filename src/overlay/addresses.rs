@@ -25,6 +25,8 @@ const DOUBT_MAX: Duration = Duration::from_secs(2);
 /// How long a block without containers is kept. With a block, a container starts also while the store
 /// can't be reached.
 const KEPT_FOR: Duration = Duration::from_mins(10);
+/// The same for a fixed address that the store didn't take back at once. Another host may be waiting for it.
+const FIXED_KEPT_FOR: Duration = Duration::from_secs(2);
 
 /// The two kinds of addresses. A container may have one of each in a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -247,8 +249,11 @@ impl IdleBlocks {
         for block in idle {
             self.0.entry(block).or_insert(now);
         }
-        let is_old = |since: &Instant| now.duration_since(*since) >= KEPT_FOR;
-        self.0.iter().filter(|(_, since)| is_old(since)).map(|(block, _)| *block).collect()
+        let is_old = |&(&(network, block), since): &(&(u32, Ipv4Net), &Instant)| {
+            let is_fixed = is_single(block) && state.chosen.contains(&(network, block.addr()));
+            now.duration_since(*since) >= if is_fixed { FIXED_KEPT_FOR } else { KEPT_FOR }
+        };
+        self.0.iter().filter(is_old).map(|(block, _)| *block).collect()
     }
 }
 
@@ -371,6 +376,17 @@ mod tests {
         assert_eq!(state.spare(7, Some(second)), Some(second));
         assert_eq!(take(&mut state, &network, Family::Ipv4, Some(second)), Ok(None));
         assert_eq!(take(&mut state, &network, Family::Ipv4, None), Ok(Some(third)));
+    }
+
+    #[test]
+    fn a_fixed_address_without_a_container_expires_soon() {
+        let (mut state, mut idle, now) = (State::default(), IdleBlocks::default(), Instant::now());
+        let [usual, fixed]: [Ipv4Net; 2] =
+            ["10.128.16.0/26", "10.128.17.5/32"].map(|it| it.parse().unwrap());
+        state.blocks.insert(7, vec![usual, fixed]);
+        state.chosen.insert((7, fixed.addr()));
+        assert!(idle.expired(&state, now).is_empty());
+        assert_eq!(idle.expired(&state, now + FIXED_KEPT_FOR), [(7, fixed)]);
     }
 
     #[tokio::test(start_paused = true)]
