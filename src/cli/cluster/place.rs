@@ -286,7 +286,9 @@ fn remove_file(file: &Path) -> Result<()> {
 
 /// Starts the service with its present configuration, also at each boot.
 pub(super) fn start_service() -> Result<()> {
-    systemctl(&["enable", "restart"])
+    systemctl(&["enable"])?;
+    // A host that becomes a server before it is ready ends, and systemd starts it again. `start` waits for that.
+    systemctl(&["restart"]).or_else(|_| systemctl(&["start"]))
 }
 
 fn systemctl(verbs: &[&str]) -> Result<()> {
