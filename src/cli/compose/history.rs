@@ -79,7 +79,10 @@ fn changes(version: &Version) -> String {
     let more = version.change_count.saturating_sub(all.len());
     all.extend((more > 0).then(|| format!("{more} more")));
     let restores = version.restores.map(|number| format!("back to {number}: ")).unwrap_or_default();
-    let failure = version.failure.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
+    // Only a failed update has the state `failed`. After any other failure, the version is in force.
+    let other = || version.why_failed().map(|why| format!("its deployment failed: {why}"));
+    let failure = version.failure.clone().or_else(other);
+    let failure = failure.map(|why| format!("; {why}")).unwrap_or_default();
     format!("{restores}{}{failure}", all.join(", "))
 }
 

@@ -55,6 +55,7 @@ fn the_library_the_command_the_page_and_status_have_the_same_outcome() {
     late.wait_for("{ portolan status -json || true; } | grep failed_earlier", seconds(60));
     assert!(!late.try_shell("portolan status").contains("of late has failed"));
     late.shell(r#"compose history --format json | grep '"Outcome":"failed"'"#);
+    late.shell("compose history | grep 'current .*its deployment failed: late-web-1 has no place'");
 }
 
 /// The library's connection, and a browser of the web interface.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::expectation::Expectation;
+use super::obstacle::Obstacle;
 use super::tracker::Outcome;
 use crate::records::{Project, Version};
 
@@ -66,10 +67,12 @@ impl LastDeployment {
 
 impl Version {
     /// Why its deployment has failed. The planner notes a failed update before the outcome is decided, and a
-    /// controller that stores no outcomes notes nothing else.
+    /// controller that stores no outcomes notes nothing else. That reason comes first, because it outlasts the others.
     pub fn why_failed(&self) -> Option<String> {
-        let obstacle = self.outcome.as_ref().and_then(|stored| stored.result.obstacles().first());
-        obstacle.map(ToString::to_string).or_else(|| self.failure.clone())
+        let all = self.outcome.as_ref().map_or(&[][..], |stored| stored.result.obstacles());
+        let of_update = all.iter().find(|one| matches!(one, Obstacle::UpdateFailed { .. }));
+        let of_update = of_update.map(ToString::to_string).or_else(|| self.failure.clone());
+        of_update.or_else(|| all.first().map(ToString::to_string))
     }
 }
 

@@ -131,6 +131,15 @@ fn a_stored_failure_is_bounded_and_stays_after_the_fleet_has_recovered() {
 }
 
 #[test]
+fn a_failed_update_is_named_before_other_obstacles() {
+    let (services, why) = (vec!["web".to_owned()], "web-3 has exited".to_owned());
+    let update = Obstacle::UpdateFailed { services, why, has_gone_on: false };
+    let mut project = Project { history: vec![Version::default()], ..Project::default() };
+    project.conclude_deployment(Outcome::failed([unplaced(1), update.clone()]));
+    assert_eq!(project.history[0].why_failed(), Some(update.to_string()));
+}
+
+#[test]
 fn a_version_stays_readable_with_an_obstacle_of_a_later_release() {
     let read = |obstacle| {
         let result = json!({"failed": {"obstacles": [obstacle], "omitted": 0}});
