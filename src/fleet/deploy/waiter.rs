@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use model::api::ProjectView;
-use model::outcome::{Expectation, Outcome, OutcomeTracker};
+use model::outcome::{Expectation, Obstacle, Outcome, OutcomeTracker};
 
 /// The shortest pause between two reads of the project.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -47,7 +47,11 @@ impl Waiter {
         let own = self.tracker.observe(&view.into(), now);
         let expectation = self.tracker.expectation();
         let is_planned = expectation.is_planned(&view.progress);
-        if let Some(stored) = view.project.outcome_of(expectation.revision).filter(|_| is_planned) {
+        // Revisions begin anew after `down`, so another command may have this one's number.
+        let is_foreign = view.project.revision == expectation.revision
+            && self.tracker.obstacles().any(|one| matches!(one, Obstacle::Superseded { .. }));
+        let stored = view.project.outcome_of(expectation.revision);
+        if let Some(stored) = stored.filter(|_| is_planned && !is_foreign) {
             return Step::Done(self.completed(stored), Decider::Controller);
         }
         let is_announced = is_planned
@@ -82,7 +86,6 @@ impl Waiter {
 #[cfg(test)]
 mod tests {
     use model::Version;
-    use model::outcome::Obstacle;
 
     use super::*;
 
@@ -119,6 +122,17 @@ mod tests {
         assert_ne!(abandoned.step(&view(true), PAUSE), own);
         assert_ne!(abandoned.step(&view(true), CONTROLLER_LAG_MAX), own);
         assert_eq!(abandoned.step(&view(true), CONTROLLER_LAG_MAX + PAUSE), own);
+    }
+
+    #[test]
+    fn the_outcome_of_other_files_with_the_same_revision_does_not_count() {
+        let templates = [("web".to_owned(), "sent".to_owned())].into();
+        let mut waiter =
+            Waiter::new(Expectation { revision: 2, templates, ..Expectation::default() });
+        let mut view = view(false);
+        view.project.conclude_deployment(Outcome::Succeeded);
+        let failure = Outcome::failed([Obstacle::Superseded { service: "web".to_owned() }]);
+        assert_eq!(waiter.step(&view, Duration::ZERO), Step::Done(failure, Decider::Client));
     }
 
     #[test]
