@@ -32,6 +32,8 @@ impl Outcomes {
         // The state may have an outdated copy of an unreadable record, and that must not be written back.
         let Some(project) = project.filter(|_| state.unreadable.is_empty()) else { return };
         let Some(expectation) = project.open_expectation() else { return };
+        let stored = state.progress.get(&plan.project);
+        let are_orders_stored = stored.is_some_and(|progress| expectation.is_planned(progress));
         let has_failed = project.outcome_of(expectation.revision).is_some();
         let wait_seconds = expectation.wait_seconds.filter(|_| !has_failed);
         let expectation = Expectation { wait_seconds, ..expectation.clone() };
@@ -50,6 +52,11 @@ impl Outcomes {
             plan.record = Some(record);
         } else {
             plan.progress.awaits_outcome = !has_failed;
+        }
+        // The hosts can't answer before they have their orders, so no time runs until then. The write of the
+        // progress causes another plan.
+        if !are_orders_stored {
+            return;
         }
         // The tracker stays even after an outcome, because the write of this plan may fail.
         let due = tracker.deadline(elapsed).and_then(|time| began.checked_add(time));
@@ -133,6 +140,8 @@ mod tests {
         let began = base::time::now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let shown = |state: &State| state.projects["shop"].last_deployment().unwrap().state;
+        assert_eq!(round(&mut outcomes, &mut state, true, at(0)), (false, true));
+        assert_eq!(outcomes.next_due(at(99)), at(99), "no time runs until the orders are stored");
         assert_eq!(round(&mut outcomes, &mut state, true, at(0)), (false, true));
         assert_eq!((outcomes.next_due(at(99)), outcomes.take_due(at(2)).count()), (at(3), 0));
         assert_eq!(outcomes.take_due(at(3)).count(), 1);
