@@ -2,7 +2,7 @@
 //! `tests/peers/pressure`.
 //!
 //! `make pressure` runs the same cases at full length against the release program, and also limits
-//! how long the others wait.
+//! how long the others wait. It also measures the memory that a server keeps after heavy work.
 
 use std::process::Stdio;
 

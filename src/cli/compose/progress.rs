@@ -92,7 +92,7 @@ fn print_failure(
 }
 
 pub(super) const GOES_ON: &str = "\nThe deployment goes on without this command. \"portolan compose ps\" \
-    shows it, and \"portolan compose down\" removes it.";
+    shows it, and \"portolan compose down\" removes the whole project.";
 
 /// Prints the decisions of a dry run. The exit code says whether all containers have a place.
 pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> Result<u8> {

@@ -18,6 +18,9 @@
 //! - The *revision* of a project counts its commands. A record has the revision at which it got its order.
 //! - A copy is *outdated* if its image or settings differ from those of its service. It has to be replaced.
 //! - A copy is *current* if it is not outdated, and no command has asked to start or restart it since its last order.
+//!   `made_current` returns its record with the present revision.
+//! - A *singleton* must never run twice. If its host is cut off, the planner waits until that host has stopped it.
+//! - An *upcoming* container is a replacement that the host creates ahead of time, while the outdated one still runs.
 //! - A *rollout check* is a trial period. The host watches a replaced, moved or restarted container, and reports whether
 //!   it works. Only a check with `is_update` can fail an *update*, which is the change of a service to a new version.
 //! - A *predecessor* is an older container on the same host, which keeps running until its replacement works.
@@ -59,7 +62,7 @@ impl<'a> Updater<'_, 'a> {
         if copy.standing != Standing::Up {
             return;
         }
-        // `compose run` makes a one-off service. After the `Prepare` order, the command line starts it itself.
+        // `compose run` makes a one-off service. Once it is past `Pull`, the command line starts it.
         if self.service.one_off_of.is_some() && instance.wanted != Wanted::Pull {
             return keep_one_off_if_ended(copy, draft);
         }
@@ -70,7 +73,7 @@ impl<'a> Updater<'_, 'a> {
         if self.view.is_outdated(instance) || gets_another_try {
             return self.replace(copy, draft);
         }
-        // The host was asked to create a replacement ahead of time, but after a rollback none is needed.
+        // This copy was outdated, and no longer is, because the update was taken back. So it needs no replacement.
         if instance.rollout.upcoming.is_some() {
             draft.edit_and_store(copy, |next| next.rollout.upcoming = None);
             return draft.mark_busy();
@@ -112,7 +115,8 @@ impl<'a> Updater<'_, 'a> {
         });
     }
 
-    /// Creates the container of a copy that so far has only its image.
+    /// Creates the container of a copy that so far has only its image. That waits for the same as a start: the
+    /// dependencies, and the removal of a container that still has its volume or port.
     fn create_without_starting(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
         if copy.instance.wanted == Wanted::Pull && self.may_start(copy.host) {
             let next = Instance { wanted: Wanted::Prepare, ..self.made_current(copy.instance) };
@@ -169,8 +173,8 @@ impl<'a> Updater<'_, 'a> {
         }
     }
 
-    /// Returns whether the start of a copy has to wait. If so, this marks the plan as busy or the service as waiting
-    /// for its dependencies, and may repeat the order of an unstarted copy.
+    /// Returns whether the start of a copy has to wait. It waits for its dependencies, for its host to finish the last
+    /// order, and for a host that it has left to remove its old container.
     fn postpone_start(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) -> bool {
         let is_current = self.view.is_current(self.service, copy.instance);
         // `depends_on` delays only the start that a command asks for. A copy that has run on another host
@@ -183,7 +187,7 @@ impl<'a> Updater<'_, 'a> {
             return false;
         }
 
-        // A wait for dependencies is reported once for the whole service. Any other wait ends by itself.
+        // If dependencies are not the cause, the wait ends by itself. If they are, the service's plan reports that.
         if has_only_moved || self.are_dependencies_ready() {
             draft.mark_busy();
         }
@@ -197,7 +201,7 @@ impl<'a> Updater<'_, 'a> {
     /// The rollout check for the restart of a working copy. The next copy restarts when this one works again.
     fn check_for_restart(&self, copy: &Placed<'a>, draft: &mut Draft<'_>) -> Option<RolloutCheck> {
         let mut check = self.new_rollout_check(Some(copy), draft)?;
-        // If the copy has already passed the check of an update, a failed restart doesn't fail that update.
+        // A passed check is removed. So a copy without one is not part of an update, and its restart can't fail one.
         if copy.instance.rollout.check.is_none() {
             check.is_update = false;
         }
@@ -229,8 +233,8 @@ impl<'a> Updater<'_, 'a> {
         } else if copy.has_failed_update() {
             self.follow_failed_update(copy, draft);
         } else if let Some(failure) = copy.failure() {
-            // The check was for a move or a restart, so the copy may still recover. This blocks the service
-            // if a predecessor has to keep running. `take_turn` blocks it if other copies wait for their turns.
+            // The check was for a move or a restart, so the copy may still recover. Until then its predecessor
+            // has to keep running, which the user must learn.
             if copy.instance.rollout.predecessor.is_some() {
                 draft.block(self.name, &Blocker::Failed(failure));
             }
@@ -275,7 +279,7 @@ fn needs_another_start(copy: &Placed<'_>, must_restart: bool) -> bool {
 }
 
 /// Stores the exit code of a container that has exited, if its restart policy won't start it again. Only a command
-/// starts it then, even if its host is lost. Returns whether that is the case.
+/// starts it then, even if its host is lost. Returns whether it has ended for good.
 pub(super) fn keep_if_ended(copy: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
     let instance = copy.instance;
     // During a rollout check, that check decides what an exit means.
@@ -307,9 +311,8 @@ pub(super) fn mark_ended(instance: &mut Instance, code: i64) {
     instance.history.ended = Some(code);
     // It no longer runs, so the planner need not wait for its host if that is lost.
     instance.spec.is_singleton = false;
-    // Both are ids, with which a host can read the service's secrets. A later start sets them again.
-    // The record may outlive its host, and a later host with the
-    // same name must not get them.
+    // `template` and `credentials` let a host read the service's secrets. The record may outlive its host, and a
+    // later host with the same name must not get them. Another start sets them again.
     instance.spec.template = String::new();
     instance.spec.credentials = None;
 }
