@@ -228,8 +228,8 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         number: "B30",
-        description: "a job's run no longer holds up the next one once it has begun",
-        files: "src/fleet/planner/plan/jobs.rs",
+        description: "a job's run no longer holds up the next one once it has begun, and the checker of plans agrees",
+        files: "src/fleet/planner/check.rs, src/fleet/planner/plan/jobs.rs",
         symptom: "two runs of a job overlap",
         expected: &[Layer::Simulation],
     },
