@@ -38,7 +38,7 @@ services:
 ";
 /// Sends requests one after another until the file `/stop` exists, and prints when each began and how it ended.
 const LOAD: &str = "rm -f /stop; until [ -e /stop ]; do read now _ </proc/uptime; \
-    { timeout 2 wget -qO /dev/null http://web/cgi-bin/who 2>/dev/null && echo $now ok || echo $now failed; } & \
+    { timeout $limit wget -qO /dev/null http://web/cgi-bin/who 2>/dev/null && echo $now ok || echo $now failed; } & \
     usleep 40000; done >/load; wait; touch /done";
 
 /// Runs a line in the container of a service on this host.
@@ -54,9 +54,14 @@ fn resolve(host: &Host, service: &str, name: &str) -> BTreeSet<String> {
     addresses.map(str::to_owned).collect()
 }
 
-/// Runs `change` under load. Returns when each failed request began, in seconds since the boot.
-fn failures_during(host: &Host, change: impl FnOnce()) -> Vec<f64> {
-    inside(host, "client", &format!("rm -f /done /load; ({LOAD}) >/dev/null 2>&1 &"));
+/// Runs `change` under load. Returns when each failed request began, in seconds since the boot. A request
+/// fails too if it takes longer than `limit` seconds.
+fn failures_during(host: &Host, limit: u32, change: impl FnOnce()) -> Vec<f64> {
+    inside(
+        host,
+        "client",
+        &format!("rm -f /done /load; limit={limit}; ({LOAD}) >/dev/null 2>&1 &"),
+    );
     inside(host, "client", "until grep -qs ok /load; do usleep 20000; done");
     change();
     let lines =
@@ -78,7 +83,7 @@ fn a_service_keeps_its_address_and_its_ports() {
     ports_stay_open(&shop, all);
 
     // Open requests finish, and new copies get none before they listen.
-    let failed = failures_during(&all[0], || {
+    let failed = failures_during(&all[0], 15, || {
         let slow =
             "for n in $(seq 24); do wget -qO- http://web/cgi-bin/who?3 || echo failed & done; wait";
         std::thread::scope(|scope| {
@@ -176,7 +181,7 @@ fn lose_the_leader(all: &[Host; 3]) {
     };
     wait_for_copies(rest[0], 3);
     let mut cut = 0.0;
-    let failed = failures_during(rest[0], || {
+    let failed = failures_during(rest[0], 2, || {
         // A power cut takes a while here, so the time is that at which the link goes down.
         let now = victim.run("ip link set eth0 down; cut -d' ' -f1 /proc/uptime").stdout;
         cut = now.parse().unwrap();

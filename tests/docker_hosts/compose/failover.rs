@@ -14,7 +14,10 @@ services:
 ";
 const CHAIN: &str = "
 services:
-  migrate: {image: 'box:1', command: sleep 3, deploy: {placement: {constraints: [node.hostname != $VICTIM]}}}
+  migrate:
+    image: box:1
+    command: sh -c 'until [ -e /go ]; do sleep 1; done; sleep 1'
+    deploy: {placement: {constraints: [node.hostname != $VICTIM]}}
   app:
     image: box:1
     command: sleep 1000
@@ -173,6 +176,9 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
         );
         victim.power_off();
         assert!(!up.is_finished());
+        for host in &rest {
+            host.run("for id in $(docker ps -q -f name=chain-migrate); do docker exec $id touch /go; done");
+        }
     });
     let started = |project: &str| {
         let events = format!(
