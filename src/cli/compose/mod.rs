@@ -16,6 +16,7 @@ mod deployment;
 mod events;
 mod exec;
 mod history;
+mod home;
 mod images;
 mod invocation;
 mod lifecycle;

@@ -9,6 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
 use super::deployment::{confirm_take_over, parse_count, wait_seconds};
+use super::home::print_strays;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
 use super::log_printer::Style;
@@ -134,6 +135,7 @@ impl Up {
         };
         let Ending { code: DONE, view: Some(view) } = ending else { return Ok(ending.code) };
         if invocation.progress() != ProgressStyle::Quiet {
+            print_strays(snapshot.stored.as_ref(), &view, console)?;
             print_addresses(&view, project, console)?;
         }
         if self.detach || self.wait || self.no_start {

@@ -58,6 +58,7 @@ impl<'a> Draft<'a> {
         let packs = self.choose("x-placement", "spread", "pack")?;
         self.record.is_singleton = is_singleton && !self.is_one_off();
         self.record.placement.packs = packs;
+        self.record.placement.spreads = !packs && self.extension("x-placement").is_some();
         Ok(())
     }
 

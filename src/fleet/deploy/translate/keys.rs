@@ -109,7 +109,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("x-cron", "[runs on a schedule](upkeep.md#jobs)"),
     ("x-heal", "`true` [replaces a container that stays unhealthy](upkeep.md#healing)"),
     ("x-ingress", "[HTTPS by host name](ingress.md); a change replaces no container"),
-    ("x-placement", "`pack` fills hosts; `spread` is the default"),
+    ("x-placement", "`spread` prefers the emptiest host to the home host; `pack` fills hosts"),
     ("x-publish", "`all` opens the fixed ports on every host; `home` is the default"),
     ("x-rebalance", "`false` keeps [rebalancing](upkeep.md#rebalancing) away from its copies"),
     ("x-singleton", "`true` makes sure that two copies never run at once"),

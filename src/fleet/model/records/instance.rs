@@ -177,6 +177,9 @@ pub struct History {
     /// How it came to this host, if it was on another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved: Option<Move>,
+    /// Whether it had to leave the home host. Rebalancing brings the only copy of a service back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_left_home: bool,
     /// With `x-heal`: how it has been unhealthy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healing: Option<Healing>,

@@ -18,8 +18,11 @@ pub struct Placement {
     pub spread_over: Vec<Attribute>,
     /// Maximum number of copies on one host.
     pub copies_a_host: Option<u32>,
-    /// Whether the fullest host that fits is chosen, instead of the emptiest (`x-placement: pack`).
+    /// Whether the fullest host that fits is chosen (`x-placement: pack`).
     pub packs: bool,
+    /// Whether the emptiest host is chosen even for a new volume or the only copy (`x-placement: spread`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub spreads: bool,
     /// What each copy reserves.
     pub reserved: Resources,
     /// The fixed ports that each copy publishes. Such a service prefers the home host.
@@ -34,6 +37,13 @@ pub struct Placement {
     pub external_networks: BTreeSet<String>,
     /// The services on whose host it must run, each with the reason. Shared named volumes need no entry.
     pub with: BTreeMap<String, String>,
+}
+
+impl Placement {
+    /// Whether the first copy goes to the rest of its project, which is at home if it has room there.
+    pub fn gathers(&self) -> bool {
+        !self.packs && !self.spreads
+    }
 }
 
 /// A condition on a host, as in `node.labels.zone == east`.

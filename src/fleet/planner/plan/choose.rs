@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use model::Service;
 
 use super::fit::{Loads, admits, has_room};
+use super::gathering::Gathering;
 use super::view::{Placed, PlanningView, mix};
 use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
 
@@ -16,7 +17,10 @@ use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank<'a> {
     copies: u32,
+    /// Only for a service with fixed ports.
     is_away_from_home: bool,
+    /// Only for the first copy: the place of the host in the project's [`Gathering`].
+    distance: usize,
     fullness: u64,
     luck: u64,
     host: &'a str,
@@ -31,6 +35,8 @@ pub(super) struct Chooser<'s, 'a> {
     name: &'a str,
     service: &'a Service,
     seed: u64,
+    /// `None` if the service has a copy already, or doesn't follow its project.
+    gathering: Option<&'s Gathering<'a>>,
     heaps: BTreeMap<Values<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
     copies_by_host: BTreeMap<&'a str, u32>,
     copies_by_values: BTreeMap<Values<'a>, u32>,
@@ -49,6 +55,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
             name,
             service,
             seed,
+            gathering: None,
             heaps: BTreeMap::new(),
             copies_by_host: BTreeMap::new(),
             copies_by_values: BTreeMap::new(),
@@ -57,6 +64,9 @@ impl<'s, 'a> Chooser<'s, 'a> {
         let counts = |copy: &&Placed<'_>| !view.may_abandon(copy) && copy.instance.run.is_none();
         for placed in view.copies(name).iter().filter(counts) {
             chooser.count(placed.host);
+        }
+        if service.placement.gathers() && chooser.copies_by_host.is_empty() {
+            chooser.gathering = Some(Gathering::of(view, loads, seed));
         }
         for host in view.state.hosts.keys() {
             match admits(view, service, host) {
@@ -92,16 +102,26 @@ impl<'s, 'a> Chooser<'s, 'a> {
         if heap.is_empty() {
             self.heaps.remove(&values);
         }
+        let reason = self.reason(rank, loads);
         loads.of(rank.host).add(self.name, self.service);
         self.count(rank.host);
         self.offer(rank.host, loads);
-        Some((rank.host, self.reason(rank)))
+        Some((rank.host, reason))
     }
 
-    fn reason(&self, rank: Rank<'_>) -> WhyHere<'a> {
-        let placement = &self.service.placement;
+    fn reason(&self, rank: Rank<'_>, loads: &mut Loads<'a>) -> WhyHere<'a> {
+        let (placement, home) = (&self.service.placement, self.view.project.home.as_str());
+        let gathering = self.gathering.filter(|_| self.service.replicas <= 1);
         let why = if !placement.ports.is_empty() && !rank.is_away_from_home {
+            Preference::Ports
+        } else if gathering.is_some() && rank.host == home {
             Preference::Home
+        } else if let Some(gathering) = gathering {
+            let why = gathering.why_away(self.view, self.service, loads.of(home));
+            if let Some(constraint) = why.constraint() {
+                return WhyHere::Constraint(constraint);
+            }
+            Preference::AwayFromHome(why)
         } else if let Some(attribute) = placement.spread_over.first() {
             Preference::SpreadOver(attribute)
         } else if placement.packs {
@@ -142,9 +162,13 @@ impl<'s, 'a> Chooser<'s, 'a> {
             return self.refusals.push(unfit.of(host));
         }
         let fullness = load.fullness(self.view.state, host);
+        // Of several copies, only one is drawn to the project. The others go to the emptiest hosts.
+        let farthest = if self.service.replicas > 1 { 1 } else { usize::MAX };
+        let distance = self.gathering.map_or(0, |gathering| gathering.place(host).min(farthest));
         let rank = Rank {
             copies: if placement.packs { 0 } else { copies },
             is_away_from_home: !placement.ports.is_empty() && host != self.view.project.home,
+            distance: if copies == 0 { distance } else { 0 },
             fullness: if placement.packs { u64::MAX - fullness } else { fullness },
             luck: mix(self.seed, host),
             host,

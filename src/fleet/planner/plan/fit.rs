@@ -146,9 +146,8 @@ pub(super) fn has_room<'a>(
     host: &str,
     load: &Load<'a>,
 ) -> Result<(), Unfit<'a>> {
-    let (placement, capacity) = (&service.placement, view.state.capacity(host));
     let record = view.state.hosts.get(host).ok_or(Unfit::Unknown)?;
-    for port in &placement.ports {
+    for port in &service.placement.ports {
         let own = record.foreign_projects.get(view.name);
         let is_replaced = |name: &String| own.is_some_and(|own| own.contains_key(name));
         let foreign = record.foreign_ports.iter().filter(|(name, _)| !is_replaced(name));
@@ -159,10 +158,21 @@ pub(super) fn has_room<'a>(
             return Err(Unfit::Port(port, user));
         }
     }
+    has_capacity(view.state, service, host, load)
+}
+
+/// The same without the ports.
+pub(super) fn has_capacity(
+    state: &State,
+    service: &Service,
+    host: &str,
+    load: &Load<'_>,
+) -> Result<(), Unfit<'static>> {
     let exceeds = |wanted: u64, reserved: u64, capacity| {
         wanted > 0 && wanted.saturating_add(reserved) > capacity
     };
-    let (wanted, reserved) = (placement.reserved, load.reserved);
+    let (wanted, reserved) = (service.placement.reserved, load.reserved);
+    let capacity = state.capacity(host);
     if exceeds(wanted.millicpus, reserved.millicpus, capacity.millicpus) {
         Err(Unfit::Processors)
     } else if exceeds(wanted.memory, reserved.memory, capacity.memory) {

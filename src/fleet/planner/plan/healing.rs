@@ -65,11 +65,11 @@ pub(super) fn heal(updater: &Updater<'_, '_>, draft: &mut Draft<'_>) {
             _ => Cause::UnhealthyAgain { seconds, number: u64::from(count) + 1 },
         };
         draft.log(Action::Heal, name, (placed.name, placed.host), &cause);
-        let History { reason, moved, .. } = &placed.instance.history;
+        let History { reason, moved, has_left_home, .. } = &placed.instance.history;
         let mut new = updater.new_instance(placed.instance.number, reason.clone(), draft);
         new.history.healing =
             Some(Healing { since: None, count: count.saturating_add(1), at: now });
-        new.history.moved = *moved;
+        (new.history.moved, new.history.has_left_home) = (*moved, *has_left_home);
         draft.order(placed.host, placed.name, Instance { wanted: Wanted::Run, ..new });
     }
 }

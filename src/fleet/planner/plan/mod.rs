@@ -10,6 +10,7 @@
 //! | `view`, `draft` | a project as it is; the plan that grows |
 //! | `pins` | which services stay together, and the host to which their data binds them |
 //! | `fit`, `choose` | whether a host fits a service; the best one |
+//! | `gathering` | the host on which a project stays together |
 //! | `dependencies` | whether the dependencies of a service let it start |
 //! | `service` | the containers that a service gets and loses |
 //! | `update`, `replace`, `updater` | the next order of a container that stays on its host |
@@ -25,6 +26,7 @@ mod dependencies;
 mod draft;
 mod dry_run;
 mod fit;
+mod gathering;
 mod healing;
 mod jobs;
 mod losses;

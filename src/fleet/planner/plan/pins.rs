@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{Service, Standing, State, VolumeHost};
 
 use super::fit::{Loads, admits, has_room, suits};
+use super::gathering::Gathering;
 use super::view::{PlanningView, mix};
 use crate::reasons::PinReason;
 
@@ -189,6 +190,7 @@ fn is_used(state: &State, host: &str, volume: &str) -> bool {
 }
 
 /// The host of a group that no data binds: the one where it is, or else the best one for all of it.
+/// A group that gets its first volume goes home if it can, because that decides for good where the data is.
 fn choose<'a>(
     view: &PlanningView<'a>,
     (group, reason): (&Group<'a>, PinReason<'a>),
@@ -201,9 +203,15 @@ fn choose<'a>(
         !state.is_drained(host)
             && group.iter().all(|(_, service)| suits(view, service, host).is_ok())
     };
-    if let Some(placed) = copies().find(|copy| !view.may_abandon(copy) && is_good(copy.host)) {
-        return Pin { host: Some(placed.host), reason, is_fixed: false };
+    let home = view.project.home.as_str();
+    let gathers = group.iter().all(|(_, service)| service.placement.gathers());
+    let good = copies().filter(|copy| !view.may_abandon(copy) && is_good(copy.host));
+    let present = good.map(|copy| copy.host).min_by_key(|host| *host != home);
+    let wants_home = gathers && matches!(reason, PinReason::NewVolume(_));
+    if present.is_some_and(|host| host == home || !wants_home) {
+        return Pin { host: present, reason, is_fixed: false };
     }
+    let gathering = gathers.then(|| Gathering::of(view, loads, seed));
     let has_ports = group.iter().any(|(_, service)| !service.placement.ports.is_empty());
     let packs = group.iter().any(|(_, service)| service.placement.packs);
     let (mut ranks, mut refusals) = (Vec::new(), Vec::new());
@@ -219,16 +227,29 @@ fn choose<'a>(
                 has_room(view, service, host, &load).map(|()| load.add(name, service))
             })
         });
-        let is_away_from_home = has_ports && host != view.project.home;
+        let is_away_from_home = has_ports && host != home;
+        let distance = gathering.map_or(0, |gathering| gathering.place(host));
         let fullness = if packs { u64::MAX - fullness } else { fullness };
         match fits {
-            Ok(()) => ranks.push((is_away_from_home, fullness, mix(seed, host), host)),
+            Ok(()) => ranks.push((is_away_from_home, distance, fullness, mix(seed, host), host)),
             Err(unfit) => refusals.push(unfit.of(host)),
         }
     }
-    let host = ranks.into_iter().min().map(|(.., host)| host);
-    let reason =
-        if host.is_some() { reason } else { PinReason::NoHostFits(refusals.into_iter().collect()) };
+    let best = ranks.into_iter().min().map(|(.., host)| host);
+    let host = best.filter(|host| *host == home).or(present).or(best);
+    let reason = match gathering.filter(|_| host != Some(home)) {
+        _ if host.is_none() => PinReason::NoHostFits(refusals.into_iter().collect()),
+        Some(gathering) => {
+            let refusal = refusals.into_iter().find(|refusal| refusal.is_of(home));
+            let why =
+                refusal.unwrap_or_else(|| gathering.why_away(view, group[0].1, loads.of(home)));
+            match why.constraint() {
+                Some(_) => reason,
+                None => PinReason::AwayFromHome(Box::new(reason), why),
+            }
+        }
+        None => reason,
+    };
     Pin { host, reason, is_fixed: false }
 }
 

@@ -4,6 +4,9 @@
 //! in each zone, those on each host, and all containers on each host. So no series of moves leads back to
 //! where it began. A move for the load and one for the shares can't undo each other either, because of the
 //! gaps between the thresholds. Shares of a host's capacity are in thousandths, and times in seconds.
+//!
+//! A project stays together. So the only copy of a service never moves for the shares, but goes back to the home
+//! host if it had to leave that. Of several copies, the last one at home doesn't leave for the sake of other services.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -155,6 +158,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         for placed in movable {
             let found = self
                 .for_load(placed, &spread, round)
+                .or_else(|| self.for_home(placed, &spread, round))
                 .or_else(|| self.for_shares(placed, &spread, round));
             let Some((to, why)) = found else { continue };
             round.free.remove(placed.host);
@@ -270,6 +274,32 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         Some((to, Imbalance::Load { from, to, resource, percent: [percent(from), percent(to)] }))
     }
 
+    /// Whether the service has one copy, which is meant to be with the rest of its project.
+    fn is_gathered(&self) -> bool {
+        self.updater.service.replicas == 1 && self.updater.service.placement.gathers()
+    }
+
+    /// The home host, if the only copy had to leave it, and it has room again.
+    fn for_home(
+        &self,
+        placed: &Placed<'a>,
+        spread: &Spread<'a>,
+        round: &Round<'a>,
+    ) -> Option<(&'a str, Imbalance<'a>)> {
+        let (home, used) = (self.updater.view.project.home.as_str(), self.use_of(placed));
+        let is_free = |host| round.free.contains_key(host);
+        let burdened = round.fullest(home, used, u64::saturating_add);
+        let relieved = round.fullest(placed.host, used, u64::saturating_sub);
+        let may_go = self.is_gathered()
+            && placed.instance.history.has_left_home
+            && placed.host != home
+            && is_free(home)
+            && is_free(placed.host)
+            && spread.takers.values().flatten().any(|host| *host == home)
+            && (burdened < BUSY || burdened <= relieved + margin(burdened));
+        may_go.then_some((home, Imbalance::Home(home)))
+    }
+
     /// The host that has less than its share, with the reason.
     fn for_shares(
         &self,
@@ -277,10 +307,15 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         spread: &Spread<'a>,
         round: &Round<'a>,
     ) -> Option<(&'a str, Imbalance<'a>)> {
-        let Updater { name, service, .. } = self.updater;
+        if self.is_gathered() {
+            return None;
+        }
+        let Updater { view, name, service, .. } = self.updater;
         let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
         let (copies, all) = (spread.copies(from), *round.free.get(from)?);
         let relieved = round.fullest(from, used, u64::saturating_sub);
+        let is_last_at_home =
+            copies == 1 && from == view.project.home && service.placement.gathers();
         for (other, hosts) in &spread.takers {
             let of_zones = spread.gain(&zone, other);
             for (to, its_all) in
@@ -294,7 +329,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                         Imbalance::Copies { from, to, service: name, copies: [copies, its_copies] }
                     }
                     (Ordering::Equal, Ordering::Equal)
-                        if copies >= spread.most && all > its_all + 1 + its_all / 10 =>
+                        if !is_last_at_home
+                            && copies >= spread.most
+                            && all > its_all + 1 + its_all / 10 =>
                     {
                         Imbalance::Containers { from, to, containers: [all, its_all] }
                     }
@@ -302,8 +339,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 };
                 // A new container goes to the host that is less used, whatever the number of all of them.
                 let is_for_service = of_zones.is_gt() || copies > its_copies + 1;
-                let margin = if burdened < OVERLOADED { MARGIN } else { SMALL_MARGIN };
-                if is_for_service && burdened < BUSY || burdened <= relieved + margin {
+                if is_for_service && burdened < BUSY || burdened <= relieved + margin(burdened) {
                     return Some((to, why));
                 }
             }
@@ -331,6 +367,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             instance.history.moved = Some(Move::Arrived(now));
         }
     }
+}
+
+/// How much fuller than the host that gives a copy the other one may be, if it has this share with the copy.
+fn margin(burdened: u64) -> u64 {
+    if burdened < OVERLOADED { MARGIN } else { SMALL_MARGIN }
 }
 
 /// Lets the copies stay whose successors don't work. Returns whether there is one.

@@ -67,6 +67,7 @@ impl<'a> Updater<'_, 'a> {
         let mut new = self.new_instance(*number, history.reason.clone(), draft);
         new.options.former_name.clone_from(&options.former_name);
         new.history.moved = history.moved;
+        new.history.has_left_home = history.has_left_home;
         // Outside of an update, a check matters only if something works that the new container takes over from.
         let needs_check =
             self.service.is_changing() || old.is_working() || rollout.predecessor.is_some();

@@ -268,8 +268,9 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             }
             Some(pin) => Some(Immovable::Pinned(pin.reason.clone())),
             None => {
+                let seed = self.draft.random();
                 let vacancy = self.vacancy.get_or_insert_with(|| {
-                    let chooser = Chooser::new(view, (name, service), self.loads, 0);
+                    let chooser = Chooser::new(view, (name, service), self.loads, seed);
                     if chooser.has_host() { Ok(()) } else { Err(chooser.why_none()) }
                 });
                 vacancy.clone().err().map(Immovable::NoHostFits)
@@ -398,6 +399,9 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.updater.new_rollout_check(serving.as_ref(), self.draft).filter(|_| needs_check);
         new.history.has_run = goes_on && is_free;
         new.history.moved = before.map(|_| Move::Displaced);
+        let home = view.project.home.as_str();
+        let was_at_home = |old: Placed<'_>| old.host == home || old.instance.history.has_left_home;
+        new.history.has_left_home = host != home && container.instead_of.is_some_and(was_at_home);
         new.history.resumes = resumes;
         self.draft.order(host, &container.name, new);
     }

@@ -1,5 +1,6 @@
 //! A project as it is, arranged for the planner's questions.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -9,6 +10,7 @@ use model::{
     Wanted,
 };
 
+use super::gathering::Gathering;
 use crate::reasons::Failure;
 
 static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
@@ -102,6 +104,8 @@ pub(super) struct PlanningView<'a> {
     pub leaving: Vec<Placed<'a>>,
     /// All others, by service, and then by number.
     pub staying: BTreeMap<&'a str, Vec<Placed<'a>>>,
+    /// See [`Gathering::of`].
+    pub gathering: OnceCell<Gathering<'a>>,
     targets: BTreeMap<&'a str, Target>,
 }
 
@@ -134,7 +138,7 @@ impl<'a> PlanningView<'a> {
                 add_attachments(service, &staying, target);
             }
         }
-        Self { state, name, project, leaving, staying, targets }
+        Self { state, name, project, leaving, staying, gathering: OnceCell::new(), targets }
     }
 
     /// The containers of a service that are not being removed.

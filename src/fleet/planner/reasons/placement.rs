@@ -33,6 +33,10 @@ pub(crate) enum Unfit<'a> {
     Copies(u32),
     #[error("has {CONTAINERS_A_HOST_MAX} containers")]
     Full,
+    #[error("uses most of its memory")]
+    MemoryInUse,
+    #[error("has too little room for the whole project")]
+    TooSmallForProject,
 }
 
 impl<'a> Unfit<'a> {
@@ -48,6 +52,17 @@ impl<'a> Unfit<'a> {
 pub(crate) struct UnfitHost<'a> {
     host: &'a str,
     unfit: Unfit<'a>,
+}
+
+impl<'a> UnfitHost<'a> {
+    pub(crate) fn is_of(self, host: &str) -> bool {
+        self.host == host
+    }
+
+    /// The constraint that the host doesn't meet, if that is the reason.
+    pub(crate) fn constraint(self) -> Option<&'a Constraint> {
+        if let Unfit::Constraint(constraint) = self.unfit { Some(constraint) } else { None }
+    }
 }
 
 /// Why none of the hosts fits. Each reason has its first host and the number of other hosts.
@@ -98,6 +113,8 @@ pub(crate) enum PinReason<'a> {
     NewVolume(&'a str),
     #[error("{service} stays with {other}: {why}")]
     Together { service: &'a str, other: &'a str, why: &'a str },
+    #[error("{0}; the home host {1}")]
+    AwayFromHome(Box<PinReason<'a>>, UnfitHost<'a>),
 
     #[error("{0}, but {1}")]
     Conflict(Box<PinReason<'a>>, Box<PinReason<'a>>),
@@ -125,6 +142,9 @@ pub(crate) enum WhyHere<'a> {
     Preferred(Preference<'a>),
     #[error("{0}; {1}")]
     Constrained(&'a Constraint, Preference<'a>),
+    /// The home host doesn't meet this constraint.
+    #[error("{0}")]
+    Constraint(&'a Constraint),
     #[error("{0}")]
     Rebalanced(Imbalance<'a>),
     #[error("Docker Compose has run it here")]
@@ -144,7 +164,11 @@ pub(crate) enum WhyHere<'a> {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(crate) enum Preference<'a> {
     #[error("its ports are expected at the home host")]
+    Ports,
+    #[error("the project's home host")]
     Home,
+    #[error("the project stays together here; the home host {0}")]
+    AwayFromHome(UnfitHost<'a>),
     #[error("spread over {0}")]
     SpreadOver(&'a Attribute),
     #[error("the fullest host that fits")]
@@ -166,6 +190,8 @@ pub(crate) enum Imbalance<'a> {
     Copies { from: &'a str, to: &'a str, service: &'a str, copies: [u32; 2] },
     #[error("{from} runs {} containers, and {to} runs {}", .containers[0], .containers[1])]
     Containers { from: &'a str, to: &'a str, containers: [u32; 2] },
+    #[error("the home host {0} has room for it again")]
+    Home(&'a str),
 }
 
 fn join(attributes: &[Attribute]) -> String {

@@ -107,7 +107,8 @@ fn what_could_lose_data_or_requests_stays() {
         "stops": with(json!({"update": {"stops_first": true}})),
         "task": {"replicas": 2},
         "only": web(1),
-        "willing": {"upkeep": {"rebalances": true}},
+        "together": {"upkeep": {"rebalances": true}},
+        "willing": {"upkeep": {"rebalances": true}, "placement": {"spreads": true}},
     });
     let mut watched = Watched::with_new_host(2, &services);
     watched.fleet.state.options.rebalances = false;
@@ -120,8 +121,9 @@ fn what_could_lose_data_or_requests_stays() {
 
 #[test]
 fn single_copies_that_lost_their_host_fill_it_again() {
+    let spread = json!({"restart": "always", "placement": {"spreads": true}});
     let services: serde_json::Map<_, _> =
-        (1..=9).map(|number| (format!("s{number}"), web(1))).collect();
+        (1..=9).map(|number| (format!("s{number}"), spread.clone())).collect();
     let mut watched = Watched::with_new_host(4, &services.into());
     watched.fleet.drain("h4");
     watched.fleet.cut(&["h3"], 60);
@@ -132,6 +134,38 @@ fn single_copies_that_lost_their_host_fill_it_again() {
         .map(|assignment| assignment.instances.len())
         .collect();
     assert_eq!(counts, [3, 3, 3]);
+}
+
+#[test]
+fn a_project_is_not_taken_apart_and_comes_home_after_a_failure() {
+    let mut services: serde_json::Map<_, _> =
+        (1..=5).map(|number| (format!("s{number}"), web(1))).collect();
+    services.insert("pair".to_owned(), web(2));
+    let mut watched = Watched::with_new_host(3, &services.into());
+    watched.pass(700, 0);
+    assert_eq!(watched.fleet.journal(), [""; 0]);
+    watched.fleet.cut(&["h1"], 60);
+    watched.pass(10, 0);
+    watched.fleet.bring_back("h1");
+    watched.pass(3600, 0);
+    for number in 1..=5 {
+        assert_eq!(watched.fleet.hosts(&format!("s{number}")), "h1");
+    }
+}
+
+#[test]
+fn single_copies_that_an_earlier_release_has_spread_stay() {
+    let mut services = json!({"a": web(1), "b": web(1), "c": web(1)});
+    let deploy = |services: &mut Value, spreads| {
+        for service in services.as_object_mut().unwrap().values_mut() {
+            service["placement"] = json!({"spreads": spreads});
+        }
+        services.clone()
+    };
+    let mut watched = Watched::with_new_host(4, &deploy(&mut services, true));
+    watched.fleet.up(&deploy(&mut services, false));
+    watched.pass(700, 0);
+    assert_eq!((watched.fleet.steps.len(), watched.fleet.state.assignments["p"].len()), (0, 3));
 }
 
 #[test]

@@ -136,6 +136,14 @@ fn from_outside_the_fleet_only_a_relative_path_with_data_is_an_error() {
 }
 
 #[test]
+fn only_a_written_x_placement_takes_a_service_from_its_project() {
+    for (keys, spreads) in [("init: true", false), ("x-placement: spread", true)] {
+        let deployment = Folder::new().translate(keys, "", &at_home()).unwrap().deployment;
+        assert_eq!(deployment.services["a"].service.placement.spreads, spreads);
+    }
+}
+
+#[test]
 fn the_planner_gets_the_keys_of_deploy() {
     let keys = "x-placement: pack, restart: always, stop_grace_period: 1m, network_mode: 'service:b', \
         volumes: ['vol:/v'], deploy: {replicas: 3, restart_policy: {condition: on-failure}, \
