@@ -151,6 +151,20 @@ impl Directory {
         new: &NewNetwork,
         options: &NetworkOptions,
     ) -> Result<NetworkRecord> {
+        self.create_preferring(new, options, &[]).await
+    }
+
+    /// The same, but a network that names no subnet gets the first of `preferred` that is free.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::create_with`].
+    pub async fn create_preferring(
+        &self,
+        new: &NewNetwork,
+        options: &NetworkOptions,
+        preferred: &[Ipv4Net],
+    ) -> Result<NetworkRecord> {
         let name = &new.name;
         if !name.is_empty() {
             check_name(name)?;
@@ -178,7 +192,9 @@ impl Directory {
                 )));
             }
             let taken = [subnets_of(networks), of_hosts.clone()].concat();
-            let subnet = subnets::choose(new.subnet, &taken).map_err(refused)?;
+            let is_free = |subnet: &Ipv4Net| subnets::choose(Some(*subnet), &taken).is_ok();
+            let wanted = new.subnet.or_else(|| preferred.iter().copied().find(is_free));
+            let subnet = subnets::choose(wanted, &taken).map_err(refused)?;
             let ipv6 = new.ipv6.map(|prefix| check_ipv6(prefix, networks)).transpose()?;
             let numbers: Vec<_> = networks.iter().map(|network| network.number).collect();
             // A random number is hardly ever used again, so a host that has missed the end of a

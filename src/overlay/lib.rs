@@ -54,4 +54,4 @@ pub use plugin::{AGENT_SOCKET, ENGINE_SOCKET, handshake, open_socket};
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};
 pub use records::{BlockRecord, HostRecord, NetworkRecord};
 pub use subnets::overlap;
-pub use surroundings::DOCKERS_GATEWAY;
+pub use surroundings::{DOCKERS_GATEWAY, routes};

@@ -47,7 +47,7 @@ pub(super) struct Occupied {
 }
 
 /// The subnets that this host has routes to, each with the interface.
-pub(super) fn routes() -> BTreeMap<Ipv4Net, String> {
+pub fn routes() -> BTreeMap<Ipv4Net, String> {
     let Ok(file) = File::open(ROUTES) else { return BTreeMap::new() };
     // Docker creates this network anew, with another subnet, if it is removed while it is not used.
     let ports = fs::read_dir(format!("/sys/class/net/{DOCKERS_GATEWAY}/brif"));

@@ -1,11 +1,13 @@
 //! Creates and removes the networks of a project.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use base::time;
-use model::Network;
-use overlay::{Directory, DirectoryError, NetworkRecord, NewNetwork, free_ipv6_prefix};
+use ipnet::Ipv4Net;
+use model::{Host, Network};
+use overlay::{Directory, DirectoryError, NetworkRecord, NewNetwork, free_ipv6_prefix, overlap};
 use tokio::time::sleep;
 
 /// The label that names the project of a network.
@@ -14,7 +16,40 @@ const PROJECT_LABEL: &str = "com.docker.compose.project";
 const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The second bytes of the subnets in 172.16.0.0/12 that networks get, in this order. Many images admit only
+/// clients from that range. Docker counts up from 17 for its bridges, Compose files often name 28 and 30, and
+/// 31 is the default network of AWS, so those come last or never.
+const DOCKERS_RANGE: [u8; 11] = [27, 26, 25, 24, 23, 22, 21, 20, 29, 30, 28];
+
 type Networks = BTreeMap<String, Network>;
+/// The subnets that each network would like, by its name, the best first.
+pub(crate) type Preferences = BTreeMap<String, Vec<Ipv4Net>>;
+
+/// Each network prefers the subnet that it had under Docker Compose, and then those of [`DOCKERS_RANGE`], as
+/// far as all hosts are known to have them free.
+pub(crate) fn preferences(networks: &Networks, hosts: &BTreeMap<String, Host>) -> Preferences {
+    let is_free = |subnet: &Ipv4Net| {
+        hosts.values().all(|host| {
+            !host.routes.is_empty() && !host.routes.iter().any(|route| overlap(*route, *subnet))
+        })
+    };
+    let former = || networks.values().filter_map(|network| network.former_subnet);
+    let usual: Vec<_> = DOCKERS_RANGE
+        .into_iter()
+        .map(|byte| Ipv4Net::new_assert(Ipv4Addr::new(172, byte, 0, 0), 16))
+        .filter(|subnet| is_free(subnet) && !former().any(|other| overlap(other, *subnet)))
+        .filter(|subnet| {
+            !networks
+                .values()
+                .any(|other| other.subnet.is_some_and(|named| overlap(named, *subnet)))
+        })
+        .collect();
+    let of = |(name, network): (&String, &Network)| {
+        let own = network.former_subnet.filter(is_free);
+        (name.clone(), own.into_iter().chain(usual.iter().copied()).collect())
+    };
+    networks.iter().map(of).collect()
+}
 
 fn project_of(network: &NetworkRecord) -> Option<String> {
     network.options().labels.remove(PROJECT_LABEL)
@@ -41,6 +76,7 @@ pub(crate) async fn create(
     directory: &Directory,
     host: &str,
     networks: &Networks,
+    preferences: &Preferences,
 ) -> Result<(), DirectoryError> {
     let exists = async |name: &str| {
         Ok::<_, DirectoryError>(
@@ -54,7 +90,8 @@ pub(crate) async fn create(
         let ipv6 = network.ipv6.or_else(|| network.has_ipv6.then(free_ipv6_prefix));
         let new =
             NewNetwork { name: name.clone(), subnet: network.subnet, ipv6, host: host.to_owned() };
-        if let Err(error) = directory.create_with(&new, &network.options).await {
+        let preferred = preferences.get(name).map_or(&[][..], Vec::as_slice);
+        if let Err(error) = directory.create_preferring(&new, &network.options, preferred).await {
             // Another `up` may have been faster.
             if !exists(name).await? {
                 return Err(error);
@@ -69,10 +106,11 @@ pub(crate) async fn create_patiently(
     directory: &Directory,
     host: &str,
     networks: &Networks,
+    preferences: &Preferences,
 ) -> Result<(), String> {
     let until = time::now() + PATIENCE * 3;
     loop {
-        match create(directory, host, networks).await {
+        match create(directory, host, networks, preferences).await {
             Err(_) if time::now() < until => sleep(PAUSE).await,
             result => return result.map_err(|error| error.to_string()),
         }
@@ -103,5 +141,35 @@ pub(crate) async fn remove(
             return Ok(());
         }
         sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_prefers_its_former_subnet_and_then_dockers_range() {
+        let network =
+            |former: &str| Network { former_subnet: former.parse().ok(), ..Network::default() };
+        let networks =
+            [("new".to_owned(), network("")), ("old".to_owned(), network("172.27.0.0/16"))].into();
+        for (route, expected) in [
+            ("172.17.0.0/16", [Some("172.26.0.0/16"), Some("172.27.0.0/16")]),
+            ("172.27.3.0/24", [Some("172.26.0.0/16"); 2]),
+            ("172.24.0.0/14", [Some("172.23.0.0/16"); 2]),
+            ("172.16.0.0/12", [None; 2]),
+            ("of an older agent", [None; 2]),
+        ] {
+            let host = |route: &str| Host {
+                routes: route.parse().into_iter().collect(),
+                ..Host::default()
+            };
+            let hosts =
+                [("h1".to_owned(), host("10.0.0.0/24")), ("h2".to_owned(), host(route))].into();
+            let all = preferences(&networks, &hosts);
+            let first = ["new", "old"].map(|name| all[name].first().map(ToString::to_string));
+            assert_eq!(first.each_ref().map(Option::as_deref), expected, "{route}");
+        }
     }
 }

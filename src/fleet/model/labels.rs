@@ -46,3 +46,5 @@ pub const SINGLETON: &str = "portolan.singleton";
 pub const MOUNTS: &str = "portolan.mounts";
 /// The interval of a health check that Portolan lets begin early, in milliseconds.
 pub const EARLY_CHECK: &str = "portolan.early-check";
+/// Marks a volume that was created from its definition in a Compose file.
+pub const DECLARED: &str = "portolan.declared";

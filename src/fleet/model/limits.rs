@@ -31,3 +31,5 @@ pub const LABELS_MAX: usize = 64;
 pub const NAME_BYTES_MAX: usize = 255;
 /// Maximum length of an error in a report, in characters.
 pub const ERROR_CHARS_MAX: usize = 600;
+/// Maximum number of ports in `expose`, over all services of a project. The Engine's request names each one.
+pub const EXPOSED_PORTS_MAX: usize = 200_000;

@@ -28,6 +28,8 @@ pub enum Problem {
     Misplaced { project: String, container: String, why: String },
     /// A container waits for its host.
     HostDown { project: String, container: String, host: String },
+    /// A user has paused a container.
+    Paused { project: String, container: String, host: String },
     /// A container can't start, or doesn't work.
     Container {
         project: String,
@@ -83,6 +85,7 @@ impl Problem {
             | Self::Unplaced { project, .. }
             | Self::Misplaced { project, .. }
             | Self::HostDown { project, .. }
+            | Self::Paused { project, .. }
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
@@ -124,6 +127,12 @@ impl fmt::Display for Problem {
             Self::Misplaced { container, why, .. } => write!(f, "{container} is misplaced: {why}"),
             Self::HostDown { container, host, .. } => {
                 write!(f, "{container} waits for its host {host}")
+            }
+            Self::Paused { container, host, .. } => {
+                write!(
+                    f,
+                    "{container} on {host} is paused; \"portolan compose unpause\" continues it"
+                )
             }
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;

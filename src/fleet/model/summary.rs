@@ -151,6 +151,10 @@ impl Summary {
             for (name, instance) in &assignment.instances {
                 let report = reports.get(name).unwrap_or(&absent);
                 self.running += usize::from(is_up && report.phase == Phase::Running);
+                if is_up && report.phase == Phase::Paused && problems.len() < PROBLEMS_MAX {
+                    let (container, host) = (name.clone(), host.clone());
+                    problems.push(Problem::Paused { project: project.into(), container, host });
+                }
                 let (figure, trouble) = match Trouble::of(instance, report) {
                     _ if !is_up && instance.wanted == Wanted::Run => (&mut self.unplaced, None),
                     trouble @ Some(Trouble::Restarting) if is_up => (&mut self.restarting, trouble),

@@ -161,7 +161,9 @@ impl Admin {
                 // The networks of Docker Compose have the same names, so the leader creates ours later.
                 let is_due = !is_dry_run && deployment.take_over.is_none();
                 if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
-                    networks::create(directory, &self.name, &deployment.networks).await?;
+                    let preferences = networks::preferences(&deployment.networks, &state.hosts);
+                    networks::create(directory, &self.name, &deployment.networks, &preferences)
+                        .await?;
                 }
             }
             if matches!(change, Change::Rollback(_)) {

@@ -117,8 +117,10 @@ impl Chores {
                 let work = async move { networks::remove(&directory, &name, &wanted).await };
                 needed.insert(Chore::RemoveNetworks(project.revision), work.boxed());
             } else if !project.is_ending && former.is_some_and(is_free) {
-                let work =
-                    async move { networks::create_patiently(&directory, &home, &wanted).await };
+                let preferences = networks::preferences(&wanted, &state.hosts);
+                let work = async move {
+                    networks::create_patiently(&directory, &home, &wanted, &preferences).await
+                };
                 needed.insert(Chore::CreateNetworks(project.revision), work.boxed());
             }
         }

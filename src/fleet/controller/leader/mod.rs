@@ -3,7 +3,7 @@
 //! The leader follows all records (`mirror`), plans the projects that a change concerns, and writes the
 //! plans (`commit`). Each write has the condition that its leadership still lasts, so a leader that has
 //! stood still can do no harm. It plans again only when its copy has its own last write. What takes
-//! longer, such as copying an image, runs beside this (`chores`), and so does the fetching of what hosts
+//! longer, such as copying an image, runs beside this (`chores`, `spare_images`), and so does the fetching of what hosts
 //! use (`sample_feed`). Before a plan is written, `outcomes` adds to it whether a deployment has succeeded.
 //!
 //! Start reading at `run`.
@@ -14,6 +14,7 @@ mod commit;
 mod mirror;
 mod outcomes;
 mod run;
+mod spare_images;
 mod timers;
 
 pub use run::Leader;

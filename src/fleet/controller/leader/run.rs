@@ -23,6 +23,7 @@ use super::chores::Chores;
 use super::commit::Writes;
 use super::mirror::Mirror;
 use super::outcomes::Outcomes;
+use super::spare_images::SpareImages;
 use super::timers::Timers;
 use crate::admin::Admin;
 use crate::ingress::Lead;
@@ -128,6 +129,7 @@ struct Term<'a> {
     mirror: Mirror,
     samples: SampleFeed,
     chores: Chores,
+    spare_images: SpareImages,
     addresses: Addresses,
     timers: Timers,
     outcomes: Outcomes,
@@ -153,6 +155,7 @@ impl<'a> Term<'a> {
             mirror: Mirror::new(&leader.admin.client),
             samples: SampleFeed::default(),
             chores: Chores::new(leader.admin.networks.clone(), leader.engines.clone()),
+            spare_images: SpareImages::new(leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),
             outcomes: Outcomes::default(),
@@ -203,6 +206,7 @@ impl<'a> Term<'a> {
 
     fn tick(&mut self) {
         self.mirror.dirty.append(&mut self.timed);
+        self.spare_images.review(&self.mirror.state);
         if !std::mem::replace(&mut self.is_counted, true) {
             let state = &self.mirror.state;
             let summary = Summary { usage: Usage::of(state), ..Summary::of(state) };

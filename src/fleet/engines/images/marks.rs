@@ -93,6 +93,8 @@ pub async fn list(docker: &Docker) -> Result<BTreeMap<String, ImageSummary>, Eng
         // Older Engines write this in place of an empty list.
         image.repo_tags.retain(|tag| !tag.starts_with("<none>"));
         image.repo_digests.retain(|digest| !digest.starts_with("<none>"));
+        // containerd's store lists the name of a pull by digest among the tags.
+        image.repo_digests.extend(image.repo_tags.extract_if(.., |tag| tag.contains('@')));
         (image.id.clone(), image)
     });
     Ok(all.collect())

@@ -28,6 +28,7 @@ impl Docker {
         };
         let mut cache = self.cache.lock();
         inventory.used = cache.usage.of(inventory.capacity);
+        inventory.image_removals = cache.image_removals;
         let overlay = self.options.overlay.as_ref();
         inventory.closed_ports = overlay.map(overlay::Overlay::port_problems).unwrap_or_default();
         cache.closed_ports.clone_from(&inventory.closed_ports);
@@ -46,6 +47,7 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let networks = ask(engine.client.list_networks(None)).await?.into_iter();
     let local = networks.filter(|network| network.driver.as_deref() != Some(overlay::DRIVER));
     inventory.local_networks = local.filter_map(|network| network.name).collect();
+    inventory.routes = overlay::routes().into_keys().collect();
     let mut inspections = Vec::new();
     for container in engine.list(None).await? {
         let mut all = container.labels.unwrap_or_default();

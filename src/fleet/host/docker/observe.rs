@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
+use bollard::models::{
+    ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum, RestartPolicyNameEnum,
+};
 use model::{Health, Phase, Report, labels};
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +61,8 @@ pub(super) struct Observed {
     restart_count: u32,
     /// Whether the Engine has failed to start it.
     pub(super) has_error: bool,
+    /// Whether its restart policy is `unless-stopped`.
+    restarts_unless_stopped: bool,
 }
 
 /// When the Engine's containers last had to stop, in seconds since 1970.
@@ -128,6 +132,7 @@ impl Observed {
             was_interrupted: false,
             report,
         };
+        let policy = found.host_config.as_ref().and_then(|host| host.restart_policy.as_ref()?.name);
         Self {
             container,
             notes,
@@ -138,6 +143,7 @@ impl Observed {
             killed_at: None,
             restart_count: found.restart_count.and_then(|count| count.try_into().ok()).unwrap_or(0),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
+            restarts_unless_stopped: policy == Some(RestartPolicyNameEnum::UNLESS_STOPPED),
         }
     }
 
@@ -181,7 +187,9 @@ impl Observed {
         let report = &self.container.report;
         let before =
             before.filter(|earlier| earlier.container.report.started_at == report.started_at);
-        if report.phase != Phase::Exited || self.was_out_of_memory {
+        // The Engine starts such a container before it answers requests, unless a user has stopped it.
+        let was_stopped_by_hand = self.restarts_unless_stopped && !self.has_error;
+        if report.phase != Phase::Exited || self.was_out_of_memory || was_stopped_by_hand {
             return false;
         } else if let Some(seen) =
             before.filter(|earlier| earlier.container.report.phase == Phase::Exited)
@@ -280,6 +288,17 @@ mod tests {
         ] {
             let found = observed("exited", code, finished).was_interrupted(before, outage);
             assert_eq!(found, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_reboot_does_not_undo_a_stop_by_hand() {
+        let reboot = Some(Outage { boot: NOON, engine_start: Some(NOON + 9) });
+        for (error, expected) in [("", false), ("the network's driver doesn't answer", true)] {
+            let found = json!({ "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } },
+                "State": { "Status": "exited", "ExitCode": 137, "Error": error } });
+            let seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON);
+            assert_eq!(seen.was_interrupted(None, reboot), expected, "{error}");
         }
     }
 

@@ -98,7 +98,8 @@ async fn remove(
     for name in names.into_iter().chain(digests).chain(own) {
         // A command may have moved the name meanwhile, or marked the image again.
         let Some(now) = inspect(docker, name).await? else { continue };
-        let has_new_tag = now.repo_tags.iter().flatten().any(|tag| !image.repo_tags.contains(tag));
+        let is_new = |tag| !image.repo_tags.contains(tag) && !image.repo_digests.contains(tag);
+        let has_new_tag = now.repo_tags.iter().flatten().any(is_new);
         if now.id.as_ref() != Some(&image.id) || has_new_tag {
             return Ok(());
         }

@@ -38,8 +38,18 @@ const COMPARE_INTERVAL: Duration = Duration::from_mins(1);
 pub(super) const INSPECTIONS_MAX: usize = 8;
 /// The events that change a report or the inventory. Those of exec, which each health check causes,
 /// are not among them.
-const EVENTS: [&str; 9] =
-    ["create", "start", "die", "oom", "destroy", "rename", "pause", "unpause", "health_status"];
+const EVENTS: [&str; 10] = [
+    "create",
+    "start",
+    "die",
+    "oom",
+    "destroy",
+    "delete",
+    "rename",
+    "pause",
+    "unpause",
+    "health_status",
+];
 
 struct Connection {
     engine: Arc<Engine>,
@@ -69,6 +79,8 @@ pub(super) struct Cache {
     pub(super) inventory: Option<(Inventory, u64)>,
     /// Counts what may have changed the inventory.
     pub(super) host_changes: u64,
+    /// Counts the images that the Engine has deleted.
+    pub(super) image_removals: u64,
     pub(super) usage: Usage,
     /// The containers of Docker Compose that were taken over.
     pub(super) taken_over: BTreeSet<String>,
@@ -100,6 +112,7 @@ impl Cache {
             killed: BTreeSet::new(),
             inventory: None,
             host_changes: 0,
+            image_removals: 0,
             usage: Usage::new(),
             taken_over: BTreeSet::new(),
             files: Changes::default(),
@@ -128,6 +141,10 @@ impl Cache {
                 self.connection = None;
                 return;
             };
+            if event.typ == Some(EventMessageTypeEnum::IMAGE) {
+                self.image_removals += u64::from(event.action.as_deref() == Some("delete"));
+                continue;
+            }
             let actor = event.actor.unwrap_or_default();
             let is_own = event.typ == Some(EventMessageTypeEnum::CONTAINER)
                 && actor.attributes.is_some_and(|all| all.contains_key(labels::INSTANCE));
@@ -187,9 +204,12 @@ impl Docker {
             ask(async { found(engine.client.inspect_network("bridge", None).await) }).await?;
         let engine_start = bridge.and_then(|network| observe::seconds(&network.created?));
         let outage = Outage { boot: procfs::boot_time_secs().unwrap_or(0), engine_start };
-        let filters = [("type", &["container", "volume", "network"][..]), ("event", &EVENTS)].map(
-            |(name, of)| (name.to_owned(), of.iter().map(|value| (*value).to_owned()).collect()),
-        );
+        let filters =
+            [("type", &["container", "volume", "network", "image"][..]), ("event", &EVENTS)].map(
+                |(name, of)| {
+                    (name.to_owned(), of.iter().map(|value| (*value).to_owned()).collect())
+                },
+            );
         // The request may arrive after the first list. The Engine repeats the events in between.
         let since = Some(time::wall_seconds().saturating_sub(1).to_string());
         let options = EventsOptions { since, until: None, filters: Some(filters.into()) };

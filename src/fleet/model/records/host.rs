@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::placement::Port;
@@ -25,6 +26,11 @@ pub struct Host {
     pub volumes: BTreeMap<String, Option<String>>,
     /// The networks that only its Engine has.
     pub local_networks: BTreeSet<String>,
+    /// The subnets that it has routes to. Empty if its agent is too old to report them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub routes: BTreeSet<Ipv4Net>,
+    /// Changes whenever its Engine deletes an image.
+    pub image_removals: u64,
     /// The fixed ports of running containers that Portolan did not start, each with its container.
     pub foreign_ports: BTreeMap<String, Vec<Port>>,
     /// The projects that Docker Compose runs here, each with the services of its containers by name.

@@ -289,6 +289,9 @@ pub struct Network {
     pub is_external: bool,
     /// Without a subnet, the network gets a free one.
     pub subnet: Option<Ipv4Net>,
+    /// The subnet that it had under Docker Compose. It gets this one if all hosts have it free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_subnet: Option<Ipv4Net>,
     /// Whether it has IPv6 addresses.
     pub has_ipv6: bool,
     /// Their prefix. Without one, the network gets a free one.

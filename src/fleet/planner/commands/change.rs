@@ -223,6 +223,8 @@ fn up(
             old.as_ref().and_then(|old| fallback(old, &new, working.contains(name.as_str())));
         (new.setback, new.is_restoring) = (None, false);
         (new.goal, new.started) = match (deployment.create_only.contains(name), &old) {
+            // `create` leaves a service running if it needs no new container, so that it still fails over.
+            (true, Some(old)) if runs_as(old, &new) => (Goal::Running, old.started),
             (true, old) => (Goal::Created, old.as_ref().map_or(0, |old| old.started)),
             (false, _) => (Goal::Running, revision),
         };
@@ -239,6 +241,13 @@ fn up(
         project.taken_over = Some(host.clone());
     }
     Ok(blobs)
+}
+
+/// Whether a service runs, and has all the containers that `new` asks for.
+fn runs_as(old: &Service, new: &Service) -> bool {
+    old.goal == Goal::Running
+        && (&old.template, old.recreated) == (&new.template, new.recreated)
+        && old.replicas >= new.replicas
 }
 
 /// Adds the own certificates of routes to the blobs, and returns the routes with their ids.

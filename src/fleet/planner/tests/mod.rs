@@ -1,5 +1,6 @@
 //! Scenarios of the planner.
 
+mod creating;
 mod gathering;
 mod healing;
 mod jobs;

@@ -1,0 +1,218 @@
+//! Keeps the image of each service on three hosts, so that a container can move without a registry.
+//!
+//! A registry may be away when a host dies, its login may have ended, or it never had the image. A host that
+//! runs a container has its image, and no prune removes that. For the rest, the leader asks the Engines, and
+//! copies the image where it is missing. It asks again when the hosts change, when one of them reports that it
+//! has deleted an image, and every ten minutes. No deployment waits for this.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use engines::Engines;
+use engines::images::{self, ImageError};
+use model::{Image, Standing, State};
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep};
+
+/// How many hosts have each image.
+const HOLDERS: usize = 3;
+/// Maximum number of hosts that are asked for an image.
+const CANDIDATES_MAX: usize = 20;
+/// Maximum number of images that are checked or copied at the same time.
+const CHECKS_MAX: usize = 2;
+/// The shortest time between two looks at the records.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The first pause after a failure. It doubles up to the pause between two checks that succeed.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_mins(10);
+
+/// An image that too few hosts are known to have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Need {
+    image: Image,
+    /// The hosts that run it, or are getting it for a container.
+    users: BTreeSet<String>,
+    /// The other hosts that may keep it, the best first, each with its count of removed images.
+    candidates: Vec<(String, u64)>,
+}
+
+/// The task that looks after one image.
+struct Keeper {
+    /// A change doesn't interrupt a copy, and counts for the next check.
+    need: tokio::sync::watch::Sender<Need>,
+    task: AbortHandle,
+}
+
+pub(super) struct SpareImages {
+    engines: Option<Arc<dyn Engines>>,
+    /// By the ids of the images.
+    keepers: BTreeMap<String, Keeper>,
+    tasks: JoinSet<()>,
+    turns: Arc<Semaphore>,
+    next_look: Instant,
+}
+
+impl SpareImages {
+    pub(super) fn new(engines: Option<Arc<dyn Engines>>) -> Self {
+        let (turns, next_look) = (Arc::new(Semaphore::new(CHECKS_MAX)), time::now());
+        Self { engines, keepers: BTreeMap::new(), tasks: JoinSet::new(), turns, next_look }
+    }
+
+    /// Starts, notifies and ends the tasks as the records ask.
+    pub(super) fn review(&mut self, state: &State) {
+        let Some(engines) = self.engines.as_ref().filter(|_| time::now() >= self.next_look) else {
+            return;
+        };
+        self.next_look = time::now() + LOOK_INTERVAL;
+        let needs = needs(state);
+        for (_, keeper) in self.keepers.extract_if(.., |id, _| !needs.contains_key(id)) {
+            keeper.task.abort();
+        }
+        while self.tasks.try_join_next().is_some() {}
+        for (id, need) in needs {
+            if let Some(keeper) = self.keepers.get(&id) {
+                keeper.need.send_if_modified(|known| std::mem::replace(known, need) != *known);
+                continue;
+            }
+            let (need, changes) = tokio::sync::watch::channel(need);
+            let task =
+                self.tasks.spawn(keep(Arc::clone(engines), changes, Arc::clone(&self.turns)));
+            self.keepers.insert(id, Keeper { need, task });
+        }
+    }
+}
+
+/// The images that need spare copies, by their ids.
+fn needs(state: &State) -> BTreeMap<String, Need> {
+    let is_up = |host: &str| state.standing(host) == Standing::Up;
+    let mut needs = BTreeMap::<String, Need>::new();
+    for (name, project) in state.projects.iter().filter(|(_, project)| !project.is_ending) {
+        for service in project.services.values().filter(|service| service.one_off_of.is_none()) {
+            let new = || Need { image: service.image.clone(), ..Need::default() };
+            needs.entry(service.image.id.clone()).or_insert_with(new);
+        }
+        let assignments = state.assignments.get(name).into_iter().flatten();
+        for (host, assignment) in assignments.filter(|(host, _)| is_up(host)) {
+            let active = assignment.instances.values().filter(|copy| copy.wanted.is_active());
+            let services = active.filter_map(|copy| project.services.get(&copy.service));
+            for id in services.map(|service| &service.image.id).collect::<BTreeSet<_>>() {
+                if let Some(need) = needs.get_mut(id) {
+                    need.users.insert(host.clone());
+                }
+            }
+        }
+    }
+    needs.retain(|id, Need { image, users, candidates }| {
+        // A copy has only the platform of the host that it comes from.
+        let holder = users.first().unwrap_or(&image.source);
+        let platform = state.hosts.get(holder).map(|host| &host.platform);
+        let fitting = state.hosts.get_key_value(&image.source).into_iter();
+        let fitting = fitting.chain(state.hosts.iter().filter(|(name, _)| **name != image.source));
+        let fitting = fitting.filter(|(name, host)| {
+            platform.is_none_or(|platform| *platform == host.platform)
+                && !users.contains(*name)
+                && is_up(name)
+                && !state.is_drained(name)
+        });
+        let fitting = fitting.map(|(name, host)| (name.clone(), host.image_removals));
+        candidates.extend(fitting.take(CANDIDATES_MAX));
+        if !is_up(&image.source) {
+            image.source.clear();
+        }
+        !id.is_empty() && users.len() < HOLDERS && !candidates.is_empty()
+    });
+    needs
+}
+
+async fn keep(
+    engines: Arc<dyn Engines>,
+    mut changes: tokio::sync::watch::Receiver<Need>,
+    turns: Arc<Semaphore>,
+) {
+    let mut next_pause = PAUSE_MIN;
+    loop {
+        let turn = turns.acquire().await;
+        let need = changes.borrow_and_update().clone();
+        let pause = match Box::pin(complete(&*engines, &need)).await {
+            Ok(()) => {
+                next_pause = PAUSE_MIN;
+                PAUSE_MAX
+            }
+            Err(error) => {
+                if next_pause == PAUSE_MIN {
+                    tracing::warn!(image = need.image.name, %error, "cannot make a spare copy of an image");
+                }
+                let doubled = (next_pause * 2).min(PAUSE_MAX);
+                std::mem::replace(&mut next_pause, doubled)
+            }
+        };
+        drop(turn);
+        tokio::select! {
+            () = sleep(pause) => {}
+            Ok(()) = changes.changed() => {}
+        }
+    }
+}
+
+/// Copies an image until enough hosts have it.
+async fn complete(engines: &dyn Engines, need: &Need) -> Result<(), ImageError> {
+    let (mut holders, mut lacking) = (Vec::from_iter(need.users.clone()), Vec::new());
+    let mut result = Ok(());
+    for (host, _) in &need.candidates {
+        if holders.len() >= HOLDERS {
+            return Ok(());
+        }
+        match async { images::locate(&engines.connect(host).await?, &need.image).await }.await {
+            Ok(Some(_)) => holders.push(host.clone()),
+            Ok(None) => lacking.push(host),
+            Err(error) => result = Err(error.on(host)),
+        }
+    }
+    // One host may fail, as with a full disk. If more do, the cause is rather the source.
+    for host in lacking.into_iter().take(HOLDERS) {
+        if holders.len() >= HOLDERS {
+            break;
+        }
+        match images::deliver(engines, &need.image, host, &holders).await {
+            Ok(bytes) => {
+                tracing::info!(
+                    image = need.image.name,
+                    host,
+                    bytes,
+                    "made a spare copy of an image"
+                );
+                holders.push(host.clone());
+            }
+            Err(error) => result = Err(error.on(host)),
+        }
+    }
+    if holders.len() >= HOLDERS { Ok(()) } else { result }
+}
+
+#[cfg(test)]
+mod tests {
+    use planner::testing::{Fleet, on};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_hosts_that_are_left_keep_an_image_that_few_run() {
+        let mut fleet = Fleet::new(4);
+        fleet.up(&json!({
+            "one": {"image": {"id": "rare", "source": "h3"}, "placement": {"constraints": on("h2")}},
+            "all": {"image": {"id": "common"}, "is_global": true},
+        }));
+        let candidates = |state: &State| {
+            let needs = needs(state);
+            needs["rare"].candidates.iter().map(|(host, _)| host.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(needs(&fleet.state).into_keys().collect::<Vec<_>>(), ["rare"]);
+        assert_eq!(candidates(&fleet.state), ["h3", "h1", "h4"]);
+        fleet.cut(&["h3"], 60);
+        assert_eq!(candidates(&fleet.state), ["h1", "h4"]);
+    }
+}
