@@ -67,7 +67,7 @@ fn flags_choose_what_is_printed() {
     assert!(printed(folder, "--environment").contains("\nGREETING=Gr\u{fc}\u{df}e $\n"));
     let written = std::fs::read_to_string(folder.join("out.yaml")).unwrap();
     assert!(written.starts_with("name: shop\n") && written == printed(folder, ""), "{written}");
-    for arguments in ["--hash web", "--services --volumes", "--images --format json", "absent"] {
+    for arguments in ["--hash absent", "--services --volumes", "--images --format json", "absent"] {
         assert!(!config(folder, arguments).status.success(), "{arguments}");
     }
 }
@@ -90,6 +90,67 @@ fn files_from_windows_are_read_and_other_encodings_are_named() {
     let latin = project(|text| text.chars().map(|c| u8::try_from(c).unwrap()).collect());
     let error = String::from_utf8(config(latin.path(), "").stderr).unwrap();
     assert!(error.contains(".env: line 1 is not UTF-8"), "{error}");
+}
+
+const WITH_VARIABLES: &str = r#"
+services:
+  web:
+    image: ${IMAGE:-nginx}
+    command: sh -c "echo ${TEXT:-a b} $$HOME <&>"
+    cpus: 2
+    environment: [A=$GREETING, "${KEY:-B}=${NEEDED:?set it}"]
+    ports: ["${PORT:-80}:80", "81:81"]
+    volumes: ["${DATA:-./data}:/data", "./conf:/conf:ro"]
+    extra_hosts: ["${HOST:-a}:192.0.2.1"]
+    labels: {debug: "${GREETING:+yes}"}
+    deploy: {replicas: "${COPIES:-${OTHER:-2}}"}
+"#;
+
+#[test]
+fn variables_can_stay_in_the_output() {
+    let folder = project(|text| text.into());
+    let folder = folder.path();
+    std::fs::write(folder.join("compose.yaml"), WITH_VARIABLES).unwrap();
+    let (kept, variables) = (printed(folder, "--no-interpolate"), printed(folder, "--variables"));
+    assert!(kept.contains("${NEEDED:?set it}") && kept.contains("${PORT:-80}:80"), "{kept}");
+    assert!(
+        variables.lines().any(|line| line.split_whitespace().eq(["NEEDED", "true"])),
+        "{variables}"
+    );
+    std::fs::write(folder.join(".env"), format!("{DOT_ENV}NEEDED=1\n")).unwrap();
+    let original = printed(folder, "");
+    std::fs::write(folder.join("compose.yaml"), kept).unwrap();
+    assert_eq!(printed(folder, ""), original);
+}
+
+#[test]
+fn hashes_and_variables_are_those_of_docker_compose() {
+    let reference = peers().join("compose/bin/docker-compose");
+    if !reference.exists() {
+        return skip(
+            "compose_files::hashes",
+            "there is no Docker Compose; tests/peers/get fetches it",
+        );
+    }
+    let folder = project(|text| text.into());
+    let folder = folder.path();
+    let of_docker = |arguments: &str| {
+        let mut command = Command::new(&reference);
+        command.arg("config").args(arguments.split(' ')).current_dir(folder).env_clear();
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    std::fs::write(folder.join(".env"), format!("{DOT_ENV}NEEDED=1\n")).unwrap();
+    // Of several uses of one variable, Docker Compose takes any.
+    for file in [FILE, &WITH_VARIABLES.replace("$GREETING", "$NAME_OF_A")] {
+        std::fs::write(folder.join("compose.yaml"), file).unwrap();
+        let ours = |arguments| String::from_utf8(config(folder, arguments).stdout).unwrap();
+        assert!(ours("--hash web").starts_with("web "));
+        assert_eq!(ours("--hash *"), of_docker("--hash *"));
+        let both = [ours("--variables --format json"), of_docker("--variables --format json")];
+        let [ours, theirs] =
+            both.map(|text| serde_json::from_str::<serde_json::Value>(&text).unwrap());
+        assert_eq!(ours, theirs);
+    }
 }
 
 #[test]

@@ -21,6 +21,8 @@ mod commands;
 #[cfg(test)]
 mod compose_files;
 #[cfg(test)]
+mod compose_help;
+#[cfg(test)]
 mod containers;
 #[cfg(test)]
 mod crash;

@@ -63,6 +63,8 @@ pub(crate) struct Context<'a> {
     pub(crate) warnings: Vec<Warning>,
     /// The variables of included projects that their secrets and configs name.
     pub(crate) included_variables: Mapping,
+    /// Whether variables stay as they are written, as for `config --no-interpolate`.
+    pub(crate) keeps_variables: bool,
     current_dir: PathBuf,
     files_read: usize,
     nodes: usize,
@@ -76,6 +78,7 @@ impl<'a> Context<'a> {
             files,
             warnings: Vec::new(),
             included_variables: Mapping::new(),
+            keeps_variables: false,
             current_dir,
             files_read: 0,
             nodes: 0,
@@ -137,6 +140,11 @@ impl<'a> Context<'a> {
             "the project has more than {excess} when its aliases, variables, port ranges, \
              `extends` and `include` are expanded; repeat less, or split the project"
         )))
+    }
+
+    /// Whether a text has a variable that stays, so that its parts are unknown.
+    pub(crate) fn has_kept_variable(&self, node: &Node) -> bool {
+        self.keeps_variables && node.text().is_some_and(|text| text.contains('$'))
     }
 
     /// Copies a value at the budget's expense.

@@ -33,10 +33,12 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod uninterpolated;
 
 pub use error::Error;
 pub use keys::{Key, keys};
 pub use load::{load, project_name};
 pub use model::*;
 pub use options::Options;
-pub use print::PrintError;
+pub use print::{PrintError, to_yaml};
+pub use uninterpolated::{Uninterpolated, Variable};

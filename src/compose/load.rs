@@ -3,7 +3,7 @@
 use crate::assemble::{Scope, assemble};
 use crate::context::{Context, Disk, Files};
 use crate::locate::{Location, NAME_VARIABLE, given_name, is_true};
-use crate::tree::Entries;
+use crate::tree::{Entries, Node};
 use crate::{Error, Options, Project, check, complete, decode};
 
 /// Loads a project with all its active services. [`Project::select`] narrows it.
@@ -35,20 +35,10 @@ pub fn project_name(options: &Options) -> Result<String, Error> {
 
 pub(crate) fn load_from(files: &dyn Files, options: &Options) -> Result<Project, Error> {
     let context = &mut Context::new(files, &options.current_dir);
-    let mut location = Location::find(options, context)?;
-    let files = location.read(options, context)?;
-    let name = match given_name(options, &location.variables)? {
-        Some(name) => name,
-        None => location.name_from_files(&files, context)?,
-    };
-    location.variables.insert(NAME_VARIABLE.to_owned(), name.clone());
-    let scope = Scope { folder: &location.folder, variables: &location.variables, including: &[] };
-    let root = assemble(files, &scope, context)?;
-    if root.entries().is_none_or(Entries::is_empty) {
-        return Err(root.error("the file is empty; begin it with `services:`"));
-    }
+    let (name, location, root) = merge_files(options, context)?;
     if location.variable("COMPOSE_COMPATIBILITY").is_some_and(is_true) {
-        let message = "COMPOSE_COMPATIBILITY has no effect: names are joined with \"-\"";
+        let message =
+            "--compatibility and COMPOSE_COMPATIBILITY have no effect: names are joined with \"-\"";
         context.warn(&root.place, message.to_owned());
     }
     let mut project = Project {
@@ -69,6 +59,26 @@ pub(crate) fn load_from(files: &dyn Files, options: &Options) -> Result<Project,
     project.drop_unused();
     project.warnings = std::mem::take(&mut context.warnings);
     Ok(project)
+}
+
+/// Returns the project's name, its location, and the tree of all its files.
+pub(crate) fn merge_files(
+    options: &Options,
+    context: &mut Context<'_>,
+) -> Result<(String, Location, Node), Error> {
+    let mut location = Location::find(options, context)?;
+    let files = location.read(options, context)?;
+    let name = match given_name(options, &location.variables)? {
+        Some(name) => name,
+        None => location.name_from_files(&files, context)?,
+    };
+    location.variables.insert(NAME_VARIABLE.to_owned(), name.clone());
+    let scope = Scope { folder: &location.folder, variables: &location.variables, including: &[] };
+    let root = assemble(files, &scope, context)?;
+    if root.entries().is_none_or(Entries::is_empty) {
+        return Err(root.error("the file is empty; begin it with `services:`"));
+    }
+    Ok((name, location, root))
 }
 
 fn profiles(options: &Options, location: &Location) -> Vec<String> {

@@ -52,7 +52,38 @@ impl Project {
         }
         shorten_numbers(&mut value);
         double_dollars(&mut value);
-        serde_saphyr::to_string(&value).map_err(PrintError::new)
+        to_yaml(&value)
+    }
+}
+
+/// Returns any value as YAML.
+///
+/// # Errors
+///
+/// The serializer fails.
+pub fn to_yaml(value: &Value) -> Result<String, PrintError> {
+    serde_saphyr::to_string(value).map_err(PrintError::new)
+}
+
+impl Service {
+    /// Returns the text whose SHA-256 is Docker Compose's hash of the service: its JSON as Go writes it,
+    /// without the keys that change no container.
+    ///
+    /// # Errors
+    ///
+    /// The serializer fails.
+    pub fn to_hashed_text(&self) -> Result<String, PrintError> {
+        let mut service = self.clone();
+        (service.build, service.scale, service.pull_policy) = Default::default();
+        (service.depends_on, service.profiles) = Default::default();
+        if let Some(deploy) = &mut service.deploy {
+            deploy.replicas = None;
+        }
+        let mut value = serde_json::to_value(service).map_err(PrintError::new)?;
+        shorten_numbers(&mut value);
+        let escape =
+            |text: String, sign: char| text.replace(sign, &format!("\\u{:04x}", u32::from(sign)));
+        Ok(['<', '>', '&', '\u{2028}', '\u{2029}'].into_iter().fold(value.to_string(), escape))
     }
 }
 

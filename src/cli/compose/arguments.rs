@@ -40,6 +40,10 @@ fn rewrite(root: &Command, words: &[String]) -> Vec<String> {
             ready.push(word);
             break;
         }
+        if command.has_subcommands() && matches!(word.as_str(), "-v" | "--version") {
+            ready.push("version".to_owned());
+            break;
+        }
         if word.starts_with('-') && word != "-" {
             let (flag, needs_value) = rewrite_flag(command, word);
             ready.extend(flag);
@@ -101,6 +105,11 @@ mod tests {
                 "exec -Tu root --index 2 web -- a -- -token",
             ),
             ("exec -uroot --interactive=false web -T", "exec -uroot --interactive=false web -- -T"),
+            (
+                "--no-ansi --parallel 1 build --parallel web",
+                "--no-ansi --parallel 1 build --parallel web",
+            ),
+            ("--compatibility --version", "--compatibility version"),
             ("logs --follow=false --timestamps=true web -n 3", "logs --timestamps web -n 3"),
         ] {
             let words: Vec<_> = line.split(' ').map(str::to_owned).collect();

@@ -16,10 +16,12 @@ use deploy::Fleet;
 use engines::Engines as _;
 use engines::tunnel::Socket;
 use futures::StreamExt as _;
+use futures::future::maybe_done;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -51,6 +53,18 @@ pub(super) struct Process<'a> {
     pub(super) streams: Streams,
 }
 
+/// How this process is connected to the main process of a container.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attachment<'a> {
+    /// Whether the container has to be started.
+    pub(super) starts: bool,
+    /// Whether signals go to the container. Otherwise they end only this process.
+    pub(super) passes_signals: bool,
+    /// Whether the end of the input is passed on. Without `StdinOnce`, the Engine would only end the output.
+    pub(super) passes_end: bool,
+    pub(super) detach_keys: Option<&'a str>,
+}
+
 impl Process<'_> {
     /// Starts a created exec, and returns its exit code. A signal ends only this process, because an Engine
     /// can't pass one on. `None` if the user has detached.
@@ -65,7 +79,7 @@ impl Process<'_> {
         let body = serde_json::json!({ "Detach": false, "Tty": self.streams.has_terminal });
         let work = async {
             let socket = self.hijack(&format!("/exec/{}/start", self.id), body.to_string()).await?;
-            self.converse(socket, resize, console).await?;
+            self.converse((socket, true), resize, console).await?;
             let exit = async {
                 loop {
                     let exec = engine.inspect_exec(self.id).await.map_err(engine_error)?;
@@ -89,12 +103,30 @@ impl Process<'_> {
     /// The container must have been created with `Tty` for a terminal, and with `OpenStdin` and `StdinOnce`
     /// for input.
     pub(super) async fn run_container(&self, console: &mut Console<'_>) -> Result<Option<u8>> {
+        self.attach(
+            Attachment { starts: true, passes_signals: true, passes_end: true, detach_keys: None },
+            console,
+        )
+        .await
+    }
+
+    /// Attaches to a container, and returns its exit code. `None` if the user has detached.
+    pub(super) async fn attach(
+        &self,
+        Attachment { starts, passes_signals, passes_end, detach_keys }: Attachment<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<Option<u8>> {
         let (id, engine) = (self.id, &self.fleet.connect(self.host).await.map_err(engine_error)?);
         let stdin = u8::from(self.streams.has_input);
-        let path = format!("/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}");
+        let keys = utf8_percent_encode(detach_keys.unwrap_or_default(), NON_ALPHANUMERIC);
+        let path = format!(
+            "/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}&detachKeys={keys}"
+        );
         let socket = self.hijack(&path, String::new()).await?;
         let mut signals = Signals::catch()?;
-        engine.start_container(id, None).await.map_err(engine_error)?;
+        if starts {
+            engine.start_container(id, None).await.map_err(engine_error)?;
+        }
         let resize = async |h, w| {
             drop(engine.resize_container_tty(id, ResizeContainerTTYOptions { h, w }).await);
         };
@@ -107,19 +139,36 @@ impl Process<'_> {
             }
         };
         let work = async {
-            self.converse(socket, resize, console).await?;
-            self.exit_code(exit).await
+            // The wait begins at once, because a restart policy may start the container again.
+            let mut exit = std::pin::pin!(maybe_done(exit));
+            let waiting = async {
+                exit.as_mut().await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                ended = self.converse((socket, passes_end), resize, console) => ended?,
+                () = waiting => {}
+            }
+            let code = async {
+                exit.as_mut().await;
+                exit.take_output().context("the exit code is lost")?
+            };
+            self.exit_code(code).await
         };
         let forward = async {
             loop {
-                let signal = signals.next().await.to_string();
+                let number = signals.next().await;
+                if !passes_signals {
+                    return Ok(Some(128 + number));
+                }
+                let signal = number.to_string();
                 // The container may have ended just now.
                 drop(engine.kill_container(id, Some(KillContainerOptions { signal })).await);
             }
         };
         tokio::select! {
             code = Box::pin(work) => code,
-            never = forward => never,
+            code = forward => code,
         }
     }
 
@@ -158,7 +207,7 @@ impl Process<'_> {
     /// Copies in both directions until the output ends. The terminal is restored when the future is dropped.
     async fn converse(
         &self,
-        socket: impl Socket,
+        (socket, passes_end): (impl Socket, bool),
         resize: impl AsyncFn(i32, i32),
         console: &mut Console<'_>,
     ) -> Result<()> {
@@ -167,7 +216,7 @@ impl Process<'_> {
         let (reader, writer) = tokio::io::split(socket);
         let input = async {
             if has_input {
-                copy_input(writer).await?;
+                copy_input(writer, passes_end).await?;
             }
             std::future::pending().await
         };
@@ -188,15 +237,17 @@ impl Process<'_> {
     }
 }
 
-/// Passes standard input on, with its end. The process need not read all of it.
-async fn copy_input(mut writer: impl AsyncWrite + Unpin) -> Result<()> {
+/// Passes standard input on, and with `passes_end` its end. The process need not read all of it.
+async fn copy_input(mut writer: impl AsyncWrite + Unpin, passes_end: bool) -> Result<()> {
     let mut input = terminal::input()?;
     while let Some(bytes) = input.recv().await {
         if writer.write_all(&bytes.context("Error reading standard input")?).await.is_err() {
             break;
         }
     }
-    drop(writer.shutdown().await);
+    if passes_end {
+        drop(writer.shutdown().await);
+    }
     Ok(())
 }
 

@@ -38,9 +38,25 @@ pub(super) struct Build {
     /// Also build the images of the services that these depend on.
     #[arg(long)]
     with_dependencies: bool,
+    #[command(flatten)]
+    old: OldFlags,
     /// The services; by default all.
     #[arg(value_name = "service")]
     services: Vec<String>,
+}
+
+/// The switches that Docker Compose still takes, without an effect.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+struct OldFlags {
+    #[arg(long, hide = true)]
+    parallel: bool,
+    #[arg(long, hide = true)]
+    compress: bool,
+    #[arg(long, hide = true)]
+    force_rm: bool,
+    #[arg(long, hide = true)]
+    no_rm: bool,
 }
 
 impl Build {

@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail};
 
-use super::invocation::Invocation;
+use super::invocation::{Invocation, ProgressStyle};
+use super::json_progress;
 use crate::cli::console::Console;
 
 /// Makes the enum of the commands from rows of the form `Name(its arguments), dry_run: honoured;`.
@@ -30,26 +31,38 @@ macro_rules! commands {
 }
 
 commands! {
+    Attach(super::attach_command::Attach), dry_run: false;
     Build(super::build::Build), dry_run: true;
     Config(super::config::Config), dry_run: false;
     Cp(super::cp::Cp), dry_run: false;
-    Down(super::lifecycle::Down), dry_run: true;
+    Create(super::up::Create), dry_run: true;
+    Down(super::down::Down), dry_run: true;
     Events(super::events::Events), dry_run: false;
     Exec(super::exec::Exec), dry_run: false;
     History(super::history::History), dry_run: false;
+    Images(super::image_list::Images), dry_run: false;
+    Kill(super::signals::Kill), dry_run: true;
     Logs(super::logs::Logs), dry_run: false;
     Ls(super::ps::Ls), dry_run: false;
+    Pause(super::signals::Pause), dry_run: true;
+    Port(super::port::Port), dry_run: false;
     Ps(super::ps::Ps), dry_run: false;
     Pull(super::pull::Pull), dry_run: true;
+    Push(super::push::Push), dry_run: true;
     Restart(super::lifecycle::Restart), dry_run: true;
+    Rm(super::rm::Rm), dry_run: true;
     Rollback(super::history::Rollback), dry_run: true;
     Run(super::run::Run), dry_run: true;
     Scale(super::lifecycle::Scale), dry_run: true;
     Start(super::lifecycle::Start), dry_run: true;
     Stats(super::stats::Stats), dry_run: false;
     Stop(super::lifecycle::Stop), dry_run: true;
+    Top(super::top::Top), dry_run: false;
+    Unpause(super::signals::Unpause), dry_run: true;
     Up(super::up::Up), dry_run: true;
     Version(super::version::Version), dry_run: false;
+    Volumes(super::volume_list::Volumes), dry_run: false;
+    Wait(super::wait::Wait), dry_run: false;
 }
 
 /// Runs a Compose project on all hosts, with the commands and flags of Docker Compose.
@@ -65,10 +78,18 @@ pub(in crate::cli) struct Compose {
 }
 
 impl Compose {
-    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+    pub(in crate::cli) async fn run(mut self, console: &mut Console<'_>) -> Result<u8> {
         if self.invocation.dry_run && !self.command.honours_dry_run() {
             bail!("This command does not support --dry-run, so nothing was done");
         }
-        self.command.run(&self.invocation, console).await
+        if matches!(&self.command, Command::Run(run) if run.quiet) {
+            self.invocation.hide_progress();
+        }
+        match self.command.run(&self.invocation, console).await {
+            Err(error) if self.invocation.progress() == ProgressStyle::Json => {
+                console.fail(json_progress::error(format_args!("{error:#}")))
+            }
+            ended => ended,
+        }
     }
 }

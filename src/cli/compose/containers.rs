@@ -1,6 +1,7 @@
 //! Finds the containers that a command names.
 
 use anyhow::{Result, anyhow, bail};
+use model::Phase;
 use model::api::{ContainerView, ProjectView};
 
 use crate::cli::columns::printable;
@@ -30,6 +31,32 @@ pub(super) struct Selection {
 impl Selection {
     pub(super) fn has_service(&self, service: &str) -> bool {
         self.services.is_empty() || self.services.iter().any(|name| name == service)
+    }
+
+    /// Selects the active services of the files.
+    pub(super) fn limit_to(&mut self, files: &compose::Project) {
+        // An empty list would mean all services, and no service has an empty name.
+        self.services = files.services.keys().cloned().chain([String::new()]).collect();
+    }
+
+    /// The running container with the lowest number. One of `run` counts only if no other runs.
+    pub(super) fn first_running<'a>(&self, view: &'a ProjectView) -> Result<&'a ContainerView> {
+        let containers = self.existing(view)?;
+        let running =
+            containers.iter().filter(|container| container.report.phase == Phase::Running);
+        let rank = |container: &&&ContainerView| {
+            let is_one_off = !self.has_service(&container.instance.service);
+            (is_one_off, !container.is_host_up, container.instance.number)
+        };
+        match running.min_by_key(rank) {
+            Some(container) if container.is_host_up => Ok(container),
+            Some(container) => Err(host_is_down(container)),
+            None => {
+                let copy =
+                    self.index.map(|index| format!(" container #{index}")).unwrap_or_default();
+                Err(anyhow!("service \"{}\" is not running{copy}", self.services.join(", ")))
+            }
+        }
     }
 
     /// The containers, by service and number.
@@ -63,6 +90,12 @@ impl Selection {
     }
 }
 
+/// The service of a container; for one of `run`, the service that it was made from.
+pub(super) fn service_of<'a>(view: &'a ProjectView, container: &'a ContainerView) -> &'a str {
+    let own = &container.instance.service;
+    view.project.services.get(own).and_then(|service| service.one_off_of.as_ref()).unwrap_or(own)
+}
+
 /// The error for a command that needs a project which the fleet doesn't have.
 pub(super) fn not_deployed(name: &str) -> anyhow::Error {
     deploy::DeployError::NotDeployed { project: name.to_owned() }.into()
@@ -90,4 +123,9 @@ pub(super) fn engine_error(error: bollard::errors::Error) -> anyhow::Error {
 /// Whether an Engine answers that the container or the file does not exist.
 pub(super) fn is_missing(error: &bollard::errors::Error) -> bool {
     matches!(error, bollard::errors::Error::DockerResponseServerError { status_code: 404, .. })
+}
+
+/// Whether an Engine answers that the state of a container or a volume doesn't allow the call.
+pub(super) fn is_conflict(error: &bollard::errors::Error) -> bool {
+    matches!(error, bollard::errors::Error::DockerResponseServerError { status_code: 409, .. })
 }

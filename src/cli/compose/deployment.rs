@@ -26,15 +26,18 @@ pub(super) fn confirm_take_over(
     if is_agreed {
         return Ok(());
     }
-    let mut answer = String::new();
-    if std::io::stdin().is_terminal() {
-        console.print_error("Take it over? [y/N]")?;
-        std::io::stdin().read_line(&mut answer)?;
-    }
-    if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+    if !(std::io::stdin().is_terminal() && is_yes("Take it over?", console)?) {
         return Err(DeployError::TakeOverDeclined.into());
     }
     Ok(())
+}
+
+/// Asks a question, and reads the answer from standard input.
+pub(super) fn is_yes(question: &str, console: &mut Console<'_>) -> Result<bool> {
+    console.print_error(format_args!("{question} [y/N]"))?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 /// Reads `--wait-timeout`, where 0 means no limit.

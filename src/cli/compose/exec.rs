@@ -1,15 +1,14 @@
 //! `compose exec`: runs a command in a container, on whatever host that is.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use base::environment::all_variables;
 use bollard::exec::StartExecOptions;
 use bollard::models::ExecConfig;
 use engines::Engines as _;
-use model::Phase;
 use model::api::{ContainerView, ProjectView};
 
 use super::attach::Process;
-use super::containers::{Selection, engine_error, host_is_down};
+use super::containers::{Selection, engine_error};
 use super::invocation::Invocation;
 use super::terminal::{self, Streams, TerminalFlags};
 use crate::cli::console::{Console, DONE};
@@ -69,17 +68,7 @@ impl Exec {
         let index = self.index.filter(|index| *index > 0);
         let selection =
             Selection { services: vec![self.service.clone()], index, has_one_offs: false };
-        let containers = selection.existing(view)?;
-        let running =
-            containers.iter().filter(|container| container.report.phase == Phase::Running);
-        match running.min_by_key(|container| (!container.is_host_up, container.instance.number)) {
-            Some(container) if container.is_host_up => Ok(container),
-            Some(container) => Err(host_is_down(container)),
-            None => {
-                let copy = index.map(|index| format!(" container #{index}")).unwrap_or_default();
-                Err(anyhow!("service \"{}\" is not running{copy}", self.service))
-            }
-        }
+        selection.first_running(view)
     }
 
     fn config(&self, streams: Streams) -> ExecConfig {

@@ -8,19 +8,22 @@ use deploy::FleetSnapshot;
 use deploy::images::{Context, Notice, Options, PullPolicy, Rebuild};
 
 use super::invocation::{Invocation, ProgressStyle};
+use super::json_progress;
 use crate::cli::console::Console;
 
 /// The values of `--pull`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum PullFlag {
     Always,
     Missing,
     Never,
+    Build,
+    #[default]
     Policy,
 }
 
 /// The flags of `up` and `run` that concern images.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct ImageFlags {
     /// Build the images before starting containers.
@@ -52,6 +55,7 @@ impl ImageFlags {
                 PullFlag::Always => Some(PullPolicy::Always),
                 PullFlag::Missing => Some(PullPolicy::Missing),
                 PullFlag::Never => Some(PullPolicy::Never),
+                PullFlag::Build => Some(PullPolicy::Build),
                 PullFlag::Policy => None,
             },
             is_dry_run: invocation.dry_run,
@@ -60,8 +64,8 @@ impl ImageFlags {
 
     pub(super) fn quiet(&self, invocation: &Invocation) -> Quiet {
         Quiet {
-            steps: Quiet::of(invocation, self.quiet_pull).steps,
             builds: Quiet::of(invocation, self.quiet_build).builds,
+            ..Quiet::of(invocation, self.quiet_pull)
         }
     }
 }
@@ -73,13 +77,19 @@ pub(super) struct Quiet {
     pub(super) steps: bool,
     /// The output of builds.
     pub(super) builds: bool,
+    /// Whether the rest is printed as JSON.
+    is_json: bool,
 }
 
 impl Quiet {
     /// Follows a command's `--quiet` and the shared `--progress`.
     pub(super) fn of(invocation: &Invocation, is_quiet: bool) -> Self {
         let is_quiet = is_quiet || invocation.progress() == ProgressStyle::Quiet;
-        Self { steps: is_quiet, builds: is_quiet }
+        Self {
+            steps: is_quiet,
+            builds: is_quiet,
+            is_json: invocation.progress() == ProgressStyle::Json,
+        }
     }
 
     /// Returns the function that prints the notices of the library.
@@ -92,8 +102,13 @@ impl Quiet {
                 Notice::Warning(_) => false,
             };
             if !is_hidden {
+                let line = if self.is_json {
+                    json_progress::notice(notice).to_string()
+                } else {
+                    notice.to_string()
+                };
                 // A closed standard error is no reason to abandon a pull or a build.
-                drop(console.borrow_mut().print_error(notice));
+                drop(console.borrow_mut().print_error(line));
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The flags that all commands of `compose` share, and what follows from them: the project and the fleet.
 
 use std::io::{IsTerminal as _, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -10,6 +11,8 @@ use compose::{Options, Project};
 use deploy::Fleet;
 use model::api::Manner;
 
+use super::json_progress;
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 use crate::config::decode_text;
@@ -31,10 +34,12 @@ pub(super) enum ProgressStyle {
     Auto,
     Tty,
     Plain,
+    Json,
     Quiet,
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Invocation {
     /// Compose file, or - for standard input. Several files are merged; also `COMPOSE_FILE`.
     #[arg(short, long = "file", value_name = "path")]
@@ -43,7 +48,7 @@ pub(super) struct Invocation {
     #[arg(short, long, value_name = "name")]
     project_name: Option<String>,
     /// Folder at which relative paths start; by default that of the first file.
-    #[arg(long, value_name = "path")]
+    #[arg(long, alias = "workdir", value_name = "path")]
     project_directory: Option<PathBuf>,
     /// File with variables, instead of .env.
     #[arg(long = "env-file", value_name = "path")]
@@ -60,6 +65,18 @@ pub(super) struct Invocation {
     /// How to show progress.
     #[arg(long, global = true, value_name = "style", default_value = "auto")]
     progress: ProgressStyle,
+    /// How many images are pulled, built or pushed at the same time; also `COMPOSE_PARALLEL_LIMIT`.
+    #[arg(long, value_name = "number", allow_negative_numbers = true)]
+    parallel: Option<i32>,
+    /// Accepted for old scripts, with a warning: names are joined with "-" all the same.
+    #[arg(long)]
+    compatibility: bool,
+    /// The old form of --ansi=never.
+    #[arg(long, hide = true)]
+    no_ansi: bool,
+    /// Docker Compose logs more with this. These commands have no log.
+    #[arg(long, hide = true)]
+    verbose: bool,
     #[command(flatten)]
     target: Target,
     /// The text of `-f -`, which can be read only once.
@@ -71,15 +88,20 @@ impl Invocation {
     /// The options for the loader. `services` are those on the command line, whose profiles become active.
     pub(super) fn options(&self, services: &[String]) -> Result<Options> {
         let reads_stdin = self.files.iter().any(|file| file == Path::new("-"));
+        let mut environment: compose::Mapping = all_variables().collect();
+        let limit = self.parallel.map(|limit| ("COMPOSE_PARALLEL_LIMIT".into(), limit.to_string()));
+        environment.extend(limit);
+        environment
+            .extend(self.compatibility.then(|| ("COMPOSE_COMPATIBILITY".into(), "1".into())));
         Ok(Options {
-            current_dir: std::env::current_dir().context("Error finding the current folder")?,
+            current_dir: current_folder(environment.get("PWD"))?,
             files: self.files.clone(),
             stdin: reads_stdin.then(|| self.read_stdin()).transpose()?,
             project_name: self.project_name.clone(),
             project_directory: self.project_directory.clone(),
             env_files: self.env_files.clone(),
             profiles: self.profiles.clone(),
-            environment: all_variables().collect(),
+            environment,
             services: services.to_vec(),
         })
     }
@@ -88,7 +110,7 @@ impl Invocation {
     pub(super) fn load(&self, services: &[String], console: &mut Console<'_>) -> Result<Project> {
         let project = compose::load(&self.options(services)?)?;
         for warning in &project.warnings {
-            console.print_error(format_args!("Warning: {warning}"))?;
+            self.warn(warning, console)?;
         }
         Ok(project)
     }
@@ -100,6 +122,16 @@ impl Invocation {
             Err(compose::Error::NoFile { .. }) => Ok((self.project_name()?, None)),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Whether `-p` names a project without `-f`. Commands then leave the files of the current folder alone.
+    pub(super) fn is_only_named(&self) -> bool {
+        self.project_name.is_some() && self.files.is_empty()
+    }
+
+    /// The project's name, and the project unless there is no file or it [is only named](Self::is_only_named).
+    pub(super) fn load_unless_named(&self) -> Result<(String, Option<Project>)> {
+        if self.is_only_named() { Ok((self.project_name()?, None)) } else { self.load_if_present() }
     }
 
     /// The project's name. With `-p`, this needs no file.
@@ -121,18 +153,55 @@ impl Invocation {
     pub(super) fn has_colours(&self) -> bool {
         let is_unwanted =
             all_variables().any(|(name, value)| name == "NO_COLOR" && !value.is_empty());
-        self.ansi == Ansi::Always
-            || self.ansi == Ansi::Auto && std::io::stdout().is_terminal() && !is_unwanted
+        self.ansi() == Ansi::Always
+            || self.ansi() == Ansi::Auto && std::io::stdout().is_terminal() && !is_unwanted
     }
 
     /// How progress is shown on standard error. The result is never `Auto`.
     pub(super) fn progress(&self) -> ProgressStyle {
-        let can_redraw = self.ansi != Ansi::Never && std::io::stderr().is_terminal();
+        let can_redraw = self.ansi() != Ansi::Never && std::io::stderr().is_terminal();
         match self.progress {
             ProgressStyle::Auto if can_redraw => ProgressStyle::Tty,
             ProgressStyle::Auto => ProgressStyle::Plain,
             chosen => chosen,
         }
+    }
+
+    pub(super) fn hide_progress(&mut self) {
+        self.progress = ProgressStyle::Quiet;
+    }
+
+    /// Reports a finished step, such as "Killed" for "Container shop-web-1".
+    pub(super) fn report(
+        &self,
+        subject: &str,
+        text: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        let note = if self.dry_run { " (dry run)" } else { "" };
+        match self.progress() {
+            ProgressStyle::Quiet => Ok(()),
+            ProgressStyle::Json => {
+                console.print_error(json_progress::done(subject, text, self.dry_run))
+            }
+            _ => console.print_error(shown(&format!("{subject} {text}{note}"))),
+        }
+    }
+
+    /// Prints a warning, in the style of the progress.
+    pub(super) fn warn(
+        &self,
+        text: impl std::fmt::Display,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        match self.progress() {
+            ProgressStyle::Json => console.print_error(json_progress::warning(text)),
+            _ => console.print_error(format_args!("Warning: {}", shown(&text.to_string()))),
+        }
+    }
+
+    fn ansi(&self) -> Ansi {
+        if self.no_ansi { Ansi::Never } else { self.ansi }
     }
 
     fn read_stdin(&self) -> Result<String> {
@@ -145,4 +214,16 @@ impl Invocation {
         let text = decode_text(bytes).map_err(anyhow::Error::msg).context(failed)?;
         Ok(self.stdin.get_or_init(|| text).clone())
     }
+}
+
+/// The current folder as the shell names it in `PWD`, with its symbolic links. A project in `current`, which
+/// points at a new folder for each release, so keeps its name.
+fn current_folder(of_shell: Option<&String>) -> Result<PathBuf> {
+    let real = std::env::current_dir().context("Error finding the current folder")?;
+    let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    let is_same = |path: &PathBuf| {
+        let is_plain = path.is_absolute() && path.iter().all(|part| part != "..");
+        is_plain && identity(path).is_some_and(|found| Some(found) == identity(&real))
+    };
+    Ok(of_shell.map(PathBuf::from).filter(is_same).unwrap_or(real))
 }

@@ -1,40 +1,23 @@
-//! `compose down`, `start`, `stop`, `restart` and `scale`. With `-p`, they need no file.
+//! `compose start`, `stop`, `restart` and `scale`. With `-p`, they need no file.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use compose::Project;
 use deploy::ChangeRequest;
-use model::api::Change;
+use model::api::{Change, Definition, Deployment};
 
-use super::containers::{check_services, not_deployed};
+use super::containers::not_deployed;
 use super::deployment::{parse_count, wait_seconds};
 use super::invocation::Invocation;
 use super::progress::carry_out;
-use crate::cli::columns::shown;
+use super::removal::Steps;
 use crate::cli::console::{Console, DONE};
 
-/// Stops and removes the containers and the networks of the project. Its volumes stay.
 #[derive(Debug, clap::Args)]
-pub(super) struct Down {
-    /// Delete the project's named and anonymous volumes too, on all hosts.
-    #[arg(short, long)]
-    volumes: bool,
-    /// Remove the services that the files no longer have. The whole project goes anyway.
-    #[arg(long, conflicts_with = "services")]
-    remove_orphans: bool,
-    #[command(flatten)]
-    grace: Grace,
-    /// Remove only these services. Named volumes stay then, also with --volumes.
-    #[arg(value_name = "service")]
-    services: Vec<String>,
-}
-
-#[derive(Debug, clap::Args)]
-struct Grace {
+pub(super) struct Grace {
     /// How long a container may take to stop, in place of its `stop_grace_period`.
     #[arg(short, long, value_name = "seconds")]
-    timeout: Option<u32>,
+    pub(super) timeout: Option<u32>,
 }
 
 /// Starts the stopped containers of the project.
@@ -64,6 +47,9 @@ pub(super) struct Stop {
 /// Restarts the containers of the project. Changes in the files need "up".
 #[derive(Debug, clap::Args)]
 pub(super) struct Restart {
+    /// Leave out the services that depend on these with "restart: true".
+    #[arg(long)]
+    no_deps: bool,
     #[command(flatten)]
     grace: Grace,
     /// The services; by default all.
@@ -80,55 +66,6 @@ pub(super) struct Scale {
     /// Such as web=3.
     #[arg(required = true, value_name = "service=number", value_parser = parse_count)]
     counts: Vec<(String, u32)>,
-}
-
-impl Down {
-    pub(super) async fn run(
-        self,
-        invocation: &Invocation,
-        console: &mut Console<'_>,
-    ) -> Result<u8> {
-        let (volumes, fleet) = (self.volumes, invocation.fleet()?);
-        // A broken file must not keep a project alive, unless it says which data to delete.
-        let (name, files) = if volumes {
-            invocation.load_if_present()?
-        } else {
-            (invocation.project_name()?, None)
-        };
-        let own = |files: Project| {
-            files
-                .volumes
-                .into_values()
-                .filter(|volume| !volume.external)
-                .map(|volume| volume.name)
-                .collect()
-        };
-        let only: Option<BTreeSet<_>> = files.map(own);
-        let change = if self.services.is_empty() {
-            Change::Down { volumes, only: only.clone() }
-        } else {
-            check_services(&fleet.deployed(&name).await?, &self.services)?;
-            Change::Remove { services: self.services.into_iter().collect(), volumes }
-        };
-        let is_whole = matches!(change, Change::Down { .. }) && !invocation.dry_run;
-        let request = ChangeRequest::new(&name, change, invocation.manner(self.grace.timeout));
-        let Some(ending) = carry_out(request, invocation, &fleet, console).await? else {
-            return console
-                .print_error(format_args!("Warning: the fleet has no project {name}"))
-                .map(|()| DONE);
-        };
-        if let Some(only) = only.filter(|_| is_whole && ending.code == DONE) {
-            for (host, view) in fleet.hosts().await?.hosts {
-                for volume in view.host.volumes.keys().filter(|name| only.contains(*name)) {
-                    let text = format!(
-                        "Warning: {host} keeps a volume {volume}, which is in use or not of this project"
-                    );
-                    console.print_error(shown(&text))?;
-                }
-            }
-        }
-        Ok(ending.code)
-    }
 }
 
 impl Start {
@@ -164,7 +101,18 @@ impl Restart {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let change = Change::Restart(self.services.into_iter().collect());
+        let services: BTreeSet<_> = self.services.into_iter().collect();
+        if self.no_deps && !services.is_empty() {
+            let (project, fleet) = (&invocation.project_name()?, &invocation.fleet()?);
+            let stored = fleet.deployed(project).await?.project;
+            let others = stored.services.iter().filter(|(name, _)| !services.contains(*name));
+            let mut needed = others.flat_map(|(_, other)| &other.depends_on);
+            if needed.any(|(name, dependency)| dependency.restarts && services.contains(name)) {
+                let steps = Steps { invocation, fleet, project, timeout: self.grace.timeout };
+                return stop_and_start(&steps, services, stored, console).await;
+            }
+        }
+        let change = Change::Restart(services);
         send(invocation, change, |request| request.manner.timeout = self.grace.timeout, console)
             .await
     }
@@ -178,6 +126,27 @@ impl Scale {
     ) -> Result<u8> {
         send(invocation, Change::Scale(self.counts.into_iter().collect()), |_| (), console).await
     }
+}
+
+/// Dependents follow a restart, but not this. The start is that of `up --no-deps --no-recreate`, because `start`
+/// would run a migration again on which the services depend.
+async fn stop_and_start(
+    steps: &Steps<'_>,
+    services: BTreeSet<String>,
+    stored: model::Project,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    steps.take(Change::Stop(services.clone()), console).await?;
+    if steps.invocation.dry_run {
+        return Ok(DONE);
+    }
+    let start = Deployment {
+        config_files: stored.config_files,
+        services: services.iter().map(|name| (name.clone(), Definition::default())).collect(),
+        keep: services,
+        ..Deployment::default()
+    };
+    steps.take(Change::Up(Box::new(start)), console).await.map(|()| DONE)
 }
 
 async fn send(

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use anyhow::Result;
 use bollard::Docker;
 use bollard::container::LogOutput;
+use bollard::errors::Error::DockerResponseServerError;
 use bollard::query_parameters::LogsOptions;
 use chrono::{DateTime, SecondsFormat, Utc};
 use deploy::{Fleet, split_log_time};
@@ -65,6 +66,8 @@ pub(super) struct Cursor {
     finished_at: Option<String>,
     /// The `tail` of the first reader, as long as no reader has reached the Engine.
     tail: Option<u64>,
+    /// Whether the log driver keeps no log that the Engine can read.
+    is_unreadable: bool,
     /// Why the last reader has failed.
     pub(super) problem: Option<String>,
 }
@@ -74,7 +77,9 @@ impl Cursor {
     pub(super) fn may_have_more(&self, container: &ContainerView, range: Range) -> bool {
         let Some(started_at) = &self.started_at else { return true };
         let runs = matches!(container.report.phase, Phase::Running | Phase::Restarting);
-        (runs || *started_at != container.report.started_at) && !range.is_past()
+        (runs || *started_at != container.report.started_at)
+            && !self.is_unreadable
+            && !range.is_past()
     }
 }
 
@@ -111,6 +116,13 @@ impl Reader<'_, '_, '_> {
             Ok(()) => None,
             // It was replaced or removed, and the project's view shows that soon.
             Err(Failure::Engine(error)) if is_missing(&error) => None,
+            Err(Failure::Engine(DockerResponseServerError { status_code: 501, .. })) => {
+                cursor.is_unreadable = true;
+                self.printer
+                    .borrow_mut()
+                    .warn(format_args!("the log driver of {name} keeps no log that can be read"))?;
+                None
+            }
             Err(Failure::Engine(error)) => {
                 Some(format!("can't read the log of {name} on {host}: {}", engine_error(error)))
             }

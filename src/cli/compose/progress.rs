@@ -53,6 +53,9 @@ async fn follow(
     style: ProgressStyle,
     console: &mut Console<'_>,
 ) -> Result<Ending> {
+    if style == ProgressStyle::Json {
+        return super::json_progress::follow(pending, console).await;
+    }
     let mut board = Board::new(style);
     let finished =
         pending.follow(|view, expectation| board.show(&lines(view, expectation), console)).await?;

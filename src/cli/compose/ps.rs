@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use model::api::{ContainerView, ProjectView};
 use model::{Phase, Trouble, Wanted};
+use regex::Regex;
 use serde_json::{Value, json};
 
-use super::containers::{Selection, check_services};
+use super::containers::{Selection, check_services, service_of};
 use super::invocation::Invocation;
 use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
@@ -52,6 +53,9 @@ pub(super) struct Ps {
     /// The same as --status, written as status=STATE.
     #[arg(long, value_name = "filter", value_parser = parse_filter)]
     filter: Vec<Status>,
+    /// Also list the containers of services that the files don't have, or whose profiles are not active.
+    #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true")]
+    orphans: Option<bool>,
     /// Cut no cell short. This command never does.
     #[arg(long)]
     no_trunc: bool,
@@ -69,6 +73,9 @@ pub(super) struct Ls {
     /// With json, the output is a list of objects.
     #[arg(long, value_name = "format", default_value = "table")]
     format: Format,
+    /// List only the projects whose names match a regular expression, written as name=PATTERN.
+    #[arg(long, value_name = "filter", value_parser = parse_name_filter)]
+    filter: Vec<Regex>,
     /// Print only the names.
     #[arg(short, long, conflicts_with = "format")]
     quiet: bool,
@@ -87,9 +94,9 @@ impl Ps {
             check_services(view, &self.services)?;
         }
         let view = view.unwrap_or_default();
-        let selection =
-            Selection { services: self.services.clone(), index: None, has_one_offs: self.all };
+        let selection = self.selection(invocation)?;
         let mut containers = selection.of(&view);
+        containers.retain(|container| !is_removed(container));
         containers.retain(|container| {
             if self.status.is_empty() {
                 self.all || is_wanted(container)
@@ -137,6 +144,18 @@ impl Ps {
         };
         lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
     }
+
+    fn selection(&self, invocation: &Invocation) -> Result<Selection> {
+        let mut selection =
+            Selection { services: self.services.clone(), index: None, has_one_offs: self.all };
+        if self.orphans == Some(false)
+            && self.services.is_empty()
+            && let (_, Some(files)) = invocation.load_unless_named()?
+        {
+            selection.limit_to(&files);
+        }
+        Ok(selection)
+    }
 }
 
 /// A row for each service with `x-cron`.
@@ -158,6 +177,17 @@ fn next_runs<'a>(
 fn parse_filter(text: &str) -> Result<Status, String> {
     let state = text.strip_prefix("status=").ok_or("the only filter is status=STATE")?;
     clap::ValueEnum::from_str(state, true)
+}
+
+fn parse_name_filter(text: &str) -> Result<Regex, String> {
+    let pattern = text.strip_prefix("name=").ok_or("the only filter is name=PATTERN")?;
+    Regex::new(pattern).map_err(|error| error.to_string())
+}
+
+/// Whether a user has removed a stopped container. Its record stays until the next start.
+fn is_removed(ContainerView { instance, report, is_host_up, .. }: &ContainerView) -> bool {
+    let is_at_rest = instance.wanted == Wanted::Stop && !instance.options.vacates;
+    *is_host_up && is_at_rest && report.order == instance.order && report.id.is_empty()
 }
 
 /// Whether a container runs or should.
@@ -188,11 +218,6 @@ fn status(container: &ContainerView) -> Status {
 
 fn status_name(container: &ContainerView) -> String {
     format!("{:?}", status(container)).to_lowercase()
-}
-
-fn service_of<'a>(view: &'a ProjectView, container: &'a ContainerView) -> &'a str {
-    let own = &container.instance.service;
-    view.project.services.get(own).and_then(|service| service.one_off_of.as_ref()).unwrap_or(own)
 }
 
 fn image<'a>(view: &'a ProjectView, container: &ContainerView) -> &'a str {
@@ -248,6 +273,9 @@ impl Ls {
             self.all
                 || project.progress.unplaced_count > 0
                 || project.containers.iter().any(is_wanted)
+        });
+        projects.retain(|project| {
+            self.filter.is_empty() || self.filter.iter().any(|name| name.is_match(&project.name))
         });
         let cells = projects.iter().map(|view| {
             let mut counts = BTreeMap::<_, usize>::new();

@@ -34,6 +34,11 @@ pub(super) struct Pull {
     /// Show no progress.
     #[arg(short, long)]
     quiet: bool,
+    /// Docker Compose still takes this and the next switch, without an effect.
+    #[arg(long, hide = true)]
+    parallel: bool,
+    #[arg(long, hide = true)]
+    no_parallel: bool,
     /// The services; by default all.
     #[arg(value_name = "service")]
     services: Vec<String>,

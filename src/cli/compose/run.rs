@@ -17,6 +17,7 @@ use super::attach::Process;
 use super::containers::engine_error;
 use super::images::ImageFlags;
 use super::invocation::Invocation;
+use super::linked_folder::load_for_deployment;
 use super::progress::{Ending, carry_out};
 use super::terminal::{Streams, TerminalFlags};
 use crate::cli::console::{Console, DONE, FAILED};
@@ -37,6 +38,9 @@ pub(super) struct Run {
     /// Remove the services that the files no longer have, and finished containers of "run".
     #[arg(long)]
     remove_orphans: bool,
+    /// Show no progress.
+    #[arg(short, long)]
+    pub(super) quiet: bool,
     /// Name of the container.
     #[arg(long, value_name = "name")]
     name: Option<String>,
@@ -53,7 +57,7 @@ pub(super) struct Run {
     #[arg(long, value_name = "path")]
     env_from_file: Vec<PathBuf>,
     /// Label, as NAME=VALUE.
-    #[arg(short, long, value_name = "label")]
+    #[arg(short, long, alias = "labels", value_name = "label")]
     label: Vec<String>,
     /// Port to publish.
     #[arg(short, long, value_name = "port", conflicts_with = "service_ports")]
@@ -68,7 +72,7 @@ pub(super) struct Run {
     #[arg(short, long, value_name = "user")]
     user: Option<String>,
     /// Further path or existing volume to mount.
-    #[arg(short, long, value_name = "mount")]
+    #[arg(short, long, alias = "volumes", value_name = "mount")]
     volume: Vec<String>,
     /// Folder in which the command runs.
     #[arg(short, long, value_name = "path")]
@@ -95,7 +99,8 @@ impl Run {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let (streams, named) = (self.terminal.streams(self.detach)?, [self.service.clone()]);
-        let mut project = select(&invocation.load(&named, console)?, &named, self.no_deps)?;
+        let files = load_for_deployment(invocation, &named, console).await?;
+        let mut project = select(&files, &named, self.no_deps)?;
         let key = format!("{}-run-{:012x}", self.service, random() >> 16);
         self.add_one_off(invocation, &mut project, &key, streams)?;
         let (fleet, name) = (&invocation.fleet()?, &project.name);

@@ -1,4 +1,4 @@
-//! `compose up`.
+//! `compose up`, and `create`, which is `up --no-start`.
 
 use anyhow::Result;
 use compose::Project;
@@ -12,18 +12,22 @@ use super::deployment::{confirm_take_over, parse_count, wait_seconds};
 use super::home::print_strays;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
+use super::linked_folder::load_for_deployment;
 use super::log_printer::Style;
 use super::log_reader::Range;
 use super::logs::{LogOptions, follow};
 use super::moment;
 use super::progress::{Ending, GOES_ON, INTERRUPTED, carry_out};
+use super::removal::Steps;
+use super::renewal::Renewal;
+use super::subnets;
 use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE, FAILED};
 
 /// Deploys the project, or brings it up to date, and shows its logs.
 ///
 /// Ctrl-C ends this command, and leaves the deployment running.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Up {
     /// End when the containers have started, and show no logs.
@@ -47,6 +51,9 @@ pub(super) struct Up {
     /// Leave the services as they are that the fleet has already.
     #[arg(long)]
     no_recreate: bool,
+    /// Replace the containers of the named services, and give them new anonymous volumes.
+    #[arg(short = 'V', long, conflicts_with = "no_recreate")]
+    renew_anon_volumes: bool,
     /// Create the containers, but don't start them.
     #[arg(long, conflicts_with = "wait")]
     no_start: bool,
@@ -59,7 +66,7 @@ pub(super) struct Up {
     /// How long a container that is replaced may take to stop.
     #[arg(short, long, value_name = "seconds")]
     timeout: Option<u32>,
-    /// Take the project over from Docker Compose without a question.
+    /// Ask nothing: take the project over from Docker Compose, and delete a volume whose options have changed.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -72,7 +79,7 @@ pub(super) struct Up {
 }
 
 /// The flags that need `up` to stay.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[group(conflicts_with_all = ["detach", "wait", "no_start"])]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Attached {
@@ -105,6 +112,54 @@ struct Attached {
     timestamps: bool,
 }
 
+/// Creates the containers of the project, and doesn't start them. Unchanged services keep running.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Create {
+    /// Replace the containers of the named services even if nothing has changed.
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Leave the services as they are that the fleet has already.
+    #[arg(long)]
+    no_recreate: bool,
+    /// Remove the services that the files no longer have; also `COMPOSE_REMOVE_ORPHANS`.
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Number of containers of a service, in place of that in the file.
+    #[arg(long, value_name = "service=number", value_parser = parse_count)]
+    scale: Vec<(String, u32)>,
+    /// Ask nothing, as with "up".
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    images: ImageFlags,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+impl Create {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let Self { force_recreate, no_recreate, remove_orphans, scale, yes, images, services } =
+            self;
+        let up = Up {
+            force_recreate,
+            no_recreate,
+            remove_orphans,
+            scale,
+            yes,
+            images,
+            services,
+            ..Up::default()
+        };
+        Up { no_start: true, ..up }.run(invocation, console).await
+    }
+}
+
 impl Attached {
     fn check_services(&self, project: &Project) -> Result<(), DeployError> {
         let mut named = self.exit_code_from.iter().chain(&self.attach).chain(&self.no_attach);
@@ -119,7 +174,7 @@ impl Up {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let files = invocation.load(&self.services, console)?;
+        let files = load_for_deployment(invocation, &self.services, console).await?;
         let up = deploy::Up::new(&files, self.options(invocation))?;
         let (project, began) = (up.project(), moment::now());
         self.attached.check_services(project)?;
@@ -130,11 +185,19 @@ impl Up {
         }
         let request =
             up.prepare(&snapshot, &self.images.quiet(invocation).printer(console)).await?;
+        let steps =
+            Steps { invocation, fleet: &fleet, project: &project.name, timeout: self.timeout };
+        let anonymous = self.renew_anon_volumes.then_some(self.services.as_slice());
+        let renewal = Renewal { steps, snapshot: &snapshot, anonymous, is_agreed: self.yes };
+        Box::pin(renewal.run(&request.change, console)).await?;
         let Some(ending) = carry_out(request, invocation, &fleet, console).await? else {
             return Ok(FAILED);
         };
+        if let Some(view) = &ending.view {
+            subnets::warn_of_new(invocation, &snapshot, view, console).await?;
+        }
         let Ending { code: DONE, view: Some(view) } = ending else { return Ok(ending.code) };
-        if invocation.progress() != ProgressStyle::Quiet {
+        if !matches!(invocation.progress(), ProgressStyle::Quiet | ProgressStyle::Json) {
             print_strays(snapshot.stored.as_ref(), &view, console)?;
             print_addresses(&view, project, console)?;
         }
@@ -161,7 +224,7 @@ impl Up {
         UpOptions {
             services: self.services.clone(),
             no_deps: self.no_deps,
-            force_recreate: self.force_recreate,
+            force_recreate: self.force_recreate || self.renew_anon_volumes,
             always_recreate_deps: self.always_recreate_deps,
             no_recreate: self.no_recreate,
             no_start: self.no_start,

@@ -11,11 +11,24 @@ pub(super) struct Version {
     /// Print only the number.
     #[arg(long)]
     short: bool,
+    /// Format of the output.
+    #[arg(short, long, value_name = "format", default_value = "pretty")]
+    format: Format,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    Pretty,
+    Json,
 }
 
 impl Version {
     #[expect(clippy::unused_async, reason = "all commands in the table have one signature")]
     pub(super) async fn run(self, _: &Invocation, console: &mut Console<'_>) -> Result<u8> {
+        if self.format == Format::Json && !self.short {
+            let version = concat!("v", env!("CARGO_PKG_VERSION"));
+            return console.print(serde_json::json!({"version": version})).map(|()| DONE);
+        }
         let name = if self.short { "" } else { "Portolan Compose version v" };
         console.print(format_args!("{name}{}", env!("CARGO_PKG_VERSION"))).map(|()| DONE)
     }

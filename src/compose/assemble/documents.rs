@@ -45,7 +45,11 @@ pub(super) fn prepare(
     variables: &Mapping,
     context: &mut Context<'_>,
 ) -> Result<(), Error> {
-    interpolate_tree(&mut document.root, variables, context)?;
+    // Other files must be found even if the variables stay.
+    let all = if context.keeps_variables { &["include", "services.*.extends"][..] } else { &[""] };
+    for pattern in all {
+        document.root.visit(pattern, &mut |node| interpolate_tree(node, variables, context))?;
+    }
     expand::expand(&mut document.root, context)?;
     merge::drop_duplicates(&mut document.root)
 }

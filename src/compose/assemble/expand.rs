@@ -154,7 +154,9 @@ fn dependencies(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
 }
 
 fn command(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
-    let Some(text) = node.text() else { return Ok(()) };
+    let Some(text) = node.text().filter(|_| !context.has_kept_variable(node)) else {
+        return Ok(());
+    };
     let split = words::split(text).ok_or_else(|| {
         node.error(
             "the command has an open quote, an unquoted parenthesis or a final backslash; \
@@ -182,8 +184,8 @@ fn health_test(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn gpus(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
-    match node.text() {
+fn gpus(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
+    match node.text().filter(|_| !context.has_kept_variable(node)) {
         Some("all") => node.value = Value::List(vec![node.mapping([("count", "all".into())])]),
         Some(_) => return Err(node.error("gpus must be `all` or a list such as [{count: 1}]")),
         None => {}
@@ -191,8 +193,10 @@ fn gpus(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn device(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
-    let Some(text) = node.text() else { return Ok(()) };
+fn device(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
+    let Some(text) = node.text().filter(|_| !context.has_kept_variable(node)) else {
+        return Ok(());
+    };
     let (source, target, permissions) = match *text.splitn(4, ':').collect::<Vec<_>>() {
         [source] => (source, "", "rwm"),
         [source, target] => (source, target, "rwm"),
@@ -209,7 +213,7 @@ fn device(node: &mut Node, _: &mut Context<'_>) -> Result<(), Error> {
 }
 
 fn volume(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
-    if let Some(text) = node.text() {
+    if let Some(text) = node.text().filter(|_| !context.has_kept_variable(node)) {
         *node = mount::expand(text, node, context)?;
     }
     if let Some(Node { value: Value::Text(target), .. }) = node.get_mut("target") {
@@ -221,7 +225,7 @@ fn volume(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
 fn ports(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
     let Value::List(items) = &mut node.value else { return Ok(()) };
     for item in std::mem::take(items) {
-        let Some(text) = item.scalar() else {
+        let Some(text) = item.scalar().filter(|_| !context.has_kept_variable(&item)) else {
             items.push(item);
             continue;
         };
@@ -248,6 +252,10 @@ fn ports(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
 
 /// Turns both forms of `extra_hosts` into a list of `name=address`.
 fn hosts(node: &mut Node, context: &mut Context<'_>) -> Result<(), Error> {
+    if matches!(&node.value, Value::List(all) if all.iter().any(|host| context.has_kept_variable(host)))
+    {
+        return Ok(());
+    }
     let mut hosts = Vec::new();
     let mut add = |name: &str, address: &str, item: &Node| {
         if name.is_empty() || name.contains([':', '=']) {

@@ -95,6 +95,10 @@ fn make_absolute(
     variables: &Mapping,
     context: &mut Context<'_>,
 ) -> Result<(), Error> {
+    // The value of a variable may be an absolute path.
+    if context.keeps_variables && node.text().is_some_and(|path| path.starts_with('$')) {
+        return Ok(());
+    }
     let Value::Text(path) = &mut node.value else { return Ok(()) };
     if let Some(rest) = path.strip_prefix('~') {
         let home = variables.get("HOME").filter(|home| !home.is_empty()).ok_or_else(|| {

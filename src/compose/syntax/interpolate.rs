@@ -37,6 +37,27 @@ pub(crate) fn interpolate(
     Ok(expander.output)
 }
 
+/// Calls `found` with the name of each variable in a text, and with its operator and the text after that.
+pub(crate) fn each_variable(text: &str, found: &mut impl FnMut(&str, Option<(char, &str)>)) {
+    let mut pending = vec![(text, 0)];
+    while let Some((text, depth)) = pending.pop() {
+        let Some((_, after)) = text.split_once('$').filter(|_| depth <= DEPTH_MAX) else {
+            continue;
+        };
+        if let Some((braced, rest)) = after.strip_prefix('{').and_then(parse_braced) {
+            found(braced.name, braced.operation);
+            pending.push((rest, depth));
+            pending.extend(braced.operation.map(|(_, operand)| (operand, depth + 1)));
+            continue;
+        }
+        let (name, rest) = split_name(after);
+        if !name.is_empty() {
+            found(name, None);
+        }
+        pending.push((after.strip_prefix('$').unwrap_or(rest), depth));
+    }
+}
+
 struct Expander<'a, 'b> {
     scopes: &'a [&'a Mapping],
     place: &'a Place,

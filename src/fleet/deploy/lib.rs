@@ -34,6 +34,7 @@ mod fleet;
 pub mod images;
 mod logs;
 mod pending;
+mod proxies;
 mod snapshot;
 mod translate;
 mod transport;

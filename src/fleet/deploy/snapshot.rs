@@ -6,12 +6,14 @@ use anyhow::Result;
 use base::environment::{all_variables, environment};
 use bollard::Docker;
 use compose::Project;
+use engines::{Engines as _, found};
 use model::Phase;
 use model::api::{Deployment, FleetView, ProjectView};
 
 use crate::error::DeployError;
 use crate::fleet::Fleet;
 use crate::images::{self, Keychain, Notice};
+use crate::proxies::proxy_variables;
 use crate::translate::{Context, translate};
 
 /// How long this machine's Engine may take to answer, in seconds.
@@ -117,6 +119,7 @@ impl FleetSnapshot {
     ) -> Result<Deployment> {
         self.home().clone_into(&mut context.home);
         context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
+        context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;
         // A mistake in the files shows before a long build.
         translate(project, &context)?;
         let mut with_images = project.clone();
@@ -134,11 +137,26 @@ impl FleetSnapshot {
             context.credentials.extend(resolved.credentials.map(|login| (name.clone(), login)));
             context.images.insert(name, resolved.image);
         }
-        let translated = translate(project, &context)?;
+        let mut translated = translate(project, &context)?;
+        self.add_former_subnets(&mut translated.deployment).await?;
         for warning in &translated.warnings {
             notify(Notice::Warning(warning));
         }
         Ok(Deployment { take_over: self.former_host.clone(), ..translated.deployment })
+    }
+
+    /// Notes the subnets that the networks have, or had, under Docker Compose.
+    async fn add_former_subnets(&self, deployment: &mut Deployment) -> Result<()> {
+        let free = |network: &model::Network| !network.is_external && network.subnet.is_none();
+        for (name, network) in deployment.networks.iter_mut().filter(|(_, network)| free(network)) {
+            let stored = self.stored.as_ref().and_then(|view| view.project.networks.get(name));
+            network.former_subnet = stored.and_then(|stored| stored.former_subnet);
+            let Some(host) = &self.former_host else { continue };
+            let former = found(self.fleet.connect(host).await?.inspect_network(name, None).await)?;
+            let mut pools = former.and_then(|former| former.ipam?.config).into_iter().flatten();
+            network.former_subnet = pools.find_map(|pool| pool.subnet?.parse().ok());
+        }
+        Ok(())
     }
 
     /// Does some work on the project's images, with the credentials and the Engine of this process's user.

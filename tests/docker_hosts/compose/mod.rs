@@ -3,6 +3,7 @@
 mod addresses;
 mod alerts;
 mod authority;
+mod commands;
 mod failover;
 mod fleet;
 mod images;

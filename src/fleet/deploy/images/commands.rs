@@ -1,14 +1,16 @@
-//! The work of `compose pull` and `compose build`. They move tags on a host and change no project. The
-//! next `up` sees the moved tags.
+//! The work of `compose pull`, `build` and `push`, which change no project. The first two move tags on a
+//! host, and the next `up` sees that.
+
+use std::collections::BTreeMap;
 
 use compose::Project;
-use engines::images::{Arrival, ImageError, Purpose, ServiceError, pull, push};
+use engines::images::{Arrival, ImageError, Purpose, ServiceError, pull, push, registry_digest};
 use futures::{StreamExt, TryStreamExt, stream};
-use model::images::Reference;
+use model::images::{DOCKER_HUB, Reference};
 
 use super::build::build;
 use super::context::{Context, Worker};
-use super::job::{JOBS_AT_ONCE, Job, rounds};
+use super::job::{Job, jobs_at_once, rounds};
 use super::options::{BuildOptions, PullOptions, PullPolicy};
 use super::search::Search;
 
@@ -31,7 +33,7 @@ pub async fn pull_all(
         context.warn(&format!("{error}. `portolan compose build` can build it"));
         None
     });
-    let failures: Vec<_> = pulls.buffer_unordered(JOBS_AT_ONCE).collect().await;
+    let failures: Vec<_> = pulls.buffer_unordered(jobs_at_once(project)).collect().await;
     Ok(failures.into_iter().flatten().collect())
 }
 
@@ -105,7 +107,7 @@ pub async fn build_all(
         let builds = stream::iter(round).map(|job| async move {
             Box::pin(build_one(&job, context, options)).await.map_err(|error| job.error(error))
         });
-        builds.buffer_unordered(JOBS_AT_ONCE).try_collect::<()>().await?;
+        builds.buffer_unordered(jobs_at_once(project)).try_collect::<()>().await?;
     }
     Ok(count)
 }
@@ -122,13 +124,83 @@ async fn build_one(
     }
     build(job, context, &worker, options).await?;
     if options.pushes && job.can_pull() {
-        let tags = job.builder().into_iter().flat_map(|(_, build)| &build.tags);
-        for name in std::iter::once(&job.name).chain(tags) {
-            let reference = Reference::parse(name)?;
-            let credentials = context.keychain.get(&reference, &|text| context.warn(text)).await;
-            push(&worker.docker, &reference, credentials.as_ref()).await?;
-            context.say(job, &format!("pushed as {name}"));
-        }
+        push_tags(job, context, &worker).await?;
     }
     Ok(())
+}
+
+/// Pushes the images of the services that have both `build` and `image`. Returns the failures.
+///
+/// # Errors
+///
+/// A service has a malformed name of an image, platform or policy.
+pub async fn push_all(
+    project: &Project,
+    context: &Context<'_>,
+    is_dry_run: bool,
+) -> Result<Vec<ServiceError>, ServiceError> {
+    let pushes = stream::iter(own_jobs(project)?).map(|job| async move {
+        if job.builder().is_none() || !job.can_pull() {
+            context.say(&job, "skipped, because only a service with `build` and `image` is pushed");
+            return None;
+        } else if is_dry_run {
+            context.say(&job, "would be pushed");
+            return None;
+        }
+        let pushed = async { push_tags(&job, context, &context.worker(&job).await?).await };
+        Some(job.error(Box::pin(pushed).await.err()?))
+    });
+    let failures: Vec<_> = pushes.buffer_unordered(jobs_at_once(project)).collect().await;
+    Ok(failures.into_iter().flatten().collect())
+}
+
+async fn push_tags(
+    job: &Job<'_>,
+    context: &Context<'_>,
+    worker: &Worker<'_>,
+) -> Result<(), ImageError> {
+    let tags = job.builder().into_iter().flat_map(|(_, build)| &build.tags);
+    for name in std::iter::once(&job.name).chain(tags) {
+        let reference = Reference::parse(name)?;
+        let credentials = context.keychain.get(&reference, &|text| context.warn(text)).await;
+        push(&worker.docker, &reference, credentials.as_ref()).await?;
+        context.say(job, &format!("pushed as {name}"));
+    }
+    Ok(())
+}
+
+/// Returns the full name of each service's `image` with the digest that its registry has for it, by service.
+///
+/// # Errors
+///
+/// The first image that its registry doesn't describe.
+pub async fn with_digests(
+    project: &Project,
+    context: &Context<'_>,
+) -> Result<BTreeMap<String, String>, ServiceError> {
+    let mut names = BTreeMap::new();
+    for job in own_jobs(project)?.filter(Job::can_pull) {
+        let name = Box::pin(with_digest(&job, context)).await.map_err(|error| job.error(error))?;
+        names.extend(job.services.iter().map(|service| (service.name.clone(), name.clone())));
+    }
+    Ok(names)
+}
+
+async fn with_digest(job: &Job<'_>, context: &Context<'_>) -> Result<String, ImageError> {
+    let mut name = job.reference.repository();
+    if job.reference.registry == DOCKER_HUB {
+        name = format!("{DOCKER_HUB}/{}{name}", if name.contains('/') { "" } else { "library/" });
+    }
+    if let Some(digest) = &job.reference.digest {
+        return Ok(format!("{name}@{digest}"));
+    }
+    let (worker, credentials) = (context.worker(job).await?, context.credentials(job).await);
+    let digest = registry_digest(&worker.docker, &job.name, credentials.as_ref()).await?;
+    Ok(format!("{name}:{}@{digest}", job.reference.tag.as_deref().unwrap_or("latest")))
+}
+
+/// The jobs of the selected services, without those that only their builds need.
+fn own_jobs(project: &Project) -> Result<impl Iterator<Item = Job<'_>>, ServiceError> {
+    let jobs = rounds(project)?.into_iter().flatten();
+    Ok(jobs.filter(|job| job.services.iter().any(|own| project.services.contains_key(&own.name))))
 }

@@ -88,8 +88,17 @@ impl Keychain {
     }
 
     /// The variables of the shell.
-    pub(super) fn environment(&self) -> &BTreeMap<String, String> {
+    pub(crate) fn environment(&self) -> &BTreeMap<String, String> {
         &self.environment
+    }
+
+    /// The bytes of each `config.json` that can be read.
+    pub(crate) async fn read_files(&self) -> Vec<Vec<u8>> {
+        let mut all = Vec::new();
+        for folder in &self.folders {
+            all.extend(read(&folder.path.join("config.json")).await.ok());
+        }
+        all
     }
 
     /// Returns the credentials for the registry of an image.
@@ -129,12 +138,10 @@ impl Keychain {
         owner: Option<&User>,
         server: &str,
     ) -> Result<Option<Credentials>, Problem> {
-        let file = match tokio::fs::File::open(path).await {
+        let text = match read(path).await {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             other => other?,
         };
-        let mut text = Vec::new();
-        file.take(TEXT_BYTES_MAX).read_to_end(&mut text).await?;
         let config = parse(&text)?;
         let own_helper =
             config.cred_helpers.as_ref().and_then(|helpers| entry_for(helpers, server));
@@ -211,6 +218,12 @@ impl From<serde_json::Error> for Problem {
     fn from(error: serde_json::Error) -> Self {
         Self(format!("unexpected JSON in line {}, column {}", error.line(), error.column()))
     }
+}
+
+async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    tokio::fs::File::open(path).await?.take(TEXT_BYTES_MAX).read_to_end(&mut text).await?;
+    Ok(text)
 }
 
 fn parse(text: &[u8]) -> Result<Config, Problem> {

@@ -11,8 +11,15 @@ use model::images::Reference;
 use super::options::PullPolicy;
 use super::policy::parse_policy;
 
-/// How many images are handled at the same time.
-pub(super) const JOBS_AT_ONCE: usize = 8;
+/// How many images are handled at the same time by default.
+const JOBS_AT_ONCE: usize = 8;
+
+/// How many images of a project are handled at the same time.
+pub(super) fn jobs_at_once(project: &Project) -> usize {
+    let limit =
+        project.environment.get("COMPOSE_PARALLEL_LIMIT").and_then(|text| text.parse().ok());
+    limit.filter(|limit| *limit > 0).unwrap_or(JOBS_AT_ONCE)
+}
 
 /// One image for one platform, and the services that use it.
 #[derive(Debug)]
@@ -94,7 +101,7 @@ pub(super) fn any_service<'a>(project: &'a Project, name: &str) -> Option<&'a Se
 }
 
 /// The name of a service's image. A service may have capitals in its name, but an image may not.
-pub(super) fn image_name(project: &Project, service: &Service) -> String {
+pub fn image_name(project: &Project, service: &Service) -> String {
     let name = service.image_name(&project.name);
     if service.image.is_empty() { name.to_ascii_lowercase() } else { name }
 }

@@ -19,14 +19,17 @@ mod job;
 mod notice;
 mod options;
 mod policy;
+mod removal;
 mod resolve;
 mod search;
 #[cfg(test)]
 mod tests;
 
-pub use commands::{build_all, pull_all};
+pub use commands::{build_all, pull_all, push_all, with_digests};
 pub use context::{Context, EngineStreams};
 pub use credentials::Keychain;
+pub use job::image_name;
 pub use notice::Notice;
 pub use options::{BuildOptions, Options, PullOptions, PullPolicy, Rebuild};
+pub use removal::Removal;
 pub use resolve::{Origin, Resolved, resolve};

@@ -19,12 +19,13 @@ use parking_lot::Mutex;
 use super::build::build;
 use super::commands::pull_name;
 use super::context::{Context, Worker};
-use super::job::{JOBS_AT_ONCE, Job, image_name, rounds};
+use super::job::{Job, image_name, jobs_at_once, rounds};
 use super::options::{BuildOptions, Options, PullPolicy, Rebuild};
 use super::policy::{Rules, Step};
 use super::search::{Current, Location, Search, Sighting};
 
-/// How many further hosts get an image that no registry has, so that it outlives a host.
+/// How many further hosts get an image that no registry has, before it is deployed. The leader keeps
+/// the spare copies of all images from then on.
 const SPARE_COPIES: usize = 2;
 /// How often the images that are done are held again while others take longer.
 const HOLD_INTERVAL: Duration = Duration::from_mins(5);
@@ -79,7 +80,7 @@ pub async fn resolve(
             }
         });
         let results: Vec<_> = tokio::select! {
-            results = tasks.buffer_unordered(JOBS_AT_ONCE).try_collect() => results?,
+            results = tasks.buffer_unordered(jobs_at_once(project)).try_collect() => results?,
             never = &mut holding => match never {},
         };
         for (job, resolved) in results {
@@ -115,6 +116,7 @@ async fn resolve_one(
     let can_build = job.builder().is_some() && options.build != Rebuild::Never;
     let policy = match options.build {
         Rebuild::Always if can_build => PullPolicy::Build,
+        _ if options.pull == Some(PullPolicy::Build) && !can_build => job.policy,
         _ => options.pull.unwrap_or(job.policy),
     };
     let rules = Rules { policy, can_pull: job.can_pull(), can_build };

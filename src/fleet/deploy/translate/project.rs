@@ -22,6 +22,8 @@ pub struct Context {
     pub images: BTreeMap<String, Image>,
     /// The credentials for the registry of each service's image.
     pub credentials: BTreeMap<String, Credentials>,
+    /// The variables for HTTP proxies, which each container gets unless its service sets them.
+    pub proxies: BTreeMap<String, String>,
     /// The service of the project that is the container of `run`. It has a `container_name`.
     pub one_off: Option<String>,
     /// The service that `one_off` was made from. Its image and its credentials count if `one_off` has
@@ -59,6 +61,7 @@ pub fn translate(
     project: &compose::Project,
     context: &Context,
 ) -> Result<Translated, TranslateError> {
+    super::request::check_exposed(project)?;
     let mut translated = Translated::default();
     let files = project.config_files.iter().map(|file| file.display().to_string());
     translated.deployment.config_files = files.collect();

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 
 use compose::{Healthcheck, Hook, Logging, Mapping, Port, Service, Variables};
 use model::labels;
+use model::limits::EXPOSED_PORTS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Result, object};
+use super::project::TranslateError;
 use super::resources::nano_cpus;
 
 /// How long the Engine lets a container take to stop, unless the file says otherwise, in seconds.
@@ -56,7 +58,7 @@ impl Draft<'_> {
             "AttachStdout": true,
             "AttachStderr": true,
             "WorkingDir": working_dir,
-            "Env": variables(environment),
+            "Env": variables(&self.with_proxies(environment)),
             "Labels": self.labels(labels),
             "StopSignal": stop_signal,
             "Healthcheck": healthcheck.as_ref().map(health),
@@ -119,6 +121,11 @@ impl Draft<'_> {
         self.add_devices(devices, gpus);
         self.add_ports(ports)?;
         self.add_security(security_opt)
+    }
+
+    fn with_proxies(&self, own: &Variables) -> Variables {
+        let proxies = self.context.proxies.clone().into_iter();
+        proxies.map(|(name, value)| (name, Some(value))).chain(own.clone()).collect()
     }
 
     /// Swarm keeps `deploy.labels` with the service. Here only containers have labels.
@@ -232,6 +239,23 @@ impl Draft<'_> {
         };
         hooks.iter().map(exec).collect()
     }
+}
+
+/// Counts the ports of `expose` before any range is expanded.
+pub(super) fn check_exposed(project: &compose::Project) -> Result {
+    let mut count = 0;
+    for service in project.services.values() {
+        let ranges = service.expose.iter().filter_map(|entry| range(entry.split('/').next()?));
+        count += ranges.map(|(first, last)| usize::from(last - first) + 1).sum::<usize>();
+        if count > EXPOSED_PORTS_MAX {
+            let message = format!(
+                "the services expose more than {EXPOSED_PORTS_MAX} ports together; remove wide \
+                 ranges from expose, because containers reach all ports of each other without it"
+            );
+            return Err(TranslateError { place: service.place("expose"), message });
+        }
+    }
+    Ok(())
 }
 
 /// A name without a value removes the image's variable.

@@ -92,6 +92,22 @@ pub async fn registry_platforms(
     Some(listed.filter_map(|p| parse_platform(&format!("{}/{}", p.os?, p.architecture?))).collect())
 }
 
+/// Returns the digest at which a name points in its registry.
+///
+/// # Errors
+///
+/// If the Engine or the registry refuses.
+pub async fn registry_digest(
+    docker: &Docker,
+    name: &str,
+    credentials: Option<&Credentials>,
+) -> Result<String, ImageError> {
+    Reference::parse(name)?;
+    let docker = for_registry(docker, SILENCE_MAX);
+    let answer = docker.inspect_registry_image(name, credentials.map(for_engine)).await?;
+    answer.descriptor.digest.ok_or_else(|| ImageError::NoRegistry(name.to_owned()))
+}
+
 /// Pushes a tag to its registry.
 ///
 /// # Errors

@@ -185,3 +185,10 @@ fn real_projects_are_translated() {
     let [only] = refused.as_slice() else { panic!("{refused:#?}") };
     assert!(only.contains("can't be encrypted"), "{only}");
 }
+
+#[test]
+fn wide_ranges_of_exposed_ports_have_a_limit_for_the_project() {
+    let others = "  b: &b {image: box, expose: ['1-65535/udp']}\n  c: *b\n  d: *b";
+    let error = Folder::new().translate("expose: ['1-65535']", others, &at_home()).unwrap_err();
+    assert!(error.message.contains("more than 200000 ports"), "{error}");
+}

@@ -1,0 +1,138 @@
+//! `compose images`.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use bollard::Docker;
+use bollard::models::ImageInspect;
+use engines::images::{created_at, platform_of};
+use futures::StreamExt as _;
+use model::api::ContainerView;
+use model::images::Reference;
+use serde::Serialize;
+
+use super::engine_calls::Named;
+use super::invocation::Invocation;
+use super::ps::Format;
+use crate::cli::amounts;
+use crate::cli::columns::{row, shown, table};
+use crate::cli::console::{Console, DONE};
+use crate::time::wall_seconds;
+
+/// Lists the images of the project's containers.
+#[derive(Debug, clap::Args)]
+pub(super) struct Images {
+    /// With json, the output is a list of objects.
+    #[arg(long, value_name = "format", default_value = "table")]
+    format: Format,
+    /// Print only the ids of the images.
+    #[arg(short, long)]
+    quiet: bool,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Docker's fields, and the host.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    #[serde(rename = "ID")]
+    id: String,
+    container_name: String,
+    repository: String,
+    tag: String,
+    platform: String,
+    size: u64,
+    created: Option<String>,
+    host: String,
+    #[serde(skip)]
+    age: u64,
+}
+
+impl Images {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let named = Named::in_project(invocation, &self.services).await?;
+        let inspect = |engine: Docker, id: String| async move {
+            let container = engine.inspect_container(&id, None).await?;
+            engine.inspect_image(&container.image.unwrap_or_default()).await
+        };
+        let (containers, mut entries, mut failure) = (named.existing(), Vec::new(), None);
+        for (container, answer) in named.call(&containers, &inspect).collect::<Vec<_>>().await {
+            let service = named.view.project.services.get(&container.instance.service);
+            match answer {
+                Ok(image) => entries.push(Entry::new(
+                    container,
+                    service.map_or("", |own| &own.image.name),
+                    &image,
+                )),
+                Err(error) => failure = Some(error),
+            }
+        }
+        entries.sort_by(|one, other| one.container_name.cmp(&other.container_name));
+        if self.quiet {
+            let ids: BTreeSet<_> = entries.iter().map(Entry::hash).collect();
+            ids.into_iter().try_for_each(|id| console.print(shown(id)))?;
+        } else if self.format == Format::Json {
+            console.print(serde_json::to_string(&entries)?)?;
+        } else {
+            let head =
+                ["CONTAINER", "REPOSITORY", "TAG", "PLATFORM", "IMAGE ID", "SIZE", "CREATED"];
+            let rows: Vec<_> =
+                [row(head)].into_iter().chain(entries.iter().map(Entry::row)).collect();
+            console.print(table(&rows))?;
+        }
+        failure.map_or(Ok(DONE), Err)
+    }
+}
+
+impl Entry {
+    fn new(container: &ContainerView, name: &str, image: &ImageInspect) -> Self {
+        let name = Reference::parse(name).ok().filter(|name| !name.is_id());
+        Self {
+            id: image.id.clone().unwrap_or_default(),
+            container_name: container.name.clone(),
+            repository: name.as_ref().map(Reference::repository).unwrap_or_default(),
+            tag: name.and_then(|name| name.tag).unwrap_or_default(),
+            platform: platform_of(image).to_string(),
+            size: image.size.map_or(0, i64::unsigned_abs),
+            created: image.created.clone(),
+            host: container.host.clone(),
+            age: wall_seconds().saturating_sub(created_at(image)),
+        }
+    }
+
+    fn hash(&self) -> &str {
+        self.id.trim_start_matches("sha256:")
+    }
+
+    fn row(&self) -> Vec<String> {
+        let [repository, tag] =
+            [&self.repository, &self.tag].map(|text| if text.is_empty() { "<none>" } else { text });
+        let (id, size) = (format!("{:.12}", self.hash()), amounts::decimal(self.size));
+        let created = if self.created.is_some() { ago(self.age) } else { "N/A".to_owned() };
+        [&self.container_name, repository, tag, &self.platform, &id, &size, &created]
+            .map(shown)
+            .to_vec()
+    }
+}
+
+/// An age in the largest unit of which it has at least two.
+fn ago(seconds: u64) -> String {
+    const DAY: u64 = 86_400;
+    let units = [
+        (365 * DAY, "years"),
+        (30 * DAY, "months"),
+        (7 * DAY, "weeks"),
+        (DAY, "days"),
+        (3600, "hours"),
+        (60, "minutes"),
+    ];
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "seconds"));
+    format!("{} {unit} ago", seconds / size)
+}

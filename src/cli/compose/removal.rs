@@ -1,0 +1,86 @@
+//! Removes some services and volumes of a project that stays, as a step of a longer command.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, bail};
+use bollard::query_parameters::RemoveVolumeOptions;
+use deploy::{ChangeRequest, Fleet};
+use engines::{Engines as _, found};
+use model::api::{Change, FleetView};
+
+use super::containers::{engine_error, is_conflict, not_deployed};
+use super::invocation::Invocation;
+use super::progress::carry_out;
+use crate::cli::console::{Console, DONE};
+
+/// The steps of one command. Each fails unless it is carried out in full.
+pub(super) struct Steps<'a> {
+    pub(super) invocation: &'a Invocation,
+    pub(super) fleet: &'a Fleet,
+    pub(super) project: &'a str,
+    /// The command's `--timeout`.
+    pub(super) timeout: Option<u32>,
+}
+
+impl Steps<'_> {
+    /// Sends a change, and waits for it.
+    pub(super) async fn take(&self, change: Change, console: &mut Console<'_>) -> Result<()> {
+        let request =
+            ChangeRequest::new(self.project, change, self.invocation.manner(self.timeout));
+        let ending = carry_out(request, self.invocation, self.fleet, console).await?;
+        if ending.ok_or_else(|| not_deployed(self.project))?.code != DONE {
+            bail!("This step was not completed, so the rest of the command is left out");
+        }
+        Ok(())
+    }
+
+    /// Removes services. They stop first, because only a stop follows their dependencies.
+    pub(super) async fn remove(
+        &self,
+        services: BTreeSet<String>,
+        volumes: bool,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        if services.is_empty() {
+            return Ok(());
+        } else if !self.invocation.dry_run {
+            self.take(Change::Stop(services.clone()), console).await?;
+        }
+        self.take(Change::Remove { services, volumes }, console).await
+    }
+
+    /// Deletes a named volume of the project, unless a container uses it.
+    pub(super) async fn delete_volume(
+        &self,
+        hosts: &FleetView,
+        name: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        for host in hosts_of_volume(hosts, self.project, name) {
+            if !self.invocation.dry_run {
+                let engine = self.fleet.connect(host).await.map_err(engine_error)?;
+                let deleted = found(engine.remove_volume(name, None::<RemoveVolumeOptions>).await);
+                if deleted.as_ref().is_err_and(is_conflict) {
+                    self.invocation.warn(
+                        format_args!("{host} keeps the volume {name}, which is in use"),
+                        console,
+                    )?;
+                    continue;
+                }
+                deleted.map_err(engine_error)?;
+            }
+            self.invocation.report(&format!("Volume {name}"), "Removed", console)?;
+        }
+        Ok(())
+    }
+}
+
+/// The hosts on which a project has created this volume. If the fleet has recorded its host, a volume with the
+/// same name on another one doesn't count.
+pub(super) fn hosts_of_volume<'a>(hosts: &'a FleetView, project: &str, name: &str) -> Vec<&'a str> {
+    let all = hosts.hosts.iter().filter(|(host, view)| {
+        view.host.volumes.get(name).is_some_and(|of| of.as_deref() == Some(project))
+            && hosts.volumes.get(name).is_none_or(|recorded| recorded == *host)
+    });
+    all.map(|(host, _)| host.as_str()).collect()
+}

@@ -1,0 +1,134 @@
+//! What `up` removes before it deploys: containers whose anonymous volumes are renewed, and named volumes whose
+//! definitions have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
+
+use anyhow::{Result, bail};
+use deploy::FleetSnapshot;
+use engines::Engines as _;
+use model::api::{Change, Deployment, Manner};
+use model::labels::{COMPOSE_HASH, DECLARED};
+use model::template::NamedVolume;
+
+use super::deployment::is_yes;
+use super::removal::{Steps, hosts_of_volume};
+use crate::cli::console::Console;
+
+/// The flags of `up` that let it give data up.
+pub(super) struct Renewal<'a> {
+    pub(super) steps: Steps<'a>,
+    pub(super) snapshot: &'a FleetSnapshot,
+    /// With `--renew-anon-volumes`, the named services; empty for all.
+    pub(super) anonymous: Option<&'a [String]>,
+    /// Whether `--yes` is given.
+    pub(super) is_agreed: bool,
+}
+
+impl Renewal<'_> {
+    /// Removes what is in the way of a deployment. Its images are there by now.
+    pub(super) async fn run(&self, change: &Change, console: &mut Console<'_>) -> Result<()> {
+        let Change::Up(deployment) = change else { return Ok(()) };
+        if self.anonymous.is_some() && deployment.take_over.is_some() {
+            bail!("A take-over keeps all volumes. Run \"up --renew-anon-volumes\" after it");
+        }
+        let volumes = self.volumes_to_recreate(deployment, console).await?;
+        let services = self.services_to_remove(deployment, &volumes);
+        if !services.is_empty() || !volumes.is_empty() {
+            // Nothing is removed for a deployment that the server would refuse.
+            let manner = Manner { is_dry_run: true, timeout: None };
+            self.steps.fleet.change(self.steps.project, change, manner).await?;
+        }
+        self.steps.remove(services, false, console).await?;
+        for name in &volumes {
+            self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
+        }
+        Ok(())
+    }
+
+    /// A replacement inherits the volumes of its predecessor, so these services must have none.
+    fn services_to_remove(
+        &self,
+        deployment: &Deployment,
+        volumes: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let Some(view) = &self.snapshot.stored else { return BTreeSet::new() };
+        let with_data = view.containers.iter().filter(|copy| copy.report.keeps_data.is_some());
+        let with_data: BTreeSet<_> = with_data.map(|copy| &copy.instance.service).collect();
+        let is_renewed = |name| {
+            let is_named = self.anonymous.is_some_and(|all| all.is_empty() || all.contains(name));
+            is_named && deployment.recreate.contains(name) && with_data.contains(name)
+        };
+        let all = view.project.services.iter().filter(|(name, service)| {
+            is_renewed(*name) || !service.placement.volumes.is_disjoint(volumes)
+        });
+        all.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The volumes that differ from their definitions, and whose data the user gives up.
+    async fn volumes_to_recreate(
+        &self,
+        deployment: &Deployment,
+        console: &mut Console<'_>,
+    ) -> Result<BTreeSet<String>> {
+        let declared = deployment.services.values().flat_map(|service| &service.template.volumes);
+        let declared: BTreeMap<_, _> = declared.filter(|(_, volume)| !volume.is_external).collect();
+        let (invocation, mut agreed) = (self.steps.invocation, BTreeSet::new());
+        for (name, wanted) in declared {
+            let Some(volume) = self.find_differing(name, wanted).await else { continue };
+            let fact = format!(
+                "the volume {name} exists with another driver or other options than the files give it"
+            );
+            // As in Docker Compose, `--yes` spares a volume of which nobody knows what its definition was.
+            let obeys_flag =
+                [COMPOSE_HASH, DECLARED].iter().any(|key| volume.labels.contains_key(*key));
+            let can_recreate =
+                deployment.take_over.is_none() && self.has_all_users(deployment, name);
+            let asks = !self.is_agreed && !invocation.dry_run && std::io::stdin().is_terminal();
+            let question = format!("Warning: {fact}. Create it anew? Its data will be lost.");
+            if can_recreate && (self.is_agreed && obeys_flag || asks && is_yes(&question, console)?)
+            {
+                agreed.insert(name.clone());
+                continue;
+            }
+            let cure = match (can_recreate, obeys_flag) {
+                (true, true) => "\"up --yes\" deletes its data and creates it anew".to_owned(),
+                _ => format!(
+                    "To create it anew without its data, run \"down\" and \"portolan volume rm {name}\""
+                ),
+            };
+            invocation.warn(format_args!("{fact}, and stays as it is. {cure}"), console)?;
+        }
+        Ok(agreed)
+    }
+
+    /// Whether the deployment brings back all services that have to be removed with a volume.
+    fn has_all_users(&self, deployment: &Deployment, volume: &String) -> bool {
+        let stored = self.snapshot.stored.iter().flat_map(|view| &view.project.services);
+        let mut users = stored.filter(|(_, service)| service.placement.volumes.contains(volume));
+        users.all(|(name, service)| {
+            deployment.services.contains_key(name)
+                || deployment.orphans.contains(name)
+                || service.one_off_of.is_some()
+        })
+    }
+
+    /// `None` also if the volume's host doesn't answer, which the deployment itself reports.
+    async fn find_differing(
+        &self,
+        name: &str,
+        wanted: &NamedVolume,
+    ) -> Option<bollard::models::Volume> {
+        let hosts = &self.snapshot.hosts;
+        let is_up = |host: &&str| hosts.hosts.get(*host).is_some_and(|view| view.is_up);
+        let host = hosts_of_volume(hosts, self.steps.project, name).into_iter().find(is_up)?;
+        let inspected = async { self.steps.fleet.connect(host).await?.inspect_volume(name).await };
+        let driver = if wanted.driver.is_empty() { "local" } else { &wanted.driver };
+        // The Engine adds the tag to the name of a plugin.
+        let plugin = |name: &str| name.trim_end_matches(":latest").to_owned();
+        Box::pin(inspected).await.ok().filter(|volume| {
+            plugin(&volume.driver) != plugin(driver)
+                || BTreeMap::from_iter(volume.options.clone()) != wanted.options
+        })
+    }
+}

@@ -1,0 +1,140 @@
+//! `compose kill`, `pause` and `unpause`.
+//!
+//! They go to the Engines, like the same commands of `docker`. A host starts no container again that has
+//! ended, and leaves a paused one alone, so the scheduler doesn't undo them. `status` reports both.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use bollard::Docker;
+use bollard::query_parameters::KillContainerOptions;
+use deploy::ChangeRequest;
+use model::api::{Change, ContainerView};
+use model::{Phase, Restart};
+
+use super::containers::is_conflict;
+use super::engine_calls::Named;
+use super::invocation::Invocation;
+use super::progress::carry_out;
+use crate::cli::console::{Console, DONE, FAILED};
+
+/// Sends a signal to the running containers. Those that it ends stay down until "start" or "up".
+#[derive(Debug, clap::Args)]
+pub(super) struct Kill {
+    /// The signal, by its name or its number.
+    #[arg(short, long, value_name = "signal", default_value = "SIGKILL")]
+    signal: String,
+    /// Include the services that the files don't have.
+    #[arg(long)]
+    remove_orphans: bool,
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Freezes the processes of the running containers. They get no new connections.
+#[derive(Debug, clap::Args)]
+pub(super) struct Pause {
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+/// Lets paused containers go on.
+#[derive(Debug, clap::Args)]
+pub(super) struct Unpause {
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+impl Kill {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let mut named = Named::in_files(invocation, &self.services).await?;
+        if self.remove_orphans && self.services.is_empty() {
+            named.selection.services.clear();
+        }
+        let mut containers = named.alive();
+        if containers.is_empty() {
+            return console.print_error("No container to kill").map(|()| DONE);
+        }
+        let is_fatal = matches!(self.signal.to_uppercase().as_str(), "SIGKILL" | "KILL" | "9");
+        // Its host would start a singleton again, because it carries out the restart policy itself.
+        let is_revived = |container: &mut &ContainerView| {
+            let spec = &container.instance.spec;
+            is_fatal && spec.is_singleton && spec.restart != Restart::Never
+        };
+        let singletons = containers.extract_if(.., is_revived);
+        let singletons: BTreeSet<_> =
+            singletons.map(|copy| copy.instance.service.clone()).collect();
+        let signal = &self.signal;
+        let kill = |engine: Docker, id: String| async move {
+            let options = KillContainerOptions { signal: signal.clone() };
+            match engine.kill_container(&id, Some(options)).await {
+                Err(error) if is_conflict(&error) => Ok(()), // it has ended just now
+                killed => killed,
+            }
+        };
+        let killed = named.change(invocation, &containers, ("Killed", &kill), console).await;
+        let mut code = DONE;
+        if !singletons.is_empty() {
+            let (stop, manner) = (Change::Stop(singletons), invocation.manner(Some(0)));
+            let request = ChangeRequest::new(&named.view.name, stop, manner);
+            let ending = carry_out(request, invocation, &named.fleet, console).await?;
+            code = ending.map_or(FAILED, |ending| ending.code);
+        }
+        killed?;
+        if is_fatal && !invocation.dry_run {
+            let has_ended = |before: &ContainerView, now: &ContainerView| {
+                !now.report.phase.is_alive() || now.report.started_at > before.report.started_at
+            };
+            named.wait_for_reports(&containers, has_ended).await?;
+        }
+        Ok(code)
+    }
+}
+
+impl Pause {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        set_paused(invocation, &self.services, true, console).await
+    }
+}
+
+impl Unpause {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        set_paused(invocation, &self.services, false, console).await
+    }
+}
+
+async fn set_paused(
+    invocation: &Invocation,
+    services: &[String],
+    pauses: bool,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let mut named = Named::in_files(invocation, services).await?;
+    named.selection.has_one_offs = false;
+    let call = |engine: Docker, id: String| async move {
+        if pauses { engine.pause_container(&id).await } else { engine.unpause_container(&id).await }
+    };
+    let (containers, word) = (named.alive(), if pauses { "Paused" } else { "Unpaused" });
+    named.change(invocation, &containers, (word, &call), console).await?;
+    if !invocation.dry_run {
+        let shows_it =
+            |_: &ContainerView, now: &ContainerView| (now.report.phase == Phase::Paused) == pauses;
+        named.wait_for_reports(&containers, shows_it).await?;
+    }
+    Ok(DONE)
+}

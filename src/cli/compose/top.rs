@@ -1,0 +1,50 @@
+//! `compose top`.
+
+use anyhow::Result;
+use bollard::Docker;
+use futures::StreamExt as _;
+
+use super::containers::service_of;
+use super::engine_calls::Named;
+use super::invocation::Invocation;
+use crate::cli::columns::{row, shown, table};
+use crate::cli::console::{Console, DONE};
+
+/// Lists the processes of the running containers. Their ids are those of each host.
+#[derive(Debug, clap::Args)]
+pub(super) struct Top {
+    /// The services; by default all.
+    #[arg(value_name = "service")]
+    services: Vec<String>,
+}
+
+impl Top {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let named = Named::in_project(invocation, &self.services).await?;
+        let top = |engine: Docker, id: String| async move { engine.top_processes(&id, None).await };
+        let containers = named.alive();
+        let mut answers: Vec<_> = named.call(&containers, &top).collect().await;
+        answers.sort_by_key(|(container, _)| &container.name);
+        let (mut rows, mut failure) = (Vec::new(), None);
+        for (container, answer) in answers {
+            let Ok(answer) = answer.map_err(|error| failure = Some(error)) else { continue };
+            if rows.is_empty() {
+                let titles = answer.titles.iter().flatten().map(|title| shown(title));
+                rows.push(row(["SERVICE", "#"]).into_iter().chain(titles).collect());
+            }
+            let number = container.instance.number.to_string();
+            for process in answer.processes.into_iter().flatten() {
+                let own = row([service_of(&named.view, container), &number]);
+                rows.push(own.iter().chain(&process).map(|cell| shown(cell)).collect());
+            }
+        }
+        if !rows.is_empty() {
+            console.print(table(&rows))?;
+        }
+        failure.map_or(Ok(DONE), Err)
+    }
+}
