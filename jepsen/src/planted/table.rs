@@ -240,6 +240,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "two hosts have the volume, and one of them with old data",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B32",
+        description: "a service with a writable path of the project fails over like one without data",
+        files: "src/fleet/planner/plan/pins.rs",
+        symptom: "the checker of plans refuses to start it on another host",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B33",
+        description: "a new machine with the name of the home host counts as the home host",
+        files: "src/fleet/planner/plan/pins.rs",
+        symptom: "the checker of plans refuses to start a service there without its files",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

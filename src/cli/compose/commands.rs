@@ -40,6 +40,7 @@ commands! {
     Events(super::events::Events), dry_run: false;
     Exec(super::exec::Exec), dry_run: false;
     History(super::history::History), dry_run: false;
+    Home(super::home::Home), dry_run: true;
     Images(super::image_list::Images), dry_run: false;
     Kill(super::signals::Kill), dry_run: true;
     Logs(super::logs::Logs), dry_run: false;

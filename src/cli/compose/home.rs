@@ -1,13 +1,227 @@
-//! What the commands say of a project's home host.
+//! `compose home`, and what `up` says of the home host.
+//!
+//! The order of the steps makes each interruption harmless. Until the paths are copied, the old host is the home host.
+//! After that, a service whose volume has not followed yet starts nowhere, and the same command moves the rest.
 
-use anyhow::Result;
-use model::api::{ContainerView, ProjectView};
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+use std::path::Path;
 
+use anyhow::{Context as _, Result, bail};
+use deploy::{ChangeRequest, Fleet};
+use model::Goal;
+use model::api::{Change, ContainerView, ProjectView, Relocation};
+
+use super::containers::not_deployed;
+use super::host_paths::{Found, HostPaths};
+use super::invocation::Invocation;
+use super::progress::carry_out;
 use crate::cli::columns::shown;
-use crate::cli::console::Console;
+use crate::cli::console::{Console, DONE};
+use crate::cli::volume::move_volumes;
 
 /// Maximum number of lines in a list.
 const LINES_MAX: usize = 20;
+
+/// Gives the project another home host, or prints the present one.
+///
+/// If the old home host is up, the project's volumes and writable paths move from there, and their services stop
+/// meanwhile. Otherwise the command says what the new host lacks, and asks.
+#[derive(Debug, clap::Args)]
+pub(super) struct Home {
+    /// Don't ask, although a service starts with other data or with none.
+    #[arg(short, long)]
+    yes: bool,
+    /// The new home host.
+    #[arg(value_name = "host")]
+    host: Option<String>,
+}
+
+/// What happens to the paths of the home host.
+#[derive(Default)]
+struct PathPlan {
+    /// The paths to copy, each with whether it is a folder.
+    copies: Vec<(String, bool)>,
+    /// The services that use them.
+    users: BTreeSet<String>,
+    /// The sentences to which the user has to agree.
+    doubts: Vec<String>,
+}
+
+/// The move of one project.
+struct Moving<'a> {
+    invocation: &'a Invocation,
+    fleet: &'a Fleet,
+    view: &'a ProjectView,
+    to: &'a str,
+    relocation: &'a Relocation,
+}
+
+impl Home {
+    pub(super) async fn run(
+        self,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
+        let view = fleet.deployed(&name).await?;
+        let Some(to) = &self.host else {
+            return console.print(shown(&view.project.home)).map(|()| DONE);
+        };
+        let trial = model::api::Manner { is_dry_run: true, timeout: None };
+        let answer = fleet.change(&name, &Change::Home(to.clone()), trial).await?;
+        let relocation = answer.ok_or_else(|| not_deployed(&name))?.relocation.unwrap_or_default();
+        let moving = Moving { invocation, fleet: &fleet, view: &view, to, relocation: &relocation };
+        let plan = moving.plan_paths().await?;
+        let unmoved = relocation.unmoved.iter().map(|(name, why)| format!("Volume {name}: {why}."));
+        for line in unmoved.chain(plan.doubts.iter().cloned()) {
+            console.print_error(shown(&line))?;
+        }
+        if invocation.dry_run {
+            let paths = plan.copies.iter().map(|(path, _)| path);
+            for item in paths.chain(relocation.moves.iter().flatten()) {
+                console.print(shown(&format!("{item} would move to {to}.")))?;
+            }
+            return console.print(format_args!("{to} would be the home host.")).map(|()| DONE);
+        }
+        if !plan.doubts.is_empty() && !self.yes {
+            confirm(to, console)?;
+        }
+        Box::pin(moving.carry_out(&plan, console)).await
+    }
+}
+
+fn confirm(to: &str, console: &mut Console<'_>) -> Result<()> {
+    let mut answer = String::new();
+    if std::io::stdin().is_terminal() {
+        console.print_error(format_args!("Make {to} the home host all the same? [y/N]"))?;
+        std::io::stdin().read_line(&mut answer)?;
+    }
+    if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        bail!("Nothing has changed. Put the data on {to} and try again, or agree with --yes");
+    }
+    Ok(())
+}
+
+impl Moving<'_> {
+    /// Reaches the paths of a host, with the image of a service that mounts one of them.
+    async fn paths_of(&self, host: &str) -> Result<HostPaths> {
+        let mut users = self.relocation.paths.values().flat_map(|path| &path.users);
+        let service = users.find_map(|name| self.view.project.services.get(name));
+        let image = &service.context("The project has changed; try again")?.image;
+        let paths = HostPaths::open(self.fleet, host, image).await;
+        paths.with_context(|| format!("Error looking at the paths of {host}"))
+    }
+
+    async fn plan_paths(&self) -> Result<PathPlan> {
+        let (Relocation { from, is_reachable, paths, .. }, to) = (self.relocation, self.to);
+        let mut plan = PathPlan::default();
+        if paths.is_empty() {
+            return Ok(plan);
+        }
+        let target = self.paths_of(to).await?;
+        let source = match from.as_ref().filter(|_| *is_reachable) {
+            Some(from) => Some(self.paths_of(from).await?),
+            None => None,
+        };
+        // A folder comes before the paths in it.
+        for (path, used) in paths {
+            if plan.copies.iter().any(|(outer, _)| Path::new(path).starts_with(outer)) {
+                plan.users.extend(used.users.clone());
+                continue;
+            }
+            let (there, users) = (target.look(path).await?, Vec::from_iter(used.users.clone()));
+            let here = match &source {
+                Some(source) => Some(source.look(path).await?),
+                None => None,
+            };
+            let (users, is_free) = (users.join(", "), there == Found::Nothing);
+            match (here, from) {
+                (Some(Found::Nothing), _) => {}
+                (Some(here), _) if is_free && used.is_written => {
+                    plan.copies.push((path.clone(), here == Found::Folder));
+                    plan.users.extend(used.users.clone());
+                }
+                _ if is_free => plan.doubts.push(format!(
+                    "{path} is missing or empty on {to}, so {users} would start without its content."
+                )),
+                (_, Some(from)) if used.is_written => plan.doubts.push(format!(
+                    "{to} has its own {path}. {users} would get that, and not the data on {from}."
+                )),
+                _ => {}
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn carry_out(&self, plan: &PathPlan, console: &mut Console<'_>) -> Result<u8> {
+        let (name, to) = (&self.view.name, self.to);
+        // A service that has ended, such as a migration, must not run again for the move.
+        let is_active = |name: &&String| {
+            let mut own = self.view.containers.iter().filter(|own| own.instance.service == **name);
+            self.view.project.services.get(*name).is_some_and(|service| {
+                service.cron.is_some() && service.goal == Goal::Running
+                    || own.any(|own| own.instance.wanted.is_active() || own.report.phase.is_alive())
+            })
+        };
+        let stopped: BTreeSet<_> = plan.users.iter().filter(is_active).cloned().collect();
+        if !stopped.is_empty() && self.send(Change::Stop(stopped.clone()), console).await? != DONE {
+            bail!("The home host is unchanged; \"portolan compose start\" starts what has stopped");
+        }
+        let moved = async {
+            self.copy_paths(plan, console).await?;
+            let manner = self.invocation.manner(None);
+            self.fleet.change(name, &Change::Home(to.to_owned()), manner).await?;
+            console.print(format_args!("{to} is the home host of {name}."))?;
+            for volumes in &self.relocation.moves {
+                let volumes = Vec::from_iter(volumes.clone());
+                let moving = move_volumes(&self.invocation.target, (&volumes, to), false, console);
+                Box::pin(moving)
+                    .await
+                    .context("Not all volumes have moved; run this command again")?;
+            }
+            anyhow::Ok(())
+        };
+        let moved = Box::pin(moved).await;
+        let started = if stopped.is_empty() {
+            Ok(DONE)
+        } else {
+            self.send(Change::Start(stopped), console).await
+        };
+        moved?;
+        if started? != DONE {
+            return Ok(crate::cli::console::FAILED);
+        }
+        // This changes nothing more, but waits for the containers that follow the project.
+        self.send(Change::Home(to.to_owned()), console).await
+    }
+
+    async fn copy_paths(&self, plan: &PathPlan, console: &mut Console<'_>) -> Result<()> {
+        let Some(from) = self.relocation.from.as_ref().filter(|_| !plan.copies.is_empty()) else {
+            return Ok(());
+        };
+        let (to, source) = (self.to, self.paths_of(from).await?);
+        let target = self.paths_of(to).await?;
+        for (path, is_folder) in &plan.copies {
+            source.copy(path, *is_folder, &target).await.with_context(|| {
+                format!(
+                    "Error copying {path}, so {from} stays the home host. Delete what has arrived on \
+                     {to} before you try again"
+                )
+            })?;
+            console
+                .print(shown(&format!("Copied {path} to {to}. The old data stays on {from}.")))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a change, waits for it, and returns the exit code.
+    async fn send(&self, change: Change, console: &mut Console<'_>) -> Result<u8> {
+        let request = ChangeRequest::new(&self.view.name, change, self.invocation.manner(None));
+        let ending = carry_out(request, self.invocation, self.fleet, console).await?;
+        Ok(ending.ok_or_else(|| not_deployed(&self.view.name))?.code)
+    }
+}
 
 /// Names the new containers that users would look for on the home host, and that have got another one.
 pub(super) fn print_strays(

@@ -78,7 +78,7 @@ pub(super) struct Invocation {
     #[arg(long, hide = true)]
     verbose: bool,
     #[command(flatten)]
-    target: Target,
+    pub(super) target: Target,
     /// The text of `-f -`, which can be read only once.
     #[arg(skip)]
     stdin: OnceLock<String>,

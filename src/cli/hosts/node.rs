@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use deploy::Fleet;
+use model::{OwnData, Placement};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::list::{Host, Hosts};
-use super::settings::{Capacity, Label, Rebalance, activate, drain};
+use super::settings::{Capacity, Drain, Label, Rebalance, activate};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
 use crate::cli::columns::printable;
@@ -38,10 +39,7 @@ pub(in crate::cli) enum Node {
     Capacity(Capacity),
     /// Makes a server an agent. It starts again by itself, and deletes its copy of the data.
     Demote(OfHost),
-    /// Moves the containers of Compose projects off a host, and keeps new ones away.
-    ///
-    /// Containers whose data is on the host stay. The command names them, and then ends with 1.
-    Drain(OfHost),
+    Drain(Drain),
     /// Shows all that is known of a host, as JSON.
     Inspect(OfHost),
     Label(Label),
@@ -84,10 +82,10 @@ impl Node {
             Self::Ls(ls) => return ls.run(console).await,
             Self::Label(label) => return label.run(console).await,
             Self::Capacity(capacity) => return capacity.run(console).await,
+            Self::Drain(drain) => return drain.run(console).await,
             Self::Rebalance(rebalance) => return rebalance.run(console).await,
             Self::Activate(it)
             | Self::Approve(it)
-            | Self::Drain(it)
             | Self::Demote(it)
             | Self::Inspect(it)
             | Self::Promote(it)
@@ -117,11 +115,11 @@ impl Node {
             }
             Self::Rm(_) => remove(&api, name, console).await,
             Self::Activate(_) => activate(&Fleet::new(api, false), name, console).await,
-            Self::Drain(_) => drain(&Fleet::new(api, false), name, console).await,
             Self::Inspect(_)
             | Self::Ls(_)
             | Self::Label(_)
             | Self::Capacity(_)
+            | Self::Drain(_)
             | Self::Rebalance(_) => inspect(&api, name, console).await,
         }
     }
@@ -209,13 +207,24 @@ async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> 
         let mut services = BTreeSet::new();
         for container in view.containers.iter().filter(|container| container.host == host.name) {
             services.insert(container.instance.service.as_str());
-            if let Some(why) = &container.report.keeps_data {
+            let service = view.project.services.get(&container.instance.service);
+            let waits = service.is_some_and(|service| {
+                let Placement { home, volumes, stays_for, .. } = &service.placement;
+                home.is_some() || !volumes.is_empty() || *stays_for == Some(OwnData::Named)
+            });
+            if let Some(why) = container.report.keeps_data.as_ref().filter(|_| !waits) {
                 let text = format!(
                     "{} starts elsewhere without its data on that host: it {why}.",
                     container.name
                 );
                 console.print(printable(&text).collect::<String>())?;
             }
+        }
+        if view.project.home == host.name {
+            console.print(format_args!(
+                "It was the home host of {0}. \"portolan compose -p {0} home HOST\" names another one.",
+                view.name
+            ))?;
         }
         if !services.is_empty() {
             let (services, project) = (Vec::from_iter(services).join(", "), &view.name);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use deploy::Fleet;
-use model::api::{ContainerView, HostChange, HostView};
-use model::{Health, Options, Trouble, Wanted};
+use model::api::{ContainerView, HostChange, HostView, ProjectView};
+use model::{Health, Options, OwnData, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::columns::printable;
@@ -15,6 +15,8 @@ use crate::cli::target::Servers;
 
 /// How long a drain may go on without any change, before the command stops waiting.
 const STALL_MAX: Duration = Duration::from_mins(5);
+/// How long the leader may take to plan after a change.
+const PLAN_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 const MEBIBYTE: u64 = 1024 * 1024;
 
@@ -44,6 +46,21 @@ pub(in crate::cli) struct Capacity {
     args: Vec<String>,
 }
 
+/// Moves the containers of Compose projects off a host, and keeps new ones away.
+///
+/// Containers whose data is on the host stay. The command names them, and then ends with 1.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Drain {
+    #[command(flatten)]
+    target: Servers,
+    /// Also move the containers whose only data is in anonymous volumes. They start with empty ones.
+    #[arg(long)]
+    discard_anonymous: bool,
+    /// The name of the host.
+    #[arg(value_name = "HOST")]
+    args: Vec<String>,
+}
+
 /// Switches rebalancing on or off for the whole cluster, and prints which it is.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Rebalance {
@@ -52,6 +69,49 @@ pub(in crate::cli) struct Rebalance {
     /// Without this, nothing changes.
     #[arg(value_name = "on|off")]
     args: Vec<String>,
+}
+
+impl Drain {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let [name] = self.args.as_slice() else {
+            return console.wrong_number_of_arguments(1, self.args.len());
+        };
+        let (fleet, discards_anonymous) =
+            (Fleet::new(self.target.open()?, false), self.discard_anonymous);
+        let change =
+            HostChange { is_drained: Some(true), discards_anonymous, ..HostChange::default() };
+        let before = fleet.projects().await?;
+        if fleet.change_host(name, &change).await?.settings.discards_anonymous != discards_anonymous
+        {
+            bail!("{name} is drained, but this server is too old for -discard-anonymous");
+        }
+        if discards_anonymous {
+            await_discards(&fleet, name, &before).await?;
+        }
+        follow_drain(&fleet, name, console).await
+    }
+}
+
+/// Waits until the leader has seen that anonymous volumes may go. Until then, the reasons that an earlier drain has
+/// left would end the command.
+async fn await_discards(fleet: &Fleet, host: &str, before: &[ProjectView]) -> Result<()> {
+    let deadline = Instant::now() + PLAN_MAX;
+    for old in before {
+        let is_freed = |container: &&ContainerView| {
+            let service = old.project.services.get(&container.instance.service);
+            container.host.eq_ignore_ascii_case(host)
+                && service.is_some_and(|own| own.placement.stays_for == Some(OwnData::Anonymous))
+        };
+        for ContainerView { name, .. } in old.containers.iter().filter(is_freed) {
+            let Some(why) = old.progress.stuck.get(name) else { continue };
+            let is_same = |view: ProjectView| view.progress.stuck.get(name) == Some(why);
+            while fleet.project(&old.name).await?.is_some_and(is_same) && Instant::now() < deadline
+            {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Rebalance {
@@ -144,11 +204,8 @@ pub(super) async fn activate(fleet: &Fleet, name: &str, console: &mut Console<'_
     console.print(format_args!("{name} gets new containers again.")).map(|()| DONE)
 }
 
-/// Moves the containers of a host, and names those that can't move. The exit code is 0 if none is left.
-pub(super) async fn drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
-    fleet
-        .change_host(name, &HostChange { is_drained: Some(true), ..HostChange::default() })
-        .await?;
+/// Waits for the containers of a drained host, and names those that can't move. The exit code is 0 if none is left.
+async fn follow_drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
     let (mut here, mut changed_at) = (BTreeSet::new(), Instant::now());
     let mut failures = Vec::new();
     let mut say = |line: &str| console.print(printable(line).collect::<String>());

@@ -12,3 +12,4 @@ mod relocate;
 mod restore;
 
 pub(super) use commands::Volume;
+pub(super) use relocate::move_volumes;

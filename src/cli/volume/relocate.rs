@@ -47,33 +47,42 @@ impl Move {
         to: &str,
         console: &mut Console<'_>,
     ) -> Result<()> {
-        let client = Client::open(&self.target)?;
-        let (volumes, host) = (names.iter().cloned().collect(), Some(to.to_owned()));
-        let intent = Intent { kind: Kind::Move, volumes, host, replaces: false };
-        let bytes =
-            measure(&client, &client.change(&VolumeChange::Try(intent.clone())).await?).await?;
-        let transfer = client.change(&VolumeChange::Begin(intent)).await?;
-        let (names, from) = (transfer.names(), shown(transfer.from.as_deref().unwrap_or_default()));
-        console.print(format_args!("Moving {names} ({}) from {from} to {to}.", decimal(bytes)))?;
-        if self.detach {
-            return Ok(());
-        }
-        let rest = async {
-            client.reach(transfer.id, &[Step::Working, Step::Done]).await?;
-            let bar = Bar::new(bytes);
-            tokio::select! {
-                done = bar.during(client.reach(transfer.id, &[Step::Done])) => done?,
-                never = count(&client, &transfer, &bar), if Bar::is_visible() => match never {},
-            };
-            bar.set(bytes);
-            console.print(format_args!("Copied and verified {}.", bar.summary()))?;
-            client.await_users(&transfer).await?;
-            console.print(format_args!(
+        move_volumes(&self.target, (names, to), self.detach, console).await
+    }
+}
+
+/// Moves volumes to a host. Unless it `detaches`, it waits until their users have started there.
+pub(in crate::cli) async fn move_volumes(
+    target: &Target,
+    (names, to): (&[String], &str),
+    detaches: bool,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    let client = Client::open(target)?;
+    let (volumes, host) = (names.iter().cloned().collect(), Some(to.to_owned()));
+    let intent = Intent { kind: Kind::Move, volumes, host, replaces: false };
+    let bytes = measure(&client, &client.change(&VolumeChange::Try(intent.clone())).await?).await?;
+    let transfer = client.change(&VolumeChange::Begin(intent)).await?;
+    let (names, from) = (transfer.names(), shown(transfer.from.as_deref().unwrap_or_default()));
+    console.print(format_args!("Moving {names} ({}) from {from} to {to}.", decimal(bytes)))?;
+    if detaches {
+        return Ok(());
+    }
+    let rest = async {
+        client.reach(transfer.id, &[Step::Working, Step::Done]).await?;
+        let bar = Bar::new(bytes);
+        tokio::select! {
+            done = bar.during(client.reach(transfer.id, &[Step::Done])) => done?,
+            never = count(&client, &transfer, &bar), if Bar::is_visible() => match never {},
+        };
+        bar.set(bytes);
+        console.print(format_args!("Copied and verified {}.", bar.summary()))?;
+        client.await_users(&transfer).await?;
+        console.print(format_args!(
                 "Moved {names} to {to}. The old data stays on {from} until \"portolan volume rm\"; \"portolan volume ls\" has its name."
             ))
-        };
-        going_on(rest).await
-    }
+    };
+    going_on(rest).await
 }
 
 /// Waits for what the servers do, and says after Ctrl-C that they go on.

@@ -37,6 +37,12 @@ pub enum DeployError {
         place = printable(host)
     )]
     MisnamedContainer { service: String, container: String, host: String, expected: String },
+    #[error(
+        "{service} needs the home host, but the machine that was {home} has left the fleet. Restore the \
+         project's files on {server}, and run \"portolan compose home {server}\" there; another host will \
+         do as well"
+    )]
+    HomeLost { service: String, home: String, server: String },
     #[error("Nothing has changed. --yes takes the project over, and -p chooses another name")]
     TakeOverDeclined,
     #[error(

@@ -118,6 +118,7 @@ impl FleetSnapshot {
         notify: Notify<'_>,
     ) -> Result<Deployment> {
         self.home().clone_into(&mut context.home);
+        self.check_home(project, &context)?;
         context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
         context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;
         // A mistake in the files shows before a long build.
@@ -157,6 +158,22 @@ impl FleetSnapshot {
             network.former_subnet = pools.find_map(|pool| pool.subnet?.parse().ok());
         }
         Ok(())
+    }
+
+    /// Refuses services that need a home host which is gone. They would never start.
+    fn check_home(&self, project: &Project, context: &Context) -> Result<()> {
+        let (home, server) = (self.home().to_owned(), self.hosts.server.clone());
+        let host = self.hosts.hosts.get(&home).map(|view| &view.host);
+        if !self.stored.as_ref().is_some_and(|view| view.project.has_lost_home(host)) {
+            return Ok(());
+        }
+        let at_home = Context { is_folder_on_home: true, ..context.clone() };
+        let services = translate(project, &at_home)?.deployment.services;
+        let needs_home = |own: &model::Service| own.placement.home.is_some() && !own.is_global;
+        match services.into_iter().find(|(_, definition)| needs_home(&definition.service)) {
+            Some((service, _)) => Err(DeployError::HomeLost { service, home, server }.into()),
+            None => Ok(()),
+        }
     }
 
     /// Does some work on the project's images, with the credentials and the Engine of this process's user.

@@ -52,6 +52,8 @@ pub enum Change {
     },
     /// Brings back a version of the history; by default the last one before the present that has not failed.
     Rollback(Option<u64>),
+    /// Makes this host the home host. It moves no data; the answer says what has to be moved.
+    Home(String),
     /// Removes all containers and networks, and then the project.
     Down {
         /// Whether its named and anonymous volumes are deleted.
@@ -124,6 +126,35 @@ pub struct Accepted {
     pub decisions: Vec<Decision>,
     /// The id of each service's template. Another id later means that another `up` has replaced it.
     pub templates: BTreeMap<String, String>,
+    /// For [`Change::Home`]: what that means for the project's data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relocation: Option<Relocation>,
+}
+
+/// The data that a project has on its former home host, and needs on the new one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Relocation {
+    /// The former home host; `None` if that machine has left the fleet, or stays the home host.
+    pub from: Option<String>,
+    /// Whether that host is up, so that its data can be copied.
+    pub is_reachable: bool,
+    /// The paths that services mount on the home host.
+    pub paths: BTreeMap<String, HomePath>,
+    /// The volumes to move. Those of one item have to move together.
+    pub moves: Vec<BTreeSet<String>>,
+    /// The volumes that can't be moved, each with the reason.
+    pub unmoved: BTreeMap<String, String>,
+}
+
+/// A file or a folder of the home host that services mount.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HomePath {
+    /// The services.
+    pub users: BTreeSet<String>,
+    /// Whether one of them may write to it.
+    pub is_written: bool,
 }
 
 /// One thing that the planner has decided.
@@ -303,6 +334,8 @@ pub struct HostChange {
     pub labels: BTreeMap<String, Option<String>>,
     /// Whether it is drained.
     pub is_drained: Option<bool>,
+    /// With `is_drained`: whether containers with anonymous volumes move too, and get empty ones.
+    pub discards_anonymous: bool,
     /// The thousandths of processors that containers may reserve; 0 for the host's own figure.
     pub millicpus: Option<u64>,
     /// The same for bytes of memory.

@@ -48,6 +48,8 @@ pub enum Problem {
     PortClosed { project: String, service: String, host: String, why: String },
     /// Containers are stopped for a move, a backup or a restore.
     VolumesHeld { volumes: String, kind: Kind },
+    /// Another host than that of a volume has one with the same name, which no service uses.
+    VolumeTwin { project: String, volume: String, host: String, twin_host: String },
     /// A webhook doesn't accept alerts.
     Webhook { name: String, why: String },
     /// Something is wrong with a route.
@@ -90,6 +92,7 @@ impl Problem {
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
             | Self::JobStalled { project, .. }
+            | Self::VolumeTwin { project, .. }
             | Self::PortClosed { project, .. } => Some(project),
             Self::NoLeader
             | Self::HostsVanished { .. }
@@ -154,6 +157,12 @@ impl fmt::Display for Problem {
             Self::VolumesHeld { volumes, kind } => {
                 write!(f, "the users of volume {volumes} are stopped for its {kind}")
             }
+            Self::VolumeTwin { volume, host, twin_host, .. } => write!(
+                f,
+                "the data of volume {volume} is on {host}, but {twin_host} has another volume with \
+                 that name, which may be empty. A script on {twin_host} gets that one; \
+                 \"portolan volume rm -host {twin_host} {volume}\" deletes it"
+            ),
             Self::Webhook { name, why } => write!(f, "the webhook {name} gets no alerts: {why}"),
             Self::Ingress(problem) => problem.fmt(f),
         }

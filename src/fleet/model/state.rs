@@ -163,6 +163,16 @@ impl State {
             && !self.transfers.is_leftover(host, volume)
     }
 
+    /// Whether the machine that is a project's home host has left the fleet.
+    pub fn has_lost_home(&self, project: &Project) -> bool {
+        project.has_lost_home(self.hosts.get(&project.home))
+    }
+
+    /// Whether an administrator has drained a host, and has given its anonymous volumes up.
+    pub fn discards_anonymous(&self, host: &str) -> bool {
+        self.settings.get(host).is_some_and(|own| own.is_drained && own.discards_anonymous)
+    }
+
     /// Whether an administrator has drained a host.
     pub fn is_drained(&self, host: &str) -> bool {
         self.settings.get(host).is_some_and(|settings| settings.is_drained)

@@ -131,6 +131,7 @@ impl Summary {
         for project in state.assignments.keys() {
             summary.add_containers(state, project, &mut problems);
         }
+        problems.extend(crate::volumes::twins(state));
         problems.truncate(PROBLEMS_MAX);
         (summary, problems)
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::limits::SINGLETON_DELAY;
-use model::{Assignment, Instance, Project, Report, Service, Standing, State, Wanted};
+use model::{Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted};
 
 use crate::plan::Plan;
 
@@ -99,7 +99,10 @@ impl Checker<'_> {
 
     /// The rules for a container that a host had.
     fn of_old(&self, host: &str, name: &str, old: &Instance, new: Option<&Instance>) -> Rule {
-        let (state, standing) = (self.state, self.state.standing(host));
+        let state = self.state;
+        let machine = state.hosts.get(host).map(|record| &record.id);
+        let is_replaced = old.host_id.as_ref().zip(machine).is_some_and(|(old, now)| old != now);
+        let standing = if is_replaced { Standing::Removed } else { state.standing(host) };
         let report = self.report(host, name);
         let is_removed = matches!(old.wanted, Wanted::Remove | Wanted::Purge);
         let is_gone = is_removed && report.is_some_and(|report| report.order == old.order);
@@ -110,7 +113,7 @@ impl Checker<'_> {
             let needed = SINGLETON_DELAY + Duration::from_secs(old.spec.stop_seconds.into());
             let has_stopped = state.down_for.get(host).is_some_and(|duration| *duration >= needed);
             let may_run = old.spec.is_singleton && (!has_stopped || state.is_unattended(host));
-            require(!may_run, "a singleton could run twice")?;
+            require(!may_run || is_replaced, "a singleton could run twice")?;
         }
         let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
         let is_wanted = !self.project.is_ending
@@ -120,7 +123,13 @@ impl Checker<'_> {
         let has_data = old.history.has_run
             && (service.placement.stays.is_some()
                 || report.is_some_and(|report| report.keeps_data.is_some()));
-        let moves = is_wanted && leaves && !service.is_global && standing != Standing::Removed;
+        let is_given_up = match (service.placement.stays_for, standing) {
+            (Some(OwnData::Named), Standing::Removed) => service.recreated > old.basis.revision,
+            (_, Standing::Removed) => true,
+            (Some(OwnData::Anonymous), _) => state.discards_anonymous(host),
+            _ => false,
+        };
+        let moves = is_wanted && leaves && !service.is_global && !is_given_up;
         require(!(moves && has_data), "it would leave its data behind")
     }
 
@@ -139,6 +148,9 @@ impl Checker<'_> {
         let mut volumes = service.into_iter().flat_map(|service| &service.placement.volumes);
         let is_held = volumes.any(|name| self.state.transfers.holding(name).is_some());
         require(!is_held, "it would start while its volume is transferred")?;
+        if service.is_some_and(|service| service.placement.home.is_some() && !service.is_global) {
+            self.is_home(host)?;
+        }
         if old.is_some_and(|old| old.incarnation == new.incarnation) {
             return Ok(());
         }
@@ -146,8 +158,9 @@ impl Checker<'_> {
         require(self.state.standing(host) == Standing::Up, "its host is not up")?;
         let has_storage =
             !service.placement.volumes.is_empty() || service.placement.stays.is_some();
-        let is_alone =
-            has_storage || new.spec.is_singleton || old.is_some_and(|old| old.spec.is_singleton);
+        let is_alone = has_storage && !service.shares_storage
+            || new.spec.is_singleton
+            || old.is_some_and(|old| old.spec.is_singleton);
         require(
             new.rollout.predecessor.is_none() || !is_alone,
             "it would run beside its predecessor",
@@ -168,9 +181,17 @@ impl Checker<'_> {
         require(platforms.is_empty() || runs_it, "its host can't run the image")
     }
 
+    fn is_home(&self, host: &str) -> Rule {
+        require(host == self.project.home, "it needs the home host")?;
+        let machine = self.state.hosts.get(host).map(|record| &record.id);
+        let is_same = self.project.home_id.as_ref().is_none_or(|id| Some(id) == machine);
+        require(is_same, "its host has only the name of the home host")
+    }
+
     fn has_its_data(&self, host: &str, service: &Service) -> Rule {
-        let is_home = host == self.project.home;
-        require(service.placement.home.is_none() || is_home, "it needs the home host")?;
+        if service.placement.home.is_some() {
+            self.is_home(host)?;
+        }
         for name in &service.placement.volumes {
             if self.project.volumes.get(name).is_some_and(|volume| volume.is_remote) {
                 continue;
@@ -180,6 +201,16 @@ impl Checker<'_> {
             require(
                 recorded.is_some_and(|record| record.host == host),
                 "its volume is on another host",
+            )?;
+            // Only a volume that a project has created can be the one of a machine that has left.
+            let is_lost = stored.is_some_and(|stored| {
+                self.state.hosts.get(&stored.host).is_none_or(|record| record.id != stored.id)
+            });
+            let maker = self.state.hosts.get(host).and_then(|record| record.volumes.get(name));
+            let is_found_again = maker.is_some_and(Option::is_some);
+            require(
+                !is_lost || is_found_again,
+                "an empty volume would take the place of lost data",
             )?;
             let is_old = self.state.transfers.is_leftover(host, name);
             require(!is_old, "its host has old data of its volume")?;

@@ -17,8 +17,11 @@
 //! # Invariants
 //!
 //! - **All users of a volume are on the host that has it**, and wait for that host.
+//! - **A service that needs the home host runs on that machine only**, and not on a later one with its name.
+//! - **Lost data is never replaced by empty data** without a command that says so. Anonymous volumes end with their
+//!   host.
 //! - **A name has one container**, except on a host that is lost, and while a new one takes over from an old one. A
-//!   singleton has one even then, and so has a service with storage.
+//!   singleton has one even then, and so has a service with storage, unless it asks to start first.
 
 mod check;
 pub mod commands;

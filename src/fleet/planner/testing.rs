@@ -69,7 +69,8 @@ impl Fleet {
 
     /// Stores a command, and plans nothing.
     pub fn submit(&mut self, change: &Change) {
-        let first = Project { home: "h1".to_owned(), ..Project::default() };
+        let first =
+            Project { home: "h1".to_owned(), home_id: Some("h1".to_owned()), ..Project::default() };
         let given = Given { first, now: 0, blob: &|id| self.blobs.get(id).cloned() };
         let changed = apply(&self.state, "p", change, &given).expect("the scenario is valid");
         self.state.projects.insert("p".to_owned(), changed.project);

@@ -6,6 +6,7 @@ mod authority;
 mod commands;
 mod failover;
 mod fleet;
+mod home;
 mod images;
 mod ingress;
 mod load;

@@ -2,6 +2,7 @@
 
 /// What a seed has besides the basic project. A feature that is always on can hide bugs, so seeds differ.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the features are independent")]
 pub(super) struct Features {
     /// A service with `x-autoscale`, under a load that changes.
     pub autoscaling: bool,
@@ -9,14 +10,16 @@ pub(super) struct Features {
     pub jobs: bool,
     /// The database's volume moves between hosts.
     pub moves: bool,
+    /// A service writes to a path of the home host, and in the end another machine takes that host's name.
+    pub home: bool,
 }
 
 /// The seeds that end in 4 take turns with these. Autoscaling is the rarest, because it takes the longest.
 const COMBINATIONS: [Features; 4] = [
-    Features { autoscaling: false, jobs: true, moves: true },
-    Features { autoscaling: true, jobs: true, moves: false },
-    Features { autoscaling: false, jobs: false, moves: true },
-    Features { autoscaling: true, jobs: true, moves: true },
+    Features { autoscaling: false, jobs: true, moves: true, home: false },
+    Features { autoscaling: true, jobs: true, moves: false, home: false },
+    Features { autoscaling: false, jobs: false, moves: true, home: false },
+    Features { autoscaling: true, jobs: true, moves: true, home: false },
 ];
 
 impl Features {
@@ -24,7 +27,7 @@ impl Features {
     pub(super) fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
             4 => Some(COMBINATIONS[(seed / 10 % 4) as usize]),
-            9 => Some(Self::default()),
+            9 => Some(Self { home: seed % 20 == 9, ..Self::default() }),
             _ => None,
         }
     }

@@ -8,7 +8,7 @@ use host::simulated::{Engine, Program};
 use model::{Health, Phase};
 
 use super::processes::Engines;
-use super::project::{AUTOSCALED, JOB, Release, VOLUME, copy_name};
+use super::project::{AUTOSCALED, FILES, JOB, Release, VOLUME, copy_name};
 
 /// A job keeps its last five runs, besides one that goes on. Source: `docs/upkeep.md`.
 const JOB_CONTAINERS_MAX: usize = 6;
@@ -76,7 +76,10 @@ impl Goal<'_> {
             report.phase == Phase::Running
                 && report.health.is_none_or(|health| health == Health::Healthy)
         };
-        let may_stay = exits || !program.volumes.is_empty() || !program.anonymous.is_empty();
+        let may_stay = exits
+            || program.name == FILES
+            || !program.volumes.is_empty()
+            || !program.anonymous.is_empty();
         match wanted {
             None => Some("is left over"),
             Some(wanted) if wanted != program || container.has_temporary_name => {

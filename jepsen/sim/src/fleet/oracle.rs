@@ -20,6 +20,8 @@ impl Oracle<'_> {
     pub(super) fn violations(&self) -> Vec<String> {
         let rules = [
             self.write_of_earlier_leader(),
+            self.record.refused_plan.clone(),
+            self.run_away_from_home(),
             self.split_data(),
             self.overlap(SINGLETON),
             self.overlap(DATABASE),

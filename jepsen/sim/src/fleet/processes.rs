@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::link::{Link, Store};
+use super::project::HOME;
 use super::tunnels::Tunnels;
 use crate::server;
 
@@ -23,7 +24,7 @@ use crate::server;
 pub(super) type Engines = BTreeMap<String, Engine>;
 
 pub(super) fn admin(link: &Link) -> Admin {
-    let servers = Arc::new(BTreeSet::<String>::new);
+    let servers = Arc::new(|| BTreeSet::from([HOME.to_owned()]));
     Admin { client: link.client(), name: link.name.clone(), servers, networks: None }
 }
 
@@ -70,6 +71,8 @@ pub(super) struct Host {
     pub engine: Engine,
     /// When its agent was last stopped.
     pub stopped_at: Option<Instant>,
+    /// The node's id.
+    id: String,
     agent: Option<Tasks>,
     tunnels: Tunnels,
 }
@@ -77,7 +80,8 @@ pub(super) struct Host {
 impl Host {
     pub(super) fn new(store: &Store, name: &str, latency: Duration) -> Self {
         let (link, engine) = (Link::new(store, name, None), Engine::new(name, latency));
-        Self { link, engine, stopped_at: None, agent: None, tunnels: store.tunnels.clone() }
+        let id = format!("id of {name}");
+        Self { link, engine, stopped_at: None, id, agent: None, tunnels: store.tunnels.clone() }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -92,7 +96,7 @@ impl Host {
         tracing::info!(host = self.link.name, "starting an agent");
         self.engine.boot();
         let (name, tasks) = (&self.link.name, Tasks::new());
-        let (client, id, address) = (self.link.client(), format!("id of {name}"), name.clone());
+        let (client, id, address) = (self.link.client(), self.id.clone(), name.clone());
         let agent = HostAgent { client, name: name.clone(), id, address };
         tasks.spawn(Box::pin(agent.run(self.engine.clone(), tasks.shutdown())));
         self.tunnels.listen(&self.link, Keeper::new(self.engine.clone()), &tasks);
@@ -102,6 +106,13 @@ impl Host {
     /// Ends the agent at once, without its last write.
     pub(super) fn kill(&mut self) {
         (self.agent, self.stopped_at) = (None, Some(time::now()));
+    }
+
+    /// Puts a machine with empty disks and another id in the place of this one. It has no power yet.
+    pub(super) fn replace(&mut self, engine: Engine) {
+        self.kill();
+        self.engine.cut_power();
+        (self.engine, self.id) = (engine, format!("second {}", self.id));
     }
 
     /// Lets the agent shut down, as for an upgrade.

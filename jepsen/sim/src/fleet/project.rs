@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::simulated::Program;
 use model::api::Deployment;
-use model::{Autoscale, Condition, Cron, Dependency, Restart, Volume};
+use model::{Attribute, Autoscale, Condition, Constraint, Cron, Dependency, Restart, Volume};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
@@ -31,6 +31,10 @@ pub(super) const CACHE: &str = "cache";
 pub(super) const AUTOSCALED: &str = "api";
 /// A service with `x-cron`.
 pub(super) const JOB: &str = "report";
+/// A service that writes to a path of the project.
+pub(super) const FILES: &str = "files";
+/// The host on which the operator gives the commands.
+pub(super) const HOME: &str = "h1";
 
 /// The services that all seeds have.
 const BASIC_SERVICES: [&str; 6] = [DATABASE, BACKUP, MIGRATION, WEB, SINGLETON, CACHE];
@@ -96,6 +100,17 @@ impl Release {
                 let schedule = format!("*/{} * * * * *", JOB_PERIOD.as_secs());
                 service.cron = Some(Cron { schedule, zone: "UTC".to_owned() });
             }
+            if name == FILES {
+                service.placement.home = Some("mounts ./files".to_owned());
+            } else if self.programs.contains_key(FILES) && name != WEB {
+                // Other data, and the container of the migration, must outlast the home host.
+                let (attribute, value) = (Attribute::Hostname, HOME.to_owned());
+                service.placement.constraints.push(Constraint {
+                    attribute,
+                    is_equal: false,
+                    value,
+                });
+            }
             service.upkeep.autoscale = self.autoscale.filter(|_| name == AUTOSCALED);
             for (_, other, condition) in DEPENDENCIES.into_iter().filter(|(it, ..)| *it == name) {
                 let dependency =
@@ -114,7 +129,11 @@ pub(super) fn copy_name(service: &str, number: u32) -> String {
 }
 
 pub(super) fn services(features: Features) -> Vec<&'static str> {
-    let optional = [features.autoscaling.then_some(AUTOSCALED), features.jobs.then_some(JOB)];
+    let optional = [
+        features.autoscaling.then_some(AUTOSCALED),
+        features.jobs.then_some(JOB),
+        features.home.then_some(FILES),
+    ];
     BASIC_SERVICES.into_iter().chain(optional.into_iter().flatten()).collect()
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Assignment, Phase, Status, Wanted};
+use model::{Assignment, Phase, Progress, Status, Wanted};
 use parking_lot::Mutex;
 use portolan::client::{Client, Collection, Raw, Record as _};
 use portolan::model::Index;
@@ -27,6 +27,10 @@ pub(super) struct Record {
     pub leader_writes: Vec<(Index, Index)>,
     /// When the last of the late writes reaches the store.
     pub last_late_write: Option<Instant>,
+    /// The first plan that the scheduler's own checker has refused.
+    pub refused_plan: Option<String>,
+    /// When the operator has named another home host, and that machine.
+    pub new_home: Option<(Instant, String)>,
     /// The number of commands that were accepted.
     pub commands: u64,
 }
@@ -40,12 +44,18 @@ pub(super) struct Rerun {
 }
 
 /// Follows the store, and notes when it has the result of a migration: in an assignment, or in the report
-/// of a host that still has its lease.
+/// of a host that still has its lease. It also notes a plan that the leader has dropped.
 pub(super) async fn note_stored_ends(client: Client, record: SharedRecord) {
     let mut watcher = Collection::<Raw>::new(&client, "sched/").watch();
     loop {
         for change in watcher.next().await {
             let parts: Vec<_> = change.name.split('/').collect();
+            if let (["progress", _], Some(raw)) = (&parts[..], &change.after) {
+                let errors = Progress::decode(&raw.0).unwrap_or_default().errors;
+                let refusal = errors.into_iter().find(|error| error.starts_with("the plan for "));
+                let first = &mut record.lock().refused_plan;
+                *first = first.take().or(refusal);
+            }
             let ["assign" | "status", host, project] = parts[..] else { continue };
             let read = |kind: &str| watcher.records().get(&format!("{kind}/{host}/{project}"));
             let assignment = read("assign").and_then(|it| Assignment::decode(&it.value.0).ok());

@@ -17,12 +17,13 @@ use super::autoscaling::Load;
 use super::faults::Faults;
 use super::features::Features;
 use super::goal::Goal;
+use super::home::HomeLoss;
 use super::link::{Link, Store};
 use super::moves::Mover;
 use super::operator::Operator;
 use super::oracle::Oracle;
 use super::processes::{self, Engines, Host};
-use super::project::{JOB, MIGRATION, PROJECT};
+use super::project::{HOME, JOB, MIGRATION, PROJECT};
 use super::record::{SharedRecord, note_stored_ends};
 use super::tunnels::Tunnels;
 use super::{jobs, wall_clock};
@@ -68,12 +69,14 @@ pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis
     let result = Box::pin(scenario.play(plan, shared, nemesis)).await;
     store.tasks.stop_tasks().await;
     nemesis.counts.append(&mut scenario.faults.counts);
-    let mut runs: Vec<_> = scenario.engines.values().flat_map(Engine::runs).collect();
+    let lost = scenario.home_loss.as_ref().and_then(|loss| loss.lost.as_ref());
+    let mut runs: Vec<_> = scenario.engines.values().chain(lost).flat_map(Engine::runs).collect();
     runs.sort_by_key(|run| run.started);
     let record = record.lock();
     let oracle = Oracle { runs: &runs, record: &record, began };
     let exercised = [
         ("copies_scaled_down", u64::from(scenario.copies_scaled_down)),
+        ("homes_replaced", u64::from(lost.is_some())),
         ("job_runs", oracle.of(JOB).count() as u64),
         ("volume_moves", oracle.moves() as u64),
     ];
@@ -93,6 +96,7 @@ struct Scenario {
     /// Only a seed with autoscaling has a load, and only one with moves has a mover.
     load: Option<Load>,
     mover: Option<Mover>,
+    home_loss: Option<HomeLoss>,
     has_job: bool,
     copies_scaled_down: u32,
 }
@@ -109,7 +113,7 @@ impl Scenario {
         let leaders = (1..=plan.servers).map(|n| processes::start_leader(store, n)).collect();
         let (observer, record) = (Link::new(store, "observer", None).client(), &store.record);
         store.tasks.spawn_until_shutdown(note_stored_ends(observer, Arc::clone(record)));
-        let admin = || processes::admin(&Link::new(store, "h1", None));
+        let admin = || processes::admin(&Link::new(store, HOME, None));
         let mut new_rng = || StdRng::from_rng(&mut rng);
         let operator = Operator::new(admin(), names, features, Arc::clone(record), new_rng());
         let rule = operator.wanted.autoscale;
@@ -120,6 +124,11 @@ impl Scenario {
                 admin: admin(),
                 engines: engines.clone(),
                 rng: new_rng(),
+            }),
+            home_loss: features.home.then(|| HomeLoss {
+                record: Arc::clone(record),
+                rng: new_rng(),
+                lost: None,
             }),
             faults: Faults::new(hosts, leaders, features, Arc::clone(record), rng),
             engines,
@@ -185,6 +194,10 @@ impl Scenario {
         if let Some(mover) = &mut self.mover {
             let host = mover.begin_last(self.operator.drained.as_deref()).await?;
             self.converge(&Goal { volume_host: Some(&host), ..self.goal() }).await?;
+        }
+        if let Some(loss) = &mut self.home_loss {
+            loss.play(&mut self.faults.hosts[0], &mut self.engines, &self.operator).await;
+            self.converge(&self.goal()).await?;
         }
         if self.has_job {
             jobs::check_punctuality(&self.engines).await?;

@@ -31,8 +31,8 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
 }
 
 #[test]
-fn seeds_1_to_10_pass_with_jobs_and_moves() {
-    check_seeds(1..=10, &["job_runs", "volume_moves"]);
+fn seeds_1_to_10_pass_with_jobs_moves_and_a_lost_home() {
+    check_seeds(1..=10, &["homes_replaced", "job_runs", "volume_moves"]);
 }
 
 #[test]

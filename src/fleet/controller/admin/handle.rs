@@ -16,6 +16,7 @@ use model::{Options, Project, State, Summary, keys};
 use overlay::Directory;
 use planner::commands::{Changed, Given, apply, is_name, kept_images};
 use planner::dry_run;
+use planner::transfers::relocation;
 
 use super::error::{AdminError, refuse};
 use super::views;
@@ -137,16 +138,21 @@ impl Admin {
             if let Some(key) = state.unreadable.first() {
                 return refuse(format!("a newer version wrote {key}; upgrade this server"));
             }
-            let mut changed = {
+            let (mut changed, relocation) = {
                 let blob = |id: &str| {
                     Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone())
                 };
-                let (first, now) = (self.first_record(change), time::wall_seconds());
-                apply(&state, name, change, &Given { first, now, blob: &blob })?
+                let (first, now) = (self.first_record(&state, change), time::wall_seconds());
+                let given = Given { first, now, blob: &blob };
+                let changed = apply(&state, name, change, &given)?;
+                let moves = matches!(change, Change::Home(_));
+                let after = (name, &changed.project);
+                let relocation = moves.then(|| relocation(&state, after, &given)).transpose()?;
+                (changed, relocation)
             };
             changed.project.timeout = timeout;
             let mut accepted =
-                Accepted { revision: changed.project.revision, ..Accepted::default() };
+                Accepted { revision: changed.project.revision, relocation, ..Accepted::default() };
             if let Change::Up(deployment) = change {
                 let sent = changed
                     .project
@@ -190,11 +196,13 @@ impl Admin {
         refuse(format!("others change project {name} at the same time; try again"))
     }
 
-    fn first_record(&self, change: &Change) -> Project {
+    fn first_record(&self, state: &State, change: &Change) -> Project {
         let taken_over =
             if let Change::Up(deployment) = change { deployment.take_over.clone() } else { None };
+        let home = taken_over.unwrap_or_else(|| self.name.clone());
         Project {
-            home: taken_over.unwrap_or_else(|| self.name.clone()),
+            home_id: state.hosts.get(&home).map(|record| record.id.clone()),
+            home,
             salt: format!("{:016x}{:016x}", time::random(), time::random()),
             ..Project::default()
         }
@@ -337,7 +345,10 @@ impl Admin {
             if settings.labels.len() > LABELS_MAX {
                 return refuse(format!("a host may have {LABELS_MAX} labels"));
             }
-            settings.is_drained = change.is_drained.unwrap_or(settings.is_drained);
+            if let Some(is_drained) = change.is_drained {
+                settings.is_drained = is_drained;
+                settings.discards_anonymous = is_drained && change.discards_anonymous;
+            }
             settings.capacity.millicpus = change.millicpus.unwrap_or(settings.capacity.millicpus);
             settings.capacity.memory = change.memory.unwrap_or(settings.capacity.memory);
             let key = format!("{}{name}", keys::SETTINGS);

@@ -1,9 +1,10 @@
 //! A service during its translation, and what all steps need.
 
-use model::Service;
 use model::template::Template;
+use model::{OwnData, Service};
 use serde_json::{Map, Value};
 
+use super::placement::Ties;
 use super::project::{Context, TranslateError, Translated};
 
 pub(super) type Result<T = ()> = std::result::Result<T, TranslateError>;
@@ -34,6 +35,7 @@ pub(super) fn without_empty(pairs: Vec<(&str, Value)>) -> Map<String, Value> {
 pub(super) struct Draft<'a> {
     pub(super) project: &'a compose::Project,
     pub(super) context: &'a Context,
+    pub(super) ties: &'a Ties<'a>,
     pub(super) service: &'a compose::Service,
     /// The service's key in the project.
     pub(super) key: &'a str,
@@ -49,7 +51,7 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(
-        project: &'a compose::Project,
+        (project, ties): (&'a compose::Project, &'a Ties<'a>),
         context: &'a Context,
         key: &'a str,
         service: &'a compose::Service,
@@ -63,7 +65,7 @@ impl<'a> Draft<'a> {
             ..Service::default()
         };
         let (template, host) = Default::default();
-        Self { project, context, service, key, name, record, template, host, whole }
+        Self { project, context, ties, service, key, name, record, template, host, whole }
     }
 
     pub(super) fn is_one_off(&self) -> bool {
@@ -130,6 +132,13 @@ impl<'a> Draft<'a> {
     /// Keeps each copy on the host where it was created.
     pub(super) fn stay(&mut self, reason: String) {
         self.record.placement.stays.get_or_insert(reason);
+        self.record.placement.stays_for = Some(OwnData::Named);
+    }
+
+    /// The same for an anonymous volume.
+    pub(super) fn stay_with_anonymous(&mut self, reason: String) {
+        self.record.placement.stays.get_or_insert(reason);
+        self.record.placement.stays_for.get_or_insert(OwnData::Anonymous);
     }
 }
 

@@ -20,7 +20,10 @@ impl Draft<'_> {
             let source = match mount.r#type {
                 MountType::Bind if self.travels(&key, mount)? => continue,
                 MountType::Volume if mount.source.is_empty() => {
-                    self.stay(format!("has an anonymous volume at {}", mount.target));
+                    self.stay_with_anonymous(format!(
+                        "has an anonymous volume at {}",
+                        mount.target
+                    ));
                     String::new()
                 }
                 MountType::Volume => self.add_volume(&mount.source)?,
@@ -42,7 +45,7 @@ impl Draft<'_> {
         let covered: Vec<_> = targets.map(std::path::Path::new).collect();
         let mut declared = self.record.image.volumes.iter();
         if let Some(path) = declared.find(|path| !covered.contains(&path.as_ref())) {
-            self.stay(format!("its image keeps data in {path}"));
+            self.stay_with_anonymous(format!("its image keeps data in {path}"));
         }
         Ok(())
     }

@@ -1,6 +1,8 @@
 //! The ties between services that no key names: through the Engine's socket and the host's address.
 
 use compose::Service;
+use model::OwnData;
+use model::template::DeliveryKind;
 
 use super::binds::is_engine_socket;
 use super::draft::{Draft, is_global};
@@ -29,13 +31,47 @@ const COLLECTORS: [&str; 14] = [
 /// How containers name their host.
 const HOST_NAMES: [&str; 2] = ["host.docker.internal", "172.17.0.1"];
 
-impl Draft<'_> {
+/// The services of the files to which others may be tied, sorted by name. They are found once for the project,
+/// because it may have thousands of services.
+pub(super) struct Ties<'a> {
+    /// Those that listen or connect at the address of their host.
+    at_host_address: Vec<(&'a str, &'a Service)>,
+    with_socket: Vec<(&'a str, &'a Service)>,
+}
+
+impl<'a> Ties<'a> {
+    pub(super) fn of(project: &'a compose::Project) -> Self {
+        let find = |holds: fn(&Service) -> bool| {
+            let all = project.services.iter().chain(&project.disabled_services);
+            let all = all.map(|(name, service)| (name.as_str(), service));
+            let mut found: Vec<_> = all.filter(|(_, service)| holds(service)).collect();
+            found.sort_by_key(|(name, _)| *name);
+            found
+        };
+        let at_host_address =
+            find(|own| !is_global(own) && (own.network_mode == "host" || has_host_gateway(own)));
+        Self { at_host_address, with_socket: find(has_socket) }
+    }
+}
+
+impl<'a> Draft<'a> {
+    /// Those of these services that are among [`Self::others`].
+    fn among(&self, services: &[(&'a str, &'a Service)]) -> Vec<(&'a str, &'a Service)> {
+        let one_off = self.context.one_off.as_deref();
+        let is_other = |(name, _): &(&str, _)| *name != self.name && Some(*name) != one_off;
+        services.iter().copied().filter(is_other).collect()
+    }
+
     pub(super) fn add_placement(&mut self) {
         let service = self.service;
         if has_host_gateway(service) {
             self.use_host("reaches its host through host-gateway".to_owned());
         }
-        for (name, other) in self.others().into_iter().filter(|(_, other)| !is_global(other)) {
+        // The container may have changed such a file, which no drain may give up.
+        if self.template.deliveries.iter().any(|file| file.kind == DeliveryKind::Writable) {
+            self.record.placement.stays_for.take_if(|kind| *kind == OwnData::Anonymous);
+        }
+        for (name, other) in self.among(&self.ties.at_host_address) {
             let is_on_host = other.network_mode == "host";
             if is_on_host
                 && texts(service).any(|text| HOST_NAMES.iter().any(|name| text.contains(name)))
@@ -66,8 +102,7 @@ impl Draft<'_> {
     /// Keeps the service in sight of the proxy or timer that finds it through the Engine's socket.
     fn follow_finder(&mut self) {
         let Some((mark, image)) = mark(self.service) else { return };
-        let mut watchers = self.others();
-        watchers.retain(|(_, other)| has_socket(other));
+        let watchers = self.among(&self.ties.with_socket);
         let is_finder = |service: &Service| service.image.contains(image);
         if has_socket(self.service) && (is_finder(self.service) || watchers.is_empty()) {
             return;

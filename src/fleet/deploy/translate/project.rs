@@ -10,6 +10,7 @@ use model::{Condition, Dependency, Image, Platform};
 
 use super::deploy::architecture_in_go;
 use super::draft::Draft;
+use super::placement::Ties;
 
 /// What the translation needs besides the project.
 #[derive(Clone, Debug, Default)]
@@ -65,8 +66,10 @@ pub fn translate(
     let mut translated = Translated::default();
     let files = project.config_files.iter().map(|file| file.display().to_string());
     translated.deployment.config_files = files.collect();
+    let ties = Ties::of(project);
     for (name, service) in &project.services {
-        let definition = Draft::new(project, context, name, service, &mut translated).finish()?;
+        let definition =
+            Draft::new((project, &ties), context, name, service, &mut translated).finish()?;
         translated.deployment.services.insert(name.clone(), definition);
     }
     Ok(translated)

@@ -8,10 +8,19 @@ use super::draft::{Draft, Result};
 impl Draft<'_> {
     /// This needs the placement.
     pub(super) fn add_policies(&mut self) -> Result {
-        self.record.exclusive = self.why_exclusive().map(str::to_owned);
         let deploy = self.service.deploy.clone().unwrap_or_default();
+        let starts_first = |config: &Option<UpdateConfig>| {
+            config.as_ref().is_some_and(|config| config.order == "start-first")
+        };
+        let was_exclusive = self.why_exclusive().is_some() || self.record.why_exclusive().is_some();
+        let is_for_updates = starts_first(&deploy.update_config);
+        self.record.shares_storage =
+            was_exclusive && (is_for_updates || starts_first(&deploy.rollback_config));
+        self.record.exclusive = self.why_exclusive().map(str::to_owned);
         self.record.update = self.policy("deploy.update_config", deploy.update_config)?;
         self.record.rollback = self.policy("deploy.rollback_config", deploy.rollback_config)?;
+        // A rollback follows the update, because it may find the old copy still running. The reverse doesn't hold.
+        self.record.update.stops_first |= self.record.shares_storage && !is_for_updates;
         Ok(())
     }
 
@@ -36,7 +45,8 @@ impl Draft<'_> {
         let mode = service.network_mode.as_str();
         let reasons = [
             (
-                service.volumes.iter().any(is_storage) || !service.volumes_from.is_empty(),
+                service.volumes.iter().any(is_storage) && !self.record.shares_storage
+                    || !service.volumes_from.is_empty(),
                 "it has storage",
             ),
             (has_devices, "it has devices"),

@@ -37,10 +37,10 @@ impl Draft<'_> {
             return Ok(());
         }
         self.warn_of_typos();
-        for (name, other) in self.others() {
-            if self.service.depends_on.contains_key(name)
-                && find_extension(other, "x-cron").is_some()
-            {
+        for name in self.service.depends_on.keys() {
+            let project = self.project;
+            let other = project.services.get(name).or_else(|| project.disabled_services.get(name));
+            if other.is_some_and(|other| find_extension(other, "x-cron").is_some()) {
                 return Err(self
                     .refuse("depends_on", &format!("it can't wait for {name}, which has x-cron")));
             }
@@ -73,12 +73,12 @@ impl Draft<'_> {
             }
         }
         self.check_healing()?;
-        match self.why_immobile() {
-            Some(why) if rebalances => {
+        match rebalances.then(|| self.why_immobile()).flatten() {
+            Some(why) => {
                 Err(self
                     .refuse("x-rebalance", &format!("x-rebalance can't move it, because {why}")))
             }
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 

@@ -191,13 +191,20 @@ impl HostAgent {
         loop {
             for change in watcher.next().await {
                 match change.after {
-                    Some(raw) => assignments.insert(change.name, Assignment::decode(&raw.0).ok()),
+                    Some(raw) => assignments.insert(change.name, self.read_assignment(&raw)),
                     None => assignments.remove(&change.name),
                 };
             }
             desired
                 .send_modify(|desired| desired.assignments = Some(Arc::new(assignments.clone())));
         }
+    }
+
+    /// Leaves out the containers whose data an earlier host with this name has had. They would start without it.
+    fn read_assignment(&self, raw: &Raw) -> Option<Assignment> {
+        let mut assignment = Assignment::decode(&raw.0).ok()?;
+        assignment.instances.retain(|_, instance| !instance.is_of_other_machine(&self.id));
+        Some(assignment)
     }
 
     /// Writes what differs from the store. The host's record goes first, so that the leader knows of a

@@ -51,6 +51,9 @@ pub struct HostSettings {
     pub labels: BTreeMap<String, String>,
     /// Whether its containers leave it, and it gets no new ones.
     pub is_drained: bool,
+    /// Whether the drain also moves containers with anonymous volumes, which start with empty ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub discards_anonymous: bool,
     /// What containers may reserve. Where this has 0, the host's own figure counts.
     pub capacity: Resources,
 }

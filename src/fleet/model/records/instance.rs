@@ -34,6 +34,9 @@ pub struct Instance {
     pub order: u64,
     /// What the host shall do.
     pub wanted: Wanted,
+    /// If it has data: the node id of its host. A later host with the same name must not run it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_id: Option<String>,
     /// How the host does it.
     #[serde(flatten)]
     pub options: OrderOptions,
@@ -55,6 +58,11 @@ pub struct Instance {
 }
 
 impl Instance {
+    /// Whether it was meant for an earlier host than the one with this node id.
+    pub fn is_of_other_machine(&self, id: &str) -> bool {
+        self.host_id.as_ref().is_some_and(|own| own != id)
+    }
+
     /// How far its rollout check is; `None` if it has none, or is not meant to run.
     pub fn rollout_status<'a>(&self, report: &'a Report) -> Option<&'a RolloutStatus> {
         let check = self.rollout.check.filter(|_| self.wanted == Wanted::Run)?;

@@ -33,7 +33,7 @@ mod upkeep;
 pub use assignment::{Assignment, Health, Phase, Progress, Report, Status};
 pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
-pub use placement::{Attribute, Constraint, Placement, Port};
+pub use placement::{Attribute, Constraint, OwnData, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
 pub use reach::{Presence, Reach};
 pub use update::{OnFailure, Policy, RolloutCheck, RolloutStatus, Setback, Version};

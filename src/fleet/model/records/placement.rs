@@ -31,6 +31,9 @@ pub struct Placement {
     pub home: Option<String>,
     /// Why each copy stays on the host where it was created, such as an anonymous volume.
     pub stays: Option<String>,
+    /// What kind of data that is; `None` if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stays_for: Option<OwnData>,
     /// The full names of its named volumes.
     pub volumes: BTreeSet<String>,
     /// Its external networks. One that is no Portolan network keeps it on the hosts that have it.
@@ -44,6 +47,16 @@ impl Placement {
     pub fn gathers(&self) -> bool {
         !self.packs && !self.spreads
     }
+}
+
+/// The data that keeps each copy of a service on its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OwnData {
+    /// Only anonymous volumes. They may be a mere cache, so an administrator can give them up.
+    Anonymous,
+    /// A path or a volume that the file names.
+    Named,
 }
 
 /// A condition on a host, as in `node.labels.zone == east`.

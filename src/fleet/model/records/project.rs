@@ -6,7 +6,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use netspec::NetworkOptions;
 use serde::{Deserialize, Serialize};
 
-use super::host::Platform;
+use super::host::{Host, Platform};
 use super::placement::Placement;
 use super::reach::Reach;
 use super::update::{Policy, Setback, Version};
@@ -22,6 +22,13 @@ pub struct Project {
     pub revision: u64,
     /// The server on which `up` first ran. Services that need a host's files or addresses stay there.
     pub home: String,
+    /// The node id of the home host. A later host with the same name doesn't have the files. The leader fills
+    /// this in where it is missing, and leaves it empty if the host is gone by then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home_id: Option<String>,
+    /// The revision at which `compose home` has last given the project another home host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home_since: Option<u64>,
     /// The Compose files of the last `up`.
     pub config_files: Vec<String>,
     /// The services, by name.
@@ -54,9 +61,41 @@ pub struct Project {
 }
 
 impl Project {
+    /// Whether the machine that is the home host has left the fleet. `host` is the one that has its name now.
+    pub fn has_lost_home(&self, host: Option<&Host>) -> bool {
+        self.home_id.as_ref().is_some_and(|id| host.is_none_or(|host| host.id != *id))
+    }
+
     /// Whether another service waits for the end of this one.
     pub fn is_job(&self, service: &str) -> bool {
         self.services.values().any(|other| other.awaits_end_of(service))
+    }
+
+    /// All services for which [`Self::is_job`] holds.
+    pub fn jobs(&self) -> BTreeSet<&str> {
+        let dependencies = self.services.values().flat_map(|service| &service.depends_on);
+        let awaited = dependencies.filter(|(_, on)| on.condition == Condition::Completed);
+        awaited.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// The services, each after those that it depends on. Those in a cycle or behind one are missing.
+    pub fn in_order(&self) -> Vec<&str> {
+        let (mut open, mut dependents) = (BTreeMap::new(), BTreeMap::<&str, Vec<&str>>::new());
+        for (name, service) in &self.services {
+            let known = service.depends_on.keys().filter(|on| self.services.contains_key(*on));
+            known.clone().for_each(|on| dependents.entry(on).or_default().push(name));
+            open.insert(name.as_str(), known.count());
+        }
+        let free = open.iter().filter(|(_, count)| **count == 0);
+        let (mut order, mut at) = (free.map(|(name, _)| *name).collect::<Vec<_>>(), 0);
+        while let Some(done) = order.get(at) {
+            for dependent in dependents.remove(done).unwrap_or_default() {
+                let count = open.entry(dependent).and_modify(|count| *count -= 1).or_default();
+                order.extend((*count == 0).then_some(dependent));
+            }
+            at += 1;
+        }
+        order
     }
 }
 
@@ -91,6 +130,9 @@ pub struct Service {
     pub one_off_of: Option<String>,
     /// Why a copy must not run beside its replacement, in a few words for the user.
     pub exclusive: Option<String>,
+    /// Whether a copy may use its storage together with its replacement (`order: start-first`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shares_storage: bool,
     /// How its copies are replaced, moved and restarted.
     pub update: Policy,
     /// How they go back to an earlier version.
@@ -182,10 +224,11 @@ impl Service {
     /// Why a copy must not run beside its replacement, even on another host.
     pub fn why_exclusive(&self) -> Option<&str> {
         let placement = &self.placement;
+        let has_storage = !placement.volumes.is_empty() || placement.stays.is_some();
         let own = [
             (self.is_singleton, "it is a singleton"),
             (self.container_name.is_some(), "it has a container_name"),
-            (!placement.volumes.is_empty() || placement.stays.is_some(), "it has storage"),
+            (has_storage && !self.shares_storage, "it has storage"),
         ];
         own.into_iter().find_map(|(holds, why)| holds.then_some(why)).or(self.exclusive.as_deref())
     }

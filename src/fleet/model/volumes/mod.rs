@@ -16,6 +16,7 @@
 
 mod change;
 mod records;
+mod twins;
 pub mod view;
 
 pub use change::{Intent, VolumeChange};
@@ -23,4 +24,5 @@ pub use records::{
     KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,
     old_name,
 };
+pub(crate) use twins::twins;
 pub use view::{Role, VolumeView, volumes};

@@ -80,7 +80,12 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
         } else {
             Role::Other
         };
-        let (is_host_up, transfer) = (state.standing(host) == Standing::Up, transfer.cloned());
+        // A later host with the same name is not the one that has the data.
+        let present = state.hosts.get(host).map(|record| &record.id);
+        let is_replaced =
+            is_recorded && state.volumes.get(name).map(|record| &record.id) != present;
+        let is_host_up = state.standing(host) == Standing::Up && !is_replaced;
+        let transfer = transfer.cloned();
         VolumeView { name: name.clone(), host: host.clone(), is_host_up, role, users, transfer }
     };
     listed.chain(awaited).collect::<BTreeSet<_>>().into_iter().map(view).collect()

@@ -10,8 +10,8 @@ use model::{Autoscale, Goal, Health, Phase, Project, Service, State};
 use record::{Raw, Record};
 use sha2::{Digest as _, Sha256};
 
-use super::history;
 use super::refusal::{Refusal, refuse};
+use super::{history, home};
 
 /// A project after a command.
 pub struct Changed {
@@ -70,6 +70,7 @@ pub fn apply(
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Scale(_) => {
             command(&mut project, change)?;
         }
+        Change::Home(host) => home::set(state, &mut project, host)?,
         Change::Remove { services, volumes } => {
             project.services.retain(|name, _| !services.contains(name));
             project.purged.extend(services.iter().filter(|_| *volumes).cloned());
@@ -124,7 +125,11 @@ fn command(project: &mut Project, change: &Change) -> Result<(), Refusal> {
                 service.scale(*count);
             })
         }),
-        Change::Up(_) | Change::Rollback(_) | Change::Remove { .. } | Change::Down { .. } => Ok(()),
+        Change::Up(_)
+        | Change::Rollback(_)
+        | Change::Home(_)
+        | Change::Remove { .. }
+        | Change::Down { .. } => Ok(()),
     }
 }
 
@@ -146,6 +151,7 @@ fn check_scale(name: &str, service: &Service, count: u32) -> Result<(), Refusal>
 /// The services of which a copy does its work, or as a job has done it. Only these are worth a rollback.
 fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
     let mut services = BTreeSet::new();
+    let jobs = state.projects.get(name).map(Project::jobs).unwrap_or_default();
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         for (container, instance) in &assignment.instances {
@@ -155,9 +161,7 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
             // One restart a moment ago says nothing against it.
             let runs = report.phase == Phase::Running
                 && report.health.is_none_or(|health| health == Health::Healthy);
-            let is_job = || {
-                state.projects.get(name).is_some_and(|project| project.is_job(&instance.service))
-            };
+            let is_job = || jobs.contains(instance.service.as_str());
             if runs || instance.history.ended == Some(0) && (instance.run.is_some() || is_job()) {
                 services.insert(instance.service.as_str());
             }
@@ -282,7 +286,8 @@ fn tidy(state: &State, name: &str, project: &mut Project) {
     let users = || {
         services.values().flat_map(|service| [Some(service), service.previous.as_deref()]).flatten()
     };
-    volumes.retain(|volume, _| users().any(|service| service.placement.volumes.contains(volume)));
+    let used: BTreeSet<_> = users().flat_map(|service| &service.placement.volumes).collect();
+    volumes.retain(|volume, _| used.contains(volume));
     let assignments = state.assignments.get(name).into_iter().flat_map(BTreeMap::values);
     let instances = assignments.flat_map(|assignment| assignment.instances.values());
     let with_containers: BTreeSet<_> = instances.map(|instance| &instance.service).collect();
@@ -372,14 +377,8 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal>
             }
         }
     }
-    let mut done = BTreeSet::new();
-    while let Some((next, _)) = project.services.iter().find(|(name, service)| {
-        let is_met = |other| done.contains(other) || !project.services.contains_key(other);
-        !done.contains(name) && service.depends_on.keys().all(is_met)
-    }) {
-        done.insert(next);
-    }
-    match project.services.keys().find(|name| !done.contains(name)) {
+    let done = BTreeSet::from_iter(project.in_order());
+    match project.services.keys().find(|name| !done.contains(name.as_str())) {
         Some(name) => refuse(format!(
             "the dependencies of {name} are a cycle; run \"compose up\" for all services"
         )),

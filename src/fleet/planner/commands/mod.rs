@@ -1,10 +1,12 @@
 //! Turns a command into the project's next record.
 //!
-//! `change` applies and validates the command, and `history` keeps the earlier versions for a rollback. No container
+//! `change` applies and validates the command, and `history` keeps the earlier versions for a rollback. `home` gives a
+//! project another home host. No container
 //! changes here: the next plan follows from the new record.
 
 mod change;
 mod history;
+mod home;
 mod refusal;
 
 pub use change::{Changed, Given, apply, is_name};

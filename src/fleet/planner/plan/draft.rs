@@ -5,7 +5,8 @@ use std::fmt::Display;
 
 use model::api::{Action, Decision};
 use model::{
-    Assignment, Entry, Instance, Journal, Progress, Project, Standing, State, VolumeHost, Wanted,
+    Assignment, Entry, Instance, Journal, Placement, Progress, Project, Standing, State,
+    VolumeHost, Wanted,
 };
 
 use super::view::{Placed, mix};
@@ -68,6 +69,8 @@ pub(super) struct Draft<'a> {
     pub plan: Plan,
     /// Whether all copies of a service may change at once.
     pub is_dry_run: bool,
+    /// Whether a dependency that is on its way counts as ready. A dry run of a long chain sets this.
+    pub skips_waits: bool,
     random: u64,
     /// The grace period of the command that is being carried out.
     timeout: Option<u32>,
@@ -82,7 +85,7 @@ impl<'a> Draft<'a> {
         });
         let mut timeout = record.and_then(|record| record.timeout);
         plan.progress.is_past_timeout = timeout.take_if(|_| is_over).is_some();
-        Self { state, plan, is_dry_run, random: mix(seed, project), timeout }
+        Self { state, plan, is_dry_run, skips_waits: false, random: mix(seed, project), timeout }
     }
 
     /// A number that follows from the seed, and is never 0.
@@ -131,8 +134,20 @@ impl<'a> Draft<'a> {
     }
 
     /// Stores the record of a container under the same order id, so that its host has nothing new to do.
-    pub(super) fn store(&mut self, host: &str, name: &str, instance: Instance) {
+    pub(super) fn store(&mut self, host: &str, name: &str, mut instance: Instance) {
+        if instance.host_id.is_none() && self.has_data(&instance.service) {
+            instance.host_id = self.state.hosts.get(host).map(|record| record.id.clone());
+        }
         self.assignment(host).instances.insert(name.to_owned(), instance);
+    }
+
+    /// Whether the containers of a service need the data of one machine.
+    pub(super) fn has_data(&self, service: &str) -> bool {
+        let project = self.state.projects.get(&self.plan.project);
+        project.and_then(|project| project.services.get(service)).is_some_and(|service| {
+            let Placement { home, stays, volumes, .. } = &service.placement;
+            !service.is_global && (home.is_some() || stays.is_some() || !volumes.is_empty())
+        })
     }
 
     /// Calls [`Self::store`] with a changed copy of a container's present record.

@@ -4,10 +4,13 @@ use model::api::{Action, Decision};
 use model::{Health, Instance, Phase, Report, RolloutStatus, Standing, State, Status, Wanted};
 
 use super::draft::Plan;
-use super::planner::plan_all;
+use super::planner::{Mode, plan_all};
 
 /// Maximum number of steps. A project needs a few for each level of its dependencies.
 const STEPS_MAX: u64 = 500;
+/// After so many steps, the remaining services start together, in their order. Each step looks at all services,
+/// so a step for each link of a long chain would take the square of its length.
+const STEPS_WITH_WAITS: u64 = 12;
 
 /// Returns the decisions of all steps. `state` has the changed project, and is as after them afterwards.
 pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
@@ -15,7 +18,8 @@ pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
         |decision: &Decision| matches!(decision.action, Action::Unplaced | Action::Stuck);
     let mut decisions = Vec::new();
     for step in 0..STEPS_MAX {
-        let Some(plan) = plan_all(state, [project], seed.wrapping_add(step), true).pop() else {
+        let mode = if step < STEPS_WITH_WAITS { Mode::DryRun } else { Mode::DryRunWithoutWaits };
+        let Some(plan) = plan_all(state, [project], seed.wrapping_add(step), mode).pop() else {
             break;
         };
         let is_last = plan.assignments.is_empty()
@@ -38,7 +42,7 @@ pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
     let Some(project) = state.projects.get(&plan.project) else { return false };
     let assignments = state.assignments.get(&plan.project).into_iter().flatten();
     let up: Vec<_> = assignments.filter(|(host, _)| state.standing(host) == Standing::Up).collect();
-    let mut has_changed = false;
+    let (jobs, mut has_changed) = (project.jobs(), false);
     for (host, assignment) in up {
         let statuses = state.statuses.entry(plan.project.clone()).or_default();
         let Status { reports, deleted_volumes, .. } = statuses.entry(host.clone()).or_default();
@@ -50,7 +54,7 @@ pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
                 (*report, has_changed) = (Report::default(), true);
             }
             if report.order != instance.order && instance.wanted != Wanted::Keep {
-                *report = success(instance, report, project.is_job(&instance.service));
+                *report = success(instance, report, jobs.contains(instance.service.as_str()));
                 has_changed = true;
             }
         }

@@ -26,6 +26,13 @@ impl<'a> Load<'a> {
         self.ports.extend(service.placement.ports.iter().map(|port| (port, name)));
     }
 
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.reserved.millicpus = self.reserved.millicpus.saturating_add(other.reserved.millicpus);
+        self.reserved.memory = self.reserved.memory.saturating_add(other.reserved.memory);
+        self.containers += other.containers;
+        self.ports.extend(&other.ports);
+    }
+
     /// The load without one container of this service.
     pub(super) fn without(&self, service: &Service) -> Self {
         let (mut rest, freed) = (self.clone(), service.placement.reserved);

@@ -11,6 +11,7 @@
 //! | `pins` | which services stay together, and the host to which their data binds them |
 //! | `fit`, `choose` | whether a host fits a service; the best one |
 //! | `gathering` | the host on which a project stays together |
+//! | `identity` | which machines have the data of a project from an earlier release |
 //! | `dependencies` | whether the dependencies of a service let it start |
 //! | `service` | the containers that a service gets and loses |
 //! | `update`, `replace`, `updater` | the next order of a container that stays on its host |
@@ -28,6 +29,7 @@ mod dry_run;
 mod fit;
 mod gathering;
 mod healing;
+mod identity;
 mod jobs;
 mod losses;
 mod pins;

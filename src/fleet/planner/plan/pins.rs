@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Service, Standing, State, VolumeHost};
 
-use super::fit::{Loads, admits, has_room, suits};
+use super::fit::{Load, Loads, admits, has_room, suits};
 use super::gathering::Gathering;
-use super::view::{PlanningView, mix};
+use super::view::{Placed, PlanningView, mix};
 use crate::reasons::PinReason;
 
 /// The one host of a group.
@@ -29,7 +29,7 @@ pub(super) type Claims<'a> = BTreeMap<&'a str, &'a str>;
 
 pub(super) type Group<'a> = Vec<(&'a str, &'a Service)>;
 /// The containers that the earlier groups will add to each host.
-type Added<'a> = BTreeMap<&'a str, Group<'a>>;
+type Added<'a> = BTreeMap<&'a str, Load<'a>>;
 /// A host that data demands, with the reason.
 type Demanded<'a> = (&'a str, PinReason<'a>);
 
@@ -51,8 +51,9 @@ pub(super) fn pins<'a>(
             (Ok(None), None) => continue,
         };
         for &(name, service) in &group {
-            let new = (view.copies(name).len()..service.replicas as usize).map(|_| (name, service));
-            added.entry(pin.host.unwrap_or_default()).or_default().extend(new);
+            let load = added.entry(pin.host.unwrap_or_default()).or_default();
+            (view.copies(name).len()..service.replicas as usize)
+                .for_each(|_| load.add(name, service));
         }
         pins.extend(group.iter().map(|(name, _)| (*name, pin.clone())));
     }
@@ -113,10 +114,14 @@ fn demanded_host<'a>(
         }
         if let Some(why) = &service.placement.home {
             let home = view.project.home.as_str();
+            if view.state.has_lost_home(view.project) {
+                return Err(PinReason::LostHome { home, why });
+            }
             let service = (group.len() > 1).then_some(name);
             demands.push((home, PinReason::Home { service, home, why }));
         }
-        for placed in view.copies(name).iter().filter(|_| is_together) {
+        let is_there = |copy: &&Placed<'_>| is_together && copy.standing != Standing::Removed;
+        for placed in view.copies(name).iter().filter(is_there) {
             let Some(why) = view.own_data(service, placed) else { continue };
             let (container, host) = (placed.name, placed.host);
             demands.push((host, PinReason::OwnData { container, host, why }));
@@ -152,14 +157,29 @@ fn volume_host<'a>(
     if let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) {
         let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
         // A user may have deleted it. Then the next one may be anywhere.
-        let is_deleted = || state.standing(host) == Standing::Up && !is_used(state, host, volume);
-        if has_it(host) || is_same && !is_deleted() {
+        let is_deleted = || {
+            let is_with_user = group.iter().any(|(name, service)| {
+                service.placement.volumes.contains(volume)
+                    && view.copies(name).iter().any(|copy| copy.host == host)
+            });
+            state.standing(host) == Standing::Up && !is_with_user && !is_used(state, host, volume)
+        };
+        if has_it(host) && (is_same || is_of_project(state, host, volume))
+            || is_same && !is_deleted()
+        {
             return Ok(Some(host));
         }
         lost_with = Some(host).filter(|_| !is_same);
     }
     let mut found: Vec<_> =
         state.hosts.keys().map(String::as_str).filter(|host| has_it(host)).collect();
+    if let Some(host) = lost_with {
+        let twin = found.first().copied();
+        found.retain(|host| is_of_project(state, host, volume));
+        if let Some(other) = twin.filter(|_| found.is_empty()) {
+            return Err(PinReason::OnlyTwinLeft { volume, host, other });
+        }
+    }
     let suit = |host: &&str| group.iter().all(|(_, service)| suits(view, service, host).is_ok());
     if found.iter().any(suit) {
         found.retain(suit);
@@ -176,6 +196,12 @@ fn volume_host<'a>(
         }
         ([], None) => Ok(None),
     }
+}
+
+/// Whether a project has created this volume of a host. Then it is the lost one, on a machine whose agent was
+/// installed anew. One that `docker run -v` has created is empty, and must not take the place of lost data.
+fn is_of_project(state: &State, host: &str, volume: &str) -> bool {
+    state.hosts.get(host).and_then(|record| record.volumes.get(volume)).is_some_and(Option::is_some)
 }
 
 /// Whether a container of any project on this host has the volume, or is about to create it.
@@ -217,8 +243,8 @@ fn choose<'a>(
     let (mut ranks, mut refusals) = (Vec::new(), Vec::new());
     for host in state.hosts.keys().map(String::as_str) {
         let mut load = loads.of(host).clone();
-        for (name, service) in added.get(host).into_iter().flatten() {
-            load.add(name, service);
+        if let Some(added) = added.get(host) {
+            load.merge(added);
         }
         let fullness = load.fullness(state, host);
         let fits = group.iter().try_for_each(|&(name, service)| {

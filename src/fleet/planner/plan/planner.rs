@@ -1,11 +1,12 @@
 //! Plans the next step of projects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Goal, Project, Standing, State, VolumeHost, Wanted};
 
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
+use super::identity::note_machines;
 use super::jobs::forget_schedules;
 use super::pins::{Claims, Pin, pins, volumes};
 use super::rebalance::{Round, undo_failed_moves};
@@ -23,21 +24,31 @@ pub fn plan<'a>(
     projects: impl IntoIterator<Item = &'a str>,
     seed: u64,
 ) -> Vec<Plan> {
-    plan_all(state, projects, seed, false)
+    plan_all(state, projects, seed, Mode::Real)
+}
+
+/// What a plan is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Real,
+    DryRun,
+    /// A dry run in which no service waits for a dependency that is on its way.
+    DryRunWithoutWaits,
 }
 
 pub(super) fn plan_all<'a>(
     state: &'a State,
     projects: impl IntoIterator<Item = &'a str>,
     seed: u64,
-    is_dry_run: bool,
+    mode: Mode,
 ) -> Vec<Plan> {
     let (mut loads, mut claims) = (Loads::new(state), Claims::new());
     let mut round = Round::new(state);
     let projects = projects.into_iter().filter_map(|name| state.projects.get_key_value(name));
     let plan_one = |(name, project): (&'a String, &'a Project)| {
         let view = PlanningView::new(state, name, project);
-        let mut draft = Draft::new(state, name, seed, is_dry_run);
+        let mut draft = Draft::new(state, name, seed, mode != Mode::Real);
+        draft.skips_waits = mode == Mode::DryRunWithoutWaits;
         plan_project(&view, &mut loads, &mut claims, &mut round, &mut draft);
         let mut plan = draft.plan;
         plan.progress.revision = project.revision;
@@ -53,7 +64,9 @@ fn plan_project<'a>(
     round: &mut Round<'a>,
     draft: &mut Draft<'a>,
 ) {
-    if !view.project.is_ending && (roll_back(view, draft) || undo_failed_moves(view, draft)) {
+    if !view.project.is_ending
+        && (note_machines(view, draft) || roll_back(view, draft) || undo_failed_moves(view, draft))
+    {
         return;
     }
     let gone = finish_removals(view, draft);
@@ -69,6 +82,10 @@ fn plan_project<'a>(
     let pins = pins(view, loads, claims, draft.random());
     let mut services: Vec<_> = view.project.services.iter().collect();
     services.sort_by_key(|(name, service)| !service.is_global && !pins.contains_key(name.as_str()));
+    if draft.skips_waits {
+        let places: BTreeMap<_, _> = view.project.in_order().into_iter().zip(0_usize..).collect();
+        services.sort_by_cached_key(|(name, _)| places.get(name.as_str()).copied());
+    }
     for (name, service) in services {
         if hold(view, (name, service), draft) {
             continue;
@@ -107,16 +124,17 @@ fn claim_volumes<'a>(
     claims: &mut Claims<'a>,
     draft: &mut Draft<'a>,
 ) {
+    let planned = draft.plan.assignments.iter().flat_map(|(host, assignment)| {
+        assignment.instances.values().map(|instance| (host.clone(), instance.service.clone()))
+    });
+    let planned: BTreeSet<_> = planned.filter(|(_, name)| pins.contains_key(&**name)).collect();
     for (name, service) in &view.project.services {
         let Some(host) = pins.get(name.as_str()).and_then(|pin| pin.host) else {
             continue;
         };
         let Some(record) = view.state.hosts.get(host) else { continue };
-        let planned = draft.plan.assignments.get(host);
         let is_there = view.copies(name).iter().any(|placed| placed.host == host)
-            || planned.is_some_and(|assignment| {
-                assignment.instances.values().any(|instance| instance.service == *name)
-            });
+            || planned.contains(&(host.to_owned(), name.clone()));
         // The end of a transfer may give the volume another host in this very round.
         let is_free = |volume: &&str| view.state.transfers.holding(volume).is_none();
         for volume in volumes(view, service).filter(|volume| is_there && is_free(volume)) {

@@ -4,7 +4,7 @@
 //! and the host keeps that running until the new one works. Otherwise the host stops the old one first.
 
 use model::api::Action;
-use model::{Goal, Instance, Wanted};
+use model::{Goal, Instance, Service, Wanted};
 
 use super::draft::Draft;
 use super::updater::Updater;
@@ -30,7 +30,7 @@ impl<'a> Updater<'_, 'a> {
 
         let name = self.service.container(self.view.name, self.name, old.instance.number);
         let is_renamed = name != old.name;
-        if is_renamed && self.view.names().any(|other| other == name) {
+        if is_renamed && self.view.has_container(&name) {
             return draft.block(self.name, &Blocker::NameTaken(&name));
         }
         let starts_first = wanted == Wanted::Run && !is_renamed && self.may_run_beside(old);
@@ -57,9 +57,17 @@ impl<'a> Updater<'_, 'a> {
     /// Whether a container and its replacement can run on one host at the same time.
     fn may_run_beside(&self, old: &Placed<'_>) -> bool {
         !old.instance.spec.is_singleton
-            && old.report.keeps_data.is_none()
+            && (old.report.keeps_data.is_none() || self.service.shares_storage)
             && self.service.placement.ports.is_empty()
             && self.view.may_overlap(self.name, self.service)
+    }
+
+    /// Whether only its storage keeps a container from running beside its replacement.
+    fn stops_first_for_storage(&self) -> bool {
+        let sharing = Service { shares_storage: true, ..self.service.clone() };
+        self.service.placement.ports.is_empty()
+            && !self.view.may_overlap(self.name, self.service)
+            && self.view.may_overlap(self.name, &sharing)
     }
 
     fn replacement(&self, old: &Placed<'_>, draft: &mut Draft<'_>) -> Instance {
@@ -103,6 +111,8 @@ impl<'a> Updater<'_, 'a> {
             Cause::RecreateCommand
         } else if instance.spec.template == self.service.template && !is_renamed {
             Cause::AttachmentReplaced
+        } else if old.is_working() && self.stops_first_for_storage() {
+            Cause::ChangedWithStorage
         } else {
             Cause::Changed
         }

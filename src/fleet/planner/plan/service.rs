@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::api::Action;
-use model::{Goal, Move, Phase, Service, Standing, Wanted};
+use model::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
 
 use super::choose::Chooser;
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
@@ -58,11 +58,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         } else {
             gate
         };
+        let is_attached = service.depends_on.values().any(|dependency| dependency.is_attached);
+        let gate = match gate(view, service) {
+            Gate::Waiting(_) if draft.skips_waits && !is_attached => Gate::Open,
+            gate => gate,
+        };
         let updater = Updater {
             view,
             name,
             service,
-            gate: gate(view, service),
+            gate,
             has_running_dependents: service.goal == Goal::Stopped && is_still_needed(view, name),
             progress: RolloutProgress::of(view, name, service),
             waits_at_gate: false,
@@ -88,12 +93,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             }
         }
         // A name is free when its last container is gone.
-        let mut taken = None;
-        let mut is_taken = |name: &str| {
-            let all =
-                || view.names().filter(|other| !gone.contains_key(other)).collect::<BTreeSet<_>>();
-            taken.get_or_insert_with(all).contains(name)
-        };
+        let is_taken = |name: &str| view.has_container(name) && !gone.contains_key(name);
         let last = if service.is_global { u32::MAX } else { service.replicas };
         let free = (1..=last).filter(|number| !numbers.contains(number)).filter_map(|number| {
             let name = service.container(view.name, name, number);
@@ -148,17 +148,22 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             .or_else(|| (is_gone && !is_abandoned).then_some(Immovable::Singleton));
         self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
         if let Some(obstacle) = obstacle {
-            self.draft.stuck(placed, &Stuck::CantMove(why, obstacle));
+            let has_lost_data = matches!(obstacle, Immovable::LostData { .. });
+            self.draft.stuck(placed, &Stuck::of(why, obstacle));
             let is_with_its_data =
                 self.pin.is_none_or(|pin| !pin.is_fixed || pin.host == Some(placed.host));
             let is_unsuited =
                 placed.standing == Standing::Up && suits(view, service, placed.host).is_err();
             let is_too_large = self.outgrows_host(placed);
-            if is_unsuited || is_too_large || !is_with_its_data {
+            let may_advance = is_with_its_data && !is_too_large && !has_lost_data;
+            if is_unsuited || !may_advance {
                 self.draft.plan.progress.held_back.insert(placed.name.to_owned());
             }
-            if is_with_its_data && !is_too_large {
+            if may_advance {
                 self.updater.advance(placed, self.draft);
+            } else if !view.is_current(service, instance) {
+                // Otherwise its dependents would wait for ever.
+                self.draft.block(self.updater.name, &Blocker::HeldBack(placed.name));
             }
         } else if is_abandoned {
             self.draft.decide(Action::Remove, placed.name, placed.host, &Cause::Leaves(why));
@@ -205,6 +210,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let (host, instance) = (placed.host, placed.instance);
         let unfit = match placed.standing {
             Standing::Lost => Err(Unfit::Down),
+            Standing::Removed if view.state.hosts.contains_key(host) => Err(Unfit::Replaced),
             Standing::Removed => Err(Unfit::Unknown),
             Standing::Down => return None,
             Standing::Up if view.state.is_drained(host) => Err(Unfit::Drained),
@@ -231,34 +237,48 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             .or_else(|| self.why_go_home(placed))
     }
 
-    /// A command brings one copy with fixed ports back to the home host, where users expect them.
+    /// A command brings one copy with fixed ports back to the home host, where users expect them. The only copy
+    /// of a service also follows its project to a new home host.
     fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<WhyLeave<'a>> {
         let Updater { view, name, service, .. } = self.updater;
         let (home, copies) = (view.project.home.as_str(), view.copies(name));
-        let may_go = !service.placement.ports.is_empty()
+        let since = placed.instance.basis.revision;
+        let has_ports = !service.placement.ports.is_empty() && service.started > since;
+        let follows = view.project.home_since > Some(since)
+            && service.replicas == 1
+            && service.placement.gathers();
+        let may_go = (has_ports || follows)
             && self.pin.is_none()
             // Its replacement would have to wait, perhaps for a migration that fails.
             && self.updater.are_dependencies_ready()
-            && service.started > placed.instance.basis.revision
             && copies.first().is_some_and(|first| first.name == placed.name)
             && copies.iter().all(|copy| copy.host != home)
             && view.leaving.iter().all(|copy| copy.instance.service != name)
             && view.own_data(service, placed).is_none()
             && self.has_place(home);
-        may_go.then_some(WhyLeave::PortsAtHome(home))
+        may_go.then_some(if follows {
+            WhyLeave::NewHome(home)
+        } else {
+            WhyLeave::PortsAtHome(home)
+        })
     }
 
     /// Why a container can't go to another host.
     fn obstacle(&mut self, placed: &Placed<'a>) -> Option<Immovable<'a>> {
         let Updater { view, name, service, .. } = self.updater;
+        let (host, data) = (placed.host, view.own_data(service, placed));
         if placed.standing == Standing::Removed {
-            return None;
+            return data.map(|why| Immovable::LostData { service: name, why });
         }
-        if let Some(why) = view.own_data(service, placed) {
-            return Some(Immovable::OwnData { host: placed.host, why });
+        if let Some(why) = data {
+            let is_leaving = view.state.is_drained(host) || placed.standing != Standing::Up;
+            return Some(match service.placement.stays_for {
+                Some(OwnData::Anonymous) if is_leaving => Immovable::AnonymousData { host, why },
+                _ => Immovable::OwnData { host, why },
+            });
         }
         let runs = placed.standing == Standing::Up && placed.report.phase == Phase::Running;
-        if runs && view.project.is_job(name) {
+        if runs && view.is_job(name) {
             return Some(Immovable::Awaited);
         }
         match self.pin {
@@ -421,7 +441,9 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                     && other.number < placed.instance.number
                     && !other.wanted.is_leaving()
             });
-        match (unfit.map_err(|unfit| unfit.of(placed.host)), view.own_data(service, placed)) {
+        // A global service never waits for a host that has left.
+        let data = view.own_data(service, placed).filter(|_| placed.standing != Standing::Removed);
+        match (unfit.map_err(|unfit| unfit.of(placed.host)), data) {
             (Ok(()), _) if is_second => remove(view, placed, &Cause::SecondOnHost, self.draft),
             (Ok(()), _) => self.updater.advance(placed, self.draft),
             (Err(host), None) => {

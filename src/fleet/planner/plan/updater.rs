@@ -72,10 +72,7 @@ impl Updater<'_, '_> {
         draft: &mut Draft<'_>,
     ) -> Option<RolloutCheck> {
         let Self { view, name, service, .. } = *self;
-        if service.goal != Goal::Running
-            || service.one_off_of.is_some()
-            || view.project.is_job(name)
-        {
+        if service.goal != Goal::Running || service.one_off_of.is_some() || view.is_job(name) {
             return None;
         }
         // The new container has to do what the old one did, or what the old one still had to show.

@@ -1,12 +1,12 @@
 //! A project as it is, arranged for the planner's questions.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use model::limits::SINGLETON_DELAY;
 use model::{
-    Condition, Health, Instance, Phase, Project, Report, RolloutStatus, Service, Standing, State,
+    Health, Instance, OwnData, Phase, Project, Report, RolloutStatus, Service, Standing, State,
     Wanted,
 };
 
@@ -20,6 +20,7 @@ static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
 pub(super) struct Placed<'a> {
     pub name: &'a str,
     pub host: &'a str,
+    /// [`Standing::Removed`] also if another machine has taken the name of its host.
     pub standing: Standing,
     pub instance: &'a Instance,
     pub report: &'a Report,
@@ -107,6 +108,13 @@ pub(super) struct PlanningView<'a> {
     /// See [`Gathering::of`].
     pub gathering: OnceCell<Gathering<'a>>,
     targets: BTreeMap<&'a str, Target>,
+    /// The services for whose end another one waits.
+    jobs: BTreeSet<&'a str>,
+    /// The services whose namespaces or mounts another one uses.
+    attached_to: BTreeSet<&'a str>,
+    /// See [`Self::has_container`] and [`Self::has_removals_on`].
+    names: OnceCell<BTreeSet<&'a str>>,
+    hosts_with_removals: OnceCell<BTreeSet<&'a str>>,
 }
 
 impl<'a> PlanningView<'a> {
@@ -114,10 +122,12 @@ impl<'a> PlanningView<'a> {
         let (mut leaving, mut staying) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
             let status = state.statuses.get(name).and_then(|statuses| statuses.get(host));
-            let standing = state.standing(host);
+            let (standing, record) = (state.standing(host), state.hosts.get(host));
             for (name, instance) in &assignment.instances {
                 let report =
                     status.and_then(|status| status.reports.get(name)).unwrap_or(&NO_REPORT);
+                let is_replaced = record.is_some_and(|own| instance.is_of_other_machine(&own.id));
+                let standing = if is_replaced { Standing::Removed } else { standing };
                 let placed = Placed { name, host, standing, instance, report };
                 if instance.wanted.is_leaving() {
                     leaving.push(placed);
@@ -138,7 +148,26 @@ impl<'a> PlanningView<'a> {
                 add_attachments(service, &staying, target);
             }
         }
-        Self { state, name, project, leaving, staying, gathering: OnceCell::new(), targets }
+        let dependencies = project.services.values().flat_map(|service| &service.depends_on);
+        let attached = dependencies.filter(|(_, dependency)| dependency.is_attached);
+        Self {
+            state,
+            name,
+            project,
+            leaving,
+            staying,
+            gathering: OnceCell::new(),
+            targets,
+            jobs: project.jobs(),
+            attached_to: attached.map(|(name, _)| name.as_str()).collect(),
+            names: OnceCell::new(),
+            hosts_with_removals: OnceCell::new(),
+        }
+    }
+
+    /// [`Project::is_job`], without a search.
+    pub(super) fn is_job(&self, service: &str) -> bool {
+        self.jobs.contains(service)
     }
 
     /// The containers of a service that are not being removed.
@@ -162,15 +191,21 @@ impl<'a> PlanningView<'a> {
 
     /// Whether a container on this host is being removed, or is about to be.
     pub(super) fn has_removals_on(&self, host: &str) -> bool {
-        let mut staying = self.staying.values().flatten().filter(|copy| copy.host == host);
-        self.leaving.iter().any(|copy| copy.host == host)
-            || staying.any(|copy| !self.is_wanted(copy))
+        let hosts = self.hosts_with_removals.get_or_init(|| {
+            let unwanted = self.staying.values().flatten().filter(|copy| !self.is_wanted(copy));
+            self.leaving.iter().chain(unwanted).map(|copy| copy.host).collect()
+        });
+        hosts.contains(host)
     }
 
-    /// The names of all containers, but for those that wait for a successor.
-    pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
-        let all = self.staying.values().flatten().chain(&self.leaving);
-        all.filter(|placed| placed.instance.wanted != Wanted::Retire).map(|placed| placed.name)
+    /// Whether a container has this name. One that waits for a successor doesn't count.
+    pub(super) fn has_container(&self, name: &str) -> bool {
+        let names = self.names.get_or_init(|| {
+            let all = self.staying.values().flatten().chain(&self.leaving);
+            let all = all.filter(|placed| placed.instance.wanted != Wanted::Retire);
+            all.map(|placed| placed.name).collect()
+        });
+        names.contains(name)
     }
 
     /// The container that takes the place of one that leaves.
@@ -187,14 +222,11 @@ impl<'a> PlanningView<'a> {
 
     /// Whether a copy may run beside its replacement on another host.
     pub(super) fn may_overlap(&self, name: &str, service: &Service) -> bool {
-        let mut dependencies =
-            self.project.services.values().filter_map(|other| other.depends_on.get(name));
         !service.policy().stops_first
             && service.why_exclusive().is_none()
             && !service.depends_on.values().any(|dependency| dependency.is_attached)
-            && !dependencies.any(|dependency| {
-                dependency.is_attached || dependency.condition == Condition::Completed
-            })
+            && !self.attached_to.contains(name)
+            && !self.is_job(name)
     }
 
     /// Whether a container has to be replaced.
@@ -225,7 +257,9 @@ impl<'a> PlanningView<'a> {
         let grace = std::time::Duration::from_secs(instance.spec.stop_seconds.into());
         let has_stopped = || {
             let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
-            !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
+            // The name of a host is given to another machine only when that host is dead.
+            let is_replaced = standing == Standing::Removed && self.state.hosts.contains_key(host);
+            is_replaced || !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
         };
         matches!(standing, Standing::Lost | Standing::Removed)
             && (!instance.spec.is_singleton || has_stopped())
@@ -237,8 +271,17 @@ impl<'a> PlanningView<'a> {
         let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
         let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
         let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
-        let lasts = placed.standing != Standing::Removed && placed.instance.run.is_none();
-        reason.filter(|_| lasts && (!is_new || is_taken_over))
+        let (is_removed, kind) =
+            (placed.standing == Standing::Removed, service.placement.stays_for);
+        let is_given_up = match kind {
+            Some(OwnData::Named) => {
+                is_removed && service.recreated > placed.instance.basis.revision
+            }
+            Some(OwnData::Anonymous) => is_removed || self.state.discards_anonymous(placed.host),
+            None => is_removed,
+        };
+        reason
+            .filter(|_| !is_given_up && placed.instance.run.is_none() && (!is_new || is_taken_over))
     }
 }
 

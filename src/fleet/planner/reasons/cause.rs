@@ -26,6 +26,11 @@ pub(crate) enum Cause<'a> {
     // Replacements.
     #[error("its image, its settings or its files have changed")]
     Changed,
+    #[error(
+        "{}; it stops first, because it has storage (\"order: start-first\" in update_config overrules that)",
+        Cause::Changed
+    )]
+    ChangedWithStorage,
     #[error("it goes back to an earlier version")]
     Rollback,
     #[error("it has failed, and a command tries again")]

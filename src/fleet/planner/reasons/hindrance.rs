@@ -72,6 +72,8 @@ pub(crate) enum Blocker<'a> {
     RollbackPaused(Failure<'a>),
     #[error("another container still has the name {0}")]
     NameTaken(&'a str),
+    #[error("{0} can neither stay on its host nor leave it")]
+    HeldBack(&'a str),
     #[error("{0}")]
     Schedule(CronError),
 }
@@ -81,6 +83,8 @@ pub(crate) enum Blocker<'a> {
 pub(crate) enum Stuck<'a> {
     #[error("{0}, but {1}")]
     CantMove(WhyLeave<'a>, Immovable<'a>),
+    #[error("{0}")]
+    Pinned(PinReason<'a>),
     /// The container of a global service has data. `why` is from a record.
     #[error("{host}, but it has data there: {why}")]
     GlobalWithData { host: UnfitHost<'a>, why: &'a str },
@@ -96,12 +100,32 @@ pub(crate) enum Stuck<'a> {
     JobRun,
 }
 
+impl<'a> Stuck<'a> {
+    /// Joins the two reasons. If its group can have no host, they are the same one.
+    pub(crate) fn of(why: WhyLeave<'a>, obstacle: Immovable<'a>) -> Self {
+        match (why, obstacle) {
+            (WhyLeave::PinnedElsewhere(_), Immovable::Pinned(reason)) => Self::Pinned(reason),
+            (why, obstacle) => Self::CantMove(why, obstacle),
+        }
+    }
+}
+
 /// Why a container can't go to another host.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Immovable<'a> {
     /// `why` is from a record.
     #[error("it has data on {host}: {why}")]
     OwnData { host: &'a str, why: &'a str },
+    #[error(
+        "it has data on {host}: {why}; \"portolan node drain -discard-anonymous {host}\" moves it \
+         without that data"
+    )]
+    AnonymousData { host: &'a str, why: &'a str },
+    #[error(
+        "it had data on that machine: it {why}; restore that on a host that fits, and \"portolan \
+         compose up -d --force-recreate {service}\" starts it with what that host has"
+    )]
+    LostData { service: &'a str, why: &'a str },
     #[error("another service waits for its end, so it may finish")]
     Awaited,
     #[error("{0}")]

@@ -13,6 +13,8 @@ pub(crate) enum Unfit<'a> {
     Down,
     #[error("is not in the fleet, or has no Docker Engine")]
     Unknown,
+    #[error("is another machine now")]
+    Replaced,
     #[error("is drained")]
     Drained,
     #[error("doesn't meet {0}")]
@@ -116,7 +118,7 @@ pub(crate) enum PinReason<'a> {
     #[error("{0}; the home host {1}")]
     AwayFromHome(Box<PinReason<'a>>, UnfitHost<'a>),
 
-    #[error("{0}, but {1}")]
+    #[error("{0}, but {1}{cure}", cure = way_out(.0, .1))]
     Conflict(Box<PinReason<'a>>, Box<PinReason<'a>>),
     #[error(
         "both {one} and {other} have a volume {volume}; delete one, or choose with a constraint"
@@ -127,10 +129,37 @@ pub(crate) enum PinReason<'a> {
          backup, and \"portolan volume forget {volume}\" an empty one"
     )]
     LostVolume { volume: &'a str, host: &'a str },
+    #[error(
+        "volume {volume} was on {host}, which has left the fleet; {other} has another one with that \
+         name, which may be empty; \"portolan volume restore\" brings a backup, and \"portolan volume \
+         forget {volume}\" takes the other one"
+    )]
+    OnlyTwinLeft { volume: &'a str, host: &'a str, other: &'a str },
+    #[error(
+        "it needs the home host: {why}; but the machine that was {home} has left the fleet. Restore \
+         the project's files on a host, and name that with \"portolan compose home HOST\""
+    )]
+    LostHome { home: &'a str, why: &'a str },
     #[error("no host has the external volume {0}")]
     NoExternalVolume(&'a str),
     #[error("{0}")]
     NoHostFits(NoHostFits<'a>),
+}
+
+/// What the owner can do about two demands for different hosts.
+fn way_out(one: &PinReason<'_>, other: &PinReason<'_>) -> String {
+    use PinReason::{Home, Volume};
+    match (one, other) {
+        (Volume { volume, host }, Home { home, .. })
+        | (Home { home, .. }, Volume { volume, host }) => {
+            format!(
+                "; \"portolan volume move {volume} {home}\" brings the volume there. Unless the service \
+                 mounts a path of the project, the constraint \"node.hostname == {host}\" overrules the \
+                 home host"
+            )
+        }
+        _ => String::new(),
+    }
 }
 
 /// Why a new container gets its host.
@@ -207,4 +236,6 @@ pub(crate) enum WhyLeave<'a> {
     PinnedElsewhere(PinReason<'a>),
     #[error("its ports are expected at the home host {0}")]
     PortsAtHome(&'a str),
+    #[error("{0} is the project's new home host")]
+    NewHome(&'a str),
 }

@@ -3,7 +3,9 @@
 mod creating;
 mod gathering;
 mod healing;
+mod home;
 mod jobs;
+mod overruling;
 mod placing;
 mod rebalancing;
 mod scaling;

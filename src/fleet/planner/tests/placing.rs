@@ -125,7 +125,7 @@ fn a_volume_keeps_its_host_through_down_and_is_never_created_anew_by_mistake() {
     fleet.state.live.insert("h3".to_owned());
     fleet.settle();
     assert!(fleet.progress().unplaced["p-db-1"].contains("which has left the fleet"));
-    fleet.state.hosts.get_mut("h2").unwrap().volumes.insert("data".to_owned(), None);
+    fleet.state.hosts.get_mut("h2").unwrap().volumes.insert("data".to_owned(), Some("p".into()));
     fleet.settle();
     assert_eq!(fleet.hosts("db"), "h2");
 }
@@ -392,6 +392,27 @@ fn a_dry_run_names_all_steps_and_the_same_seed_gives_the_same_plan() {
         [&[(Action::Start, "p-migrate-1")][..], &replaced, &[(Action::Unplaced, "p-extra-1")]]
             .concat()
     );
+}
+
+#[test]
+fn a_dry_run_follows_a_chain_that_is_longer_than_its_steps() {
+    const LENGTH: usize = 600;
+    let chain = |version: u32| {
+        let link = |number: usize| {
+            let service =
+                json!({"version": version, "depends_on": {format!("s{}", number - 1): {}}});
+            (format!("s{number}"), service)
+        };
+        Fleet::deployment(&(1..=LENGTH).map(link).collect::<serde_json::Map<_, _>>().into())
+    };
+    let mut fleet = Fleet::new(2);
+    fleet.submit(&chain(1));
+    dry_run(&mut fleet.state, "p", 1);
+    fleet.submit(&chain(2));
+    let decisions = dry_run(&mut fleet.state, "p", 1000);
+    let shown: Vec<_> = decisions.into_iter().map(|done| (done.action, done.name)).collect();
+    let expected = (1..=LENGTH).map(|number| (Action::Replace, format!("p-s{number}-1")));
+    assert_eq!(shown, expected.collect::<Vec<_>>());
 }
 
 #[test]

@@ -98,6 +98,8 @@ fn the_new_copy_starts_first_unless_something_forbids_it() {
         (json!({"update": {"stops_first": true}}), false),
         (json!({"placement": {"volumes": ["data"]}}), false),
         (json!({"placement": {"stays": "an anonymous volume"}}), false),
+        (json!({"placement": {"volumes": ["data"], "stays": "…"}, "shares_storage": true}), true),
+        (json!({"is_singleton": true, "shares_storage": true}), false),
         (json!({"placement": {"ports": port}}), false),
         (json!({"container_name": "p-web-1"}), false),
         (json!({"is_singleton": true}), false),

@@ -236,10 +236,13 @@ fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
         return Err(Refusal::NotFound(format!("no service waits for a volume {volume}")));
     };
     let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
-    if state.standing(host) == Standing::Up && (is_same || state.has_volume(host, volume)) {
+    if state.standing(host) == Standing::Up && is_same {
         return refuse(format!("{host} is up; \"volume move\" takes {volume} to another host"));
     }
-    update.transfers.leave(host, [volume.to_owned()]);
+    // What a later host with the same name has is no old copy. The users get it, as that of any other host.
+    if is_same || !state.has_volume(host, volume) {
+        update.transfers.leave(host, [volume.to_owned()]);
+    }
     update.hosts.insert(volume.to_owned(), None);
     Ok(update)
 }

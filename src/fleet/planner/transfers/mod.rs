@@ -1,9 +1,12 @@
 //! The steps of a move, a restore or a backup of volumes. [`model::volumes`] explains them.
 //!
 //! `command` begins a transfer, and `steps` takes it further. `plan/volumes.rs` keeps its users stopped meanwhile.
+//! `relocation` finds what has to move when a project gets another home host.
 
 mod command;
+mod relocation;
 mod steps;
 
 pub use command::apply;
+pub use relocation::relocation;
 pub use steps::{Facts, advance, has_arrived};

@@ -66,6 +66,16 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
             }
             _ => {}
         }
+        // The recorded host may be an earlier machine with the same name.
+        if step == Step::Done && transfer.kind == Kind::Restore && !transfer.relocates() {
+            let is_recorded = |volume: &&String| {
+                state.volumes.get(*volume).is_some_and(|record| record.host == transfer.to)
+            };
+            let recorded = transfer.volumes.iter().filter(is_recorded);
+            update
+                .hosts
+                .extend(recorded.map(|name| (name.clone(), placed(state, name, &transfer.to))));
+        }
         let (name, host, reason) =
             (transfer.names(), transfer.to.clone(), TransferEvent(transfer, &step).to_string());
         let decision = Decision { action: Action::MoveVolume, name, host, reason };

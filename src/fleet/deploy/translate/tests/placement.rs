@@ -144,6 +144,24 @@ fn only_a_written_x_placement_takes_a_service_from_its_project() {
 }
 
 #[test]
+fn the_planner_learns_which_guesses_about_storage_may_be_overruled() {
+    use model::OwnData::{Anonymous, Named};
+    let on_h2 = "deploy: {placement: {constraints: [node.hostname == h2]}}";
+    let first = "deploy: {update_config: {order: start-first}}";
+    for (keys, stays_for, is_exclusive) in [
+        ("volumes: [/cache]".to_owned(), Some(Anonymous), true),
+        (format!("volumes: [/cache, '/srv:/srv'], {on_h2}"), Some(Named), true),
+        (format!("volumes: [/cache, '/srv:/srv'], {first}"), Some(Anonymous), false),
+        (format!("volumes: ['/srv:/srv'], devices: [/dev/fuse], {first}"), None, true),
+    ] {
+        let deployment = Folder::new().translate(&keys, "", &at_home()).unwrap().deployment;
+        let service = &deployment.services["a"].service;
+        let found = (service.placement.stays_for, service.why_exclusive().is_some());
+        assert_eq!(found, (stays_for, is_exclusive), "{keys}");
+    }
+}
+
+#[test]
 fn the_planner_gets_the_keys_of_deploy() {
     let keys = "x-placement: pack, restart: always, stop_grace_period: 1m, network_mode: 'service:b', \
         volumes: ['vol:/v'], deploy: {replicas: 3, restart_policy: {condition: on-failure}, \

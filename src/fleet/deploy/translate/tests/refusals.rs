@@ -82,11 +82,7 @@ fn what_has_no_effect_or_a_cure_gives_one_warning() {
             "",
             "because it publishes a fixed port",
         ),
-        (
-            "volumes: ['/a:/a'], deploy: {mode: global, update_config: {order: start-first}}",
-            "",
-            "because it has storage",
-        ),
+        ("volumes: ['/a:/a'], deploy: {mode: global, update_config: {order: start-first}}", "", ""),
         ("deploy: {endpoint_mode: vip}", "", ""),
         ("deploy: {restart_policy: {delay: 1s}}", "", "delay has no effect"),
         ("deploy: {restart_policy: {max_attempts: 1}}", "", "limit for restarts has no effect"),

@@ -1,0 +1,178 @@
+//! Finds the data that has to follow a project to another home host (pure).
+//!
+//! The command line copies the paths before the change, and moves the volumes after it, because a volume can
+//! move only to a host on which its users may run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use model::api::{HomePath, Relocation};
+use model::template::Template;
+use model::volumes::{Intent, Kind, VolumeChange};
+use model::{Project, Service, Standing, State};
+use record::Record as _;
+use serde_json::Value;
+
+use super::command::apply;
+use crate::commands::{Given, Refusal, refuse};
+use crate::plan::companions;
+
+/// Paths that each host has for itself.
+const OF_SYSTEM: [&str; 8] = [
+    "/proc",
+    "/sys",
+    "/dev",
+    "/run",
+    "/var/run",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/usr/share/zoneinfo",
+];
+
+/// What it means for its data if the stored project `name` becomes `after`.
+///
+/// # Errors
+///
+/// If a service that needs the home host has data that can't follow.
+pub fn relocation(
+    state: &State,
+    (name, after): (&str, &Project),
+    given: &Given<'_>,
+) -> Result<Relocation, Refusal> {
+    let Some(before) = state.projects.get(name) else { return Ok(Relocation::default()) };
+    let is_lost = state.has_lost_home(before);
+    let from = Some(before.home.clone()).filter(|from| *from != after.home && !is_lost);
+    let is_reachable = from.as_ref().is_some_and(|from| state.standing(from) == Standing::Up);
+    let mut relocation = Relocation { from, is_reachable, ..Relocation::default() };
+    for (user, service) in after.services.iter().filter(|(_, service)| needs_home(service)) {
+        if relocation.from.is_none() && !is_lost {
+            break;
+        }
+        let Some(Ok(template)) =
+            (given.blob)(&service.template).map(|raw| Template::decode(&raw.0))
+        else {
+            return refuse(format!("the mounts of {user} can't be read; run \"compose up\" first"));
+        };
+        if let Some(from) = &relocation.from {
+            check_service(state, name, (user, service), &template, from)?;
+        }
+        for (path, is_written) in mounted_paths(&template) {
+            let entry: &mut HomePath = relocation.paths.entry(path.to_owned()).or_default();
+            entry.users.insert(user.clone());
+            entry.is_written |= is_written;
+        }
+    }
+    let mut state = state.clone();
+    state.projects.insert(name.to_owned(), after.clone());
+    add_volumes(&state, after, &before.home, &mut relocation)?;
+    Ok(relocation)
+}
+
+fn needs_home(service: &Service) -> bool {
+    service.placement.home.is_some() && !service.is_global
+}
+
+/// Refuses a service with data on the former home host that nothing can move.
+fn check_service(
+    state: &State,
+    project: &str,
+    (name, service): (&str, &Service),
+    template: &Template,
+    from: &str,
+) -> Result<(), Refusal> {
+    let assignment = state.assignments.get(project).and_then(|all| all.get(from));
+    let mut instances = assignment.iter().flat_map(|assignment| assignment.instances.values());
+    let is_there = instances.any(|instance| instance.service == name && instance.run.is_none());
+    let stays = service.placement.stays.as_ref();
+    if let Some(why) = stays.filter(|_| is_there && !state.discards_anonymous(from)) {
+        return refuse(format!(
+            "{name} needs the home host, but has other data on {from}: {why}; give it a named volume \
+             for that, or give the data up with \"portolan node drain -discard-anonymous {from}\""
+        ));
+    }
+    let bound = template.volumes.iter().find(|(_, volume)| folder_of(&volume.options).is_some());
+    match bound.filter(|_| state.standing(from) == Standing::Up) {
+        Some((volume, _)) => refuse(format!(
+            "volume {volume} of {name} is bound to a folder of {from}, so it can't move; mount that \
+             folder directly"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The folder to which a volume with these options is bound.
+fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
+    let is_bound = options.get("o").is_some_and(|flags| flags.contains("bind"));
+    options.get("device").map(String::as_str).filter(|_| is_bound)
+}
+
+/// The paths of its host that a container mounts, each with whether it may write there.
+fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
+    let list = |key| {
+        let list = template.request.get("HostConfig").and_then(|host| host.get(key)?.as_array());
+        list.into_iter().flatten()
+    };
+    let short = list("Binds").filter_map(Value::as_str).filter_map(|bind| {
+        let mut parts = bind.split(':');
+        let (source, options) = (parts.next()?, parts.nth(1).unwrap_or_default());
+        Some((source, !options.split(',').any(|option| option == "ro")))
+    });
+    let long = list("Mounts").filter(|mount| mount["Type"] == "bind");
+    let long =
+        long.filter_map(|mount| Some((mount["Source"].as_str()?, mount["ReadOnly"] != true)));
+    let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
+    let is_data = |path: &str| {
+        path.starts_with('/')
+            && Path::new(path).extension().is_none_or(|end| end != "sock")
+            && !OF_SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
+    };
+    short.chain(long).chain(bound.map(|path| (path, true))).filter(move |(path, _)| is_data(path))
+}
+
+/// Adds the volumes that are on the former home host, and those of the services that need the new one.
+fn add_volumes(
+    state: &State,
+    project: &Project,
+    former: &str,
+    relocation: &mut Relocation,
+) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    let (bound, free): (Vec<_>, Vec<_>) =
+        project.services.values().partition(|own| needs_home(own));
+    for service in bound.into_iter().chain(free).filter(|service| !service.is_global) {
+        for volume in &service.placement.volumes {
+            let Some(record) = state.volumes.get(volume).filter(|_| !seen.contains(volume)) else {
+                continue;
+            };
+            let host = &record.host;
+            let is_same = state.hosts.get(host).is_some_and(|present| present.id == record.id);
+            if *host == project.home && is_same || host != former && !needs_home(service) {
+                continue;
+            }
+            let volumes = companions(state, &BTreeSet::from([volume.clone()]));
+            seen.extend(volumes.clone());
+            let to = Some(project.home.clone());
+            let intent = Intent { kind: Kind::Move, volumes, host: to, replaces: false };
+            let why = if !is_same || state.standing(host) != Standing::Up {
+                format!(
+                    "it is missing with its host {host}, and its users wait for \"portolan volume \
+                     restore -host {} -replace\" or \"portolan volume forget\"",
+                    project.home
+                )
+            } else {
+                match apply(state, &VolumeChange::Try(intent.clone()), (0, 0)) {
+                    Ok(_) => {
+                        relocation.moves.push(intent.volumes);
+                        continue;
+                    }
+                    // No host has created it yet.
+                    Err(Refusal::NotFound(_)) => continue,
+                    Err(refusal) if needs_home(service) => return Err(refusal),
+                    Err(refusal) => format!("it stays on {host}: {refusal}"),
+                }
+            };
+            relocation.unmoved.extend(intent.volumes.into_iter().map(|name| (name, why.clone())));
+        }
+    }
+    Ok(())
+}

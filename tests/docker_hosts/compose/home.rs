@@ -1,0 +1,56 @@
+//! A project stays at home, moves to another home host with its data, and waits when that one is lost.
+
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
+use crate::docker_hosts::harness::{Engine, Hosts, seconds};
+
+const APP: &str = "
+x-base: &base {image: 'box:1', init: true, command: sleep 1000}
+services:
+  db: {<<: *base, volumes: ['./pgdata:/folder', 'data:/volume', '/srv/app/note:/note']}
+  web: *base
+volumes: {data: {}}
+";
+const CACHE: &str = "
+services:
+  cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
+";
+const DATA: &str = "compose exec -T db sh -c 'cat /folder/sub/row /volume/row /note; stat -c %u:%a /folder /folder/sub' | xargs";
+
+#[test]
+fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
+    let [h1, h2] = hosts.all();
+    start_cluster(&[h1, h2], 1);
+    let cache = Project::new(h1, "cache", CACHE);
+    cache.shell("compose up -d");
+    cache.fails("portolan node drain h1", &["\"portolan node drain -discard-anonymous h1\""]);
+    cache.shell("portolan node drain -discard-anonymous h1");
+    assert_eq!(running(&[h2], "cache").len(), 1);
+    let up = cache.shell("compose down; compose up -d; compose down; portolan node activate h1");
+    assert!(up.contains("cache-cache-1 runs on h2, not on h1"), "{up:?}");
+
+    let app = Project::new(h1, "app", APP);
+    app.shell(
+        "touch note; compose up -d
+         docker exec $(compose ps -q db) sh -c 'mkdir -m 750 /folder/sub; echo a >/folder/sub/row
+             echo b >/volume/row; echo c >/note; chown -R 70 /folder; chmod 700 /folder'",
+    );
+    h2.run("docker run --rm -v app_data:/data box:1 true");
+    h1.wait_for_text("portolan status", "portolan volume rm -host h2 app_data", seconds(30));
+    app.shell("portolan volume rm -yes -host h2 app_data");
+    app.wait_for("compose home --dry-run h2 | grep 'app_data would move'", seconds(30));
+
+    app.shell("compose home h2");
+    assert_eq!(app.field("", "Host"), ["h2", "h2"]);
+    assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
+    app.fails("compose home h1", &["h1 has its own /srv/app/pgdata", "--yes"]);
+
+    h2.power_off();
+    h1.wait_for_success("portolan node rm h2", seconds(60));
+    app.fails("compose up -d", &["\"portolan compose home h1\""]);
+    app.shell("mv pgdata saved");
+    app.fails("compose home h1", &["/srv/app/pgdata is missing", "Volume app_data: it is missing"]);
+    assert_eq!(running(&[h1], "db").len(), 0);
+    app.shell("mv saved pgdata; portolan volume forget -yes app_data; compose home h1");
+    assert_eq!(app.shell("compose exec -T db cat /folder/sub/row").stdout, "a");
+}
