@@ -201,6 +201,8 @@ services:
     ));
     h2.power_off();
     h2.power_on_with_agent();
+    h2.wait_for_text("docker ps --format {{.Names}}", "app-b-1", seconds(60));
+    // When this is done, the agent has also looked at the other container.
     app.wait_for("compose restart b", seconds(60));
     assert_eq!(h2.run("docker ps --format {{.Names}}").stdout, "app-b-1");
 
