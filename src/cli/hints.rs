@@ -96,6 +96,15 @@ pub(super) fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static st
     })
 }
 
+/// Why no agent answers, if that of this host has ended for lack of room.
+pub(super) fn full_disk(cause: Option<Cause>) -> Option<String> {
+    let folder = (cause == Some(Cause::NoAgent)).then(crate::node::full_data_folder)??;
+    let folder = folder.display();
+    Some(format!(
+        "The agent of this host has stopped, and the disk with {folder} is full. Make room there."
+    ))
+}
+
 fn for_mistake(mistake: Mistake) -> Option<&'static str> {
     Some(match mistake {
         Mistake::UnknownKey => "\"portolan config reference\" lists all keys.",

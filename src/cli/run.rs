@@ -187,6 +187,9 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
         && let Some(hint) = hint(&unknown_command::meant(words), console.cause)
     {
         drop(console.print_error(hint)); // standard error may be closed
+        if let Some(hint) = super::hints::full_disk(console.cause) {
+            drop(console.print_error(hint));
+        }
     }
     if program != "consul" && super::api::MAY_LACK_RIGHTS.load(std::sync::atomic::Ordering::Relaxed)
     {

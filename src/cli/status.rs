@@ -67,7 +67,6 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
-            print_failed_deployments(&report, console)?;
             if report.has_critical_checks() {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \
@@ -124,14 +123,6 @@ impl Source for Api {
             _ => Some(answer.expect_ok()?.json()?),
         })
     }
-}
-
-fn print_failed_deployments(report: &Report, console: &mut Console<'_>) -> Result<()> {
-    for failure in report.failed_deployments().iter().take(SHOWN_MAX) {
-        let text: String = printable(failure).take(PROBLEM_CHARS_MAX).collect();
-        console.print(format_args!("NOTE      {text}"))?;
-    }
-    Ok(())
 }
 
 fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()> {

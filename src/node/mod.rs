@@ -20,6 +20,7 @@ mod debug_config;
 mod definitions;
 mod endpoints;
 mod error;
+mod full_disk;
 mod gauges;
 mod identity;
 mod kept_ports;
@@ -51,6 +52,7 @@ mod unix_socket;
 
 pub use admin_socket::find_admin_socket;
 pub use error::NodeError;
+pub(crate) use full_disk::full_data_folder;
 pub use kept_ports::close_kept_ports;
 pub use keyring::primary_gossip_key;
 pub use recover::recover;

@@ -58,6 +58,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
         drop(writeln!(std::io::stderr().lock(), "==> failpoints: {error}"));
         return ExitCode::FAILURE;
     }
+    let data_dir = config.data_dir.clone();
     let ran = init_logs(&logs)
         .map_err(|error| NodeError::Config(error.to_string()))
         .and_then(|logs| Ok((logs, runtimes(config.server).map_err(NodeError::Runtime)?)))
@@ -76,6 +77,9 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
         Err(error) => {
             if !matches!(error, NodeError::Fault(_)) {
                 super::close_kept_ports();
+            }
+            if let Some(folder) = &data_dir {
+                super::full_disk::note(folder);
             }
             // If standard error is closed, only the exit code reports the failure.
             drop(writeln!(std::io::stderr().lock(), "==> {error}"));

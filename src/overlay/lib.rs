@@ -39,7 +39,7 @@ mod singles;
 mod subnets;
 mod surroundings;
 
-pub use balance::{CopyState, LocalCopy, PortProblems, PortRecord};
+pub use balance::{CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
 pub use balance::{WantedService, WantedServices, service_id, split_service_id};
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
 pub use directory::{Directory, DirectoryError, Members, NewNetwork};

@@ -30,6 +30,8 @@ pub enum Cause {
     NetworksUnreadable { why: String },
     /// The problems of Compose projects can't be read.
     ProjectsUnreadable { why: String },
+    /// The last deployment of a project has failed. An earlier version may run well.
+    DeploymentFailed { text: String },
     /// A host reports a problem of a network.
     Network { problem: String, cure: String },
     /// This agent has refused another one. The text begins with its name.
@@ -49,7 +51,7 @@ pub enum Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Reported { text } => f.write_str(text),
+            Self::Reported { text } | Self::DeploymentFailed { text } => f.write_str(text),
             Self::AwaitsApproval { text, key } => write!(f, "{text}. Its key is {key}"),
             Self::RunsScripts => f.write_str(
                 "enable_script_checks lets every user of this host run programs as the agent, which \

@@ -44,12 +44,6 @@ impl Report {
         self.of_projects.is_some()
     }
 
-    /// A sentence for each project whose last deployment has failed. These are no problems, because an earlier
-    /// version may run well. What is wrong with the containers is among the problems.
-    pub fn failed_deployments(&self) -> Vec<String> {
-        self.deployments.iter().filter_map(|(project, last)| last.failure(project)).collect()
-    }
-
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.is_server() && member.is_alive())
     }

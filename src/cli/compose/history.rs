@@ -5,6 +5,7 @@ use chrono::{DateTime, SecondsFormat};
 use deploy::ChangeRequest;
 use model::Version;
 use model::api::Change;
+use model::outcome::Outcome;
 use serde_json::json;
 
 use super::containers::not_deployed;
@@ -53,9 +54,10 @@ impl History {
                     "CreatedAt": created,
                     "State": state,
                     "Changes": version.changes,
+                    "Details": version.details,
                     "Restores": version.restores,
                     "Failure": version.failure,
-                    "Outcome": version.outcome.as_ref().map(|stored| stored.result.word()),
+                    "Outcome": version.result().map(Outcome::word),
                 }))?;
             }
             rows.push(
@@ -73,14 +75,17 @@ impl History {
 
 fn changes(version: &Version) -> String {
     let change = |(name, image): (&String, &Option<String>)| {
-        format!("{name} ({})", image.as_deref().unwrap_or("removed"))
+        let details = version.details.get(name).map(|text| format!("; {text}")).unwrap_or_default();
+        format!("{name} ({}{details})", image.as_deref().unwrap_or("removed"))
     };
     let mut all: Vec<_> = version.changes.iter().map(change).collect();
     let more = version.change_count.saturating_sub(all.len());
     all.extend((more > 0).then(|| format!("{more} more")));
+    all.extend(all.is_empty().then(|| "no change".to_owned()));
     let restores = version.restores.map(|number| format!("back to {number}: ")).unwrap_or_default();
     // Only a failed update has the state `failed`. After any other failure, the version is in force.
-    let other = || version.why_failed().map(|why| format!("its deployment failed: {why}"));
+    let when = if version.has_recovered { " at first" } else { "" };
+    let other = || version.why_failed().map(|why| format!("its deployment failed{when}: {why}"));
     let failure = version.failure.clone().or_else(other);
     let failure = failure.map(|why| format!("; {why}")).unwrap_or_default();
     format!("{restores}{}{failure}", all.join(", "))

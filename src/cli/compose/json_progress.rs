@@ -49,6 +49,10 @@ pub(super) fn notice(notice: Notice<'_>) -> Value {
 
 /// Prints each new state of a container until the change has ended, and then why it has failed.
 pub(super) async fn follow(pending: PendingChange, console: &mut Console<'_>) -> Result<Ending> {
+    for effect in pending.effects() {
+        let text = format!("{}: {}", effect.action, effect.reason);
+        console.print_error(done(&effect.name, &text, false))?;
+    }
     let mut shown = BTreeMap::new();
     let mut show = |now: BTreeMap<String, Value>| {
         for id in shown.keys().filter(|id| !now.contains_key(*id)) {

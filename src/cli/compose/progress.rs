@@ -56,6 +56,11 @@ async fn follow(
     if style == ProgressStyle::Json {
         return super::json_progress::follow(pending, console).await;
     }
+    if matches!(style, ProgressStyle::Tty | ProgressStyle::Plain) {
+        for Decision { action, name, reason, .. } in pending.effects() {
+            console.print_error(shown(&format!("{action} {name}: {reason}")))?;
+        }
+    }
     let mut board = Board::new(style);
     let finished =
         pending.follow(|view, expectation| board.show(&lines(view, expectation), console)).await?;

@@ -34,6 +34,8 @@ pub(super) struct Container {
     pub(super) runs: bool,
     /// The result of the image's or the user's `HEALTHCHECK`; `None` if there is none.
     pub(super) health: Option<(CheckStatus, String)>,
+    /// For a copy of a Compose service: whether the balancer sends it connections.
+    pub(super) is_balanced_to: Option<bool>,
     /// Its connections to the networks in which it has names, by the id of the network.
     pub(super) connections: BTreeMap<String, Connection>,
     /// Its addresses in the networks of the cluster, by the name of the network.
@@ -139,12 +141,18 @@ impl Container {
             ports,
             runs: runs(&state),
             health: state.health.as_ref().and_then(health),
+            is_balanced_to: None,
             sandbox,
             process: state.pid.filter(|process| *process > 0),
             stop_time: Duration::from_secs(config.stop_timeout.unwrap_or(0).unsigned_abs())
                 .clamp(*STOP_TIME.start(), *STOP_TIME.end()),
             stop_signal: signal_number(config.stop_signal.as_deref().unwrap_or_default()),
         }
+    }
+
+    /// Whether it is a copy of a Compose service in a network of the cluster.
+    pub(super) fn is_behind_balancer(&self) -> bool {
+        self.labels.contains_key(COPY_LABEL) && !self.addresses.is_empty()
     }
 
     /// The first twelve characters of the id, which Docker's own lists show.

@@ -13,9 +13,9 @@ use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptions;
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use overlay::Overlay;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -68,6 +68,13 @@ impl Networking {
     /// Whether the Engine's network with this id is one that all hosts share.
     fn is_of_cluster(&self, network: &str) -> bool {
         self.overlay.as_ref().is_some_and(|overlay| overlay.has_engine_network(network))
+    }
+
+    async fn passed_over_changed(&self, known: &BTreeSet<String>) -> BTreeSet<String> {
+        match &self.overlay {
+            Some(overlay) => overlay.passed_over_changed(known).await,
+            None => std::future::pending().await,
+        }
     }
 
     async fn describe(&self, container: &Container) {
@@ -183,6 +190,8 @@ struct Follower<'a> {
     began: u64,
     /// The containers that wait for a service id of another container.
     waiting: BTreeSet<String>,
+    /// The copies of Compose services to which the balancer sends no connections.
+    passed_over: BTreeSet<String>,
     tasks: FuturesUnordered<BoxFuture<'a, (String, Seen)>>,
 }
 
@@ -220,8 +229,11 @@ impl Follower<'_> {
             known,
             began,
             waiting: BTreeSet::new(),
+            passed_over: BTreeSet::new(),
             tasks: FuturesUnordered::new(),
         };
+        let first = networking.passed_over_changed(&follower.passed_over).now_or_never();
+        follower.passed_over = first.unwrap_or_default();
         follower.look_at_all().await?;
         *has_run |= engine_runs();
         registrar.problems.engine_answers();
@@ -239,6 +251,7 @@ impl Follower<'_> {
                     None => return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into()),
                 },
                 Some((id, seen)) = follower.tasks.next() => follower.finish(&id, seen),
+                now = networking.passed_over_changed(&follower.passed_over) => follower.pass_over(now),
                 _ = ticks.tick() => follower.look_at_all().await?,
             }
         }
@@ -284,6 +297,16 @@ impl Follower<'_> {
         self.look_at(id);
     }
 
+    /// Looks at the running copies for which the balancer's choice has changed.
+    fn pass_over(&mut self, now: BTreeSet<String>) {
+        let before = std::mem::replace(&mut self.passed_over, now);
+        for id in &before ^ &self.passed_over {
+            if self.known.contains_key(&id) {
+                self.look_at(&id);
+            }
+        }
+    }
+
     /// Looks at all running containers, and at those that are registered. Forgets all others.
     async fn look_at_all(&mut self) -> Result<(), Error> {
         let running = timeout(ANSWER_MAX, self.engine.list_containers(None)).await;
@@ -311,6 +334,7 @@ impl Follower<'_> {
         let (is_over, id) = (is_stopping || known.has_ended, id.to_owned());
         let (engine, registrar, networking) = (self.engine, self.registrar, self.networking);
         let (inspections, reporter, has_ended) = (self.inspections, self.reporter, known.has_ended);
+        let is_chosen = !self.passed_over.contains(&id);
         self.tasks.push(Box::pin(async move {
             let container = if is_over {
                 Ok(None)
@@ -324,7 +348,8 @@ impl Follower<'_> {
                 Ok(None) | Err(_) => {}
             }
             let seen = match container.map(|found| found.filter(|container| container.runs)) {
-                Ok(Some(container)) => {
+                Ok(Some(mut container)) => {
+                    container.is_balanced_to = container.is_behind_balancer().then_some(is_chosen);
                     networking.describe(&container).await;
                     let must_wait = !registrar.register(&container).await;
                     Seen::Running { container: Box::new(container), must_wait }

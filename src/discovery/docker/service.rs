@@ -24,6 +24,9 @@ use crate::definitions::{CheckDraft, DefinitionError, complete_service};
 
 /// The agent sets the status of these checks itself, so they must never expire: ten years, in nanoseconds.
 const NEVER: i64 = 87_600 * 3_600 * 1_000_000_000;
+/// The output for a copy that gets no connections.
+const PASSED_OVER: &str =
+    "this copy is not ready or is about to stop, so other copies get the connections";
 
 /// How containers become services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +44,7 @@ pub struct Options {
 pub(super) struct Definition {
     pub(super) service: Service,
     pub(super) checks: Vec<CheckSpec>,
-    /// The results that the agent sets itself: that of the container's own health check, and the
+    /// The results that the agent sets itself: that of the container's own health check, the balancer's choice, and the
     /// reason why a check was refused.
     pub(super) results: Vec<KnownResult>,
 }
@@ -232,6 +235,12 @@ impl<'a> Port<'a> {
             let (check, first) = (format!("{id}:health"), status.as_str());
             checks.push(set_by_agent(&check, "Docker", first));
             results.push(KnownResult { check, status, output });
+        }
+        if let Some(is_chosen) = container.is_balanced_to {
+            let status = if is_chosen { CheckStatus::Passing } else { CheckStatus::Critical };
+            let (check, output) = (format!("{id}:ready"), if is_chosen { "" } else { PASSED_OVER });
+            checks.push(set_by_agent(&check, "Ready", status.as_str()));
+            results.push(KnownResult { check, status, output: output.to_owned() });
         }
         Ok((checks, results))
     }

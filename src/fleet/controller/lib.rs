@@ -20,6 +20,7 @@
 
 mod admin;
 pub mod alerts;
+mod differences;
 pub mod ingress;
 mod internet;
 mod leader;

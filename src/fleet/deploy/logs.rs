@@ -59,10 +59,11 @@ impl FailureLogs {
 
 /// The first containers whose logs may explain the obstacles.
 fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a ContainerView> {
-    let (mut named, mut services) = (BTreeSet::new(), BTreeSet::new());
+    let [mut named, mut services, mut closed] = [(); 3].map(|()| BTreeSet::new());
     for obstacle in obstacles {
         match obstacle {
             Obstacle::Container { container, .. } => drop(named.insert(container)),
+            Obstacle::RouteRefused { container, .. } => drop(closed.insert(container)),
             Obstacle::Stuck { name, .. } => drop(named.insert(name)),
             Obstacle::Blocked { service, .. } => add_needed(&view.project, service, &mut services),
             Obstacle::UpdateFailed { services: failed, .. } => services.extend(failed),
@@ -74,6 +75,10 @@ fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a Contai
         let ContainerView { name, instance, report, .. } = container;
         if is_late {
             return report.health == Some(Health::Starting);
+        }
+        // A program often logs the port on which it does listen.
+        if closed.first() == Some(&name) {
+            return true;
         }
         // One copy stands for a service that is named as a whole.
         Trouble::of(instance, report).is_some()

@@ -44,6 +44,7 @@ pub struct PendingChange {
     project: String,
     expectation: Expectation,
     ends_project: bool,
+    effects: Vec<Decision>,
 }
 
 /// A change that has ended.
@@ -93,11 +94,18 @@ impl ChangeRequest {
         }
         (expectation.revision, expectation.templates) = (accepted.revision, accepted.templates);
         let (fleet, ends_project) = (fleet.clone(), matches!(change, Change::Down { .. }));
-        Ok(Some(Sent::Stored(PendingChange { fleet, project, expectation, ends_project })))
+        let effects =
+            if matches!(change, Change::Rollback(_)) { accepted.decisions } else { Vec::new() };
+        Ok(Some(Sent::Stored(PendingChange { fleet, project, expectation, ends_project, effects })))
     }
 }
 
 impl PendingChange {
+    /// For a rollback: the version that it brings back, and all that it removes.
+    pub fn effects(&self) -> &[Decision] {
+        &self.effects
+    }
+
     /// Waits for the outcome. `show` gets each state of the project from the first plan of this change on.
     ///
     /// # Errors

@@ -108,6 +108,11 @@ pub trait Runtime: Send + Sync + 'static {
         std::future::ready(Vec::new())
     }
 
+    /// The TCP ports on which a running container accepts connections from others; `None` if they can't be seen.
+    fn listeners(&self, _id: &str) -> impl Future<Output = Option<BTreeSet<u16>>> + Send {
+        std::future::ready(None)
+    }
+
     /// The time between two calls of [`Self::sweep_images`]; `None` if this engine removes no images.
     fn sweep_interval(&self) -> Option<Duration> {
         None

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::outcome::Unreachable;
 use crate::records::{
     Entry, Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
 };
@@ -50,7 +51,7 @@ pub enum Change {
         /// Whether their anonymous volumes are deleted.
         volumes: bool,
     },
-    /// Brings back a version of the history; by default the last one before the present that has not failed.
+    /// Brings back a version of the history; by default the last one before the newest that has not failed.
     Rollback(Option<u64>),
     /// Makes this host the home host. It moves no data; the answer says what has to be moved.
     Home(String),
@@ -122,7 +123,7 @@ pub struct Definition {
 pub struct Accepted {
     /// The project's new revision. The change is planned when [`Progress::revision`] has reached it.
     pub revision: u64,
-    /// For a dry run: all that would happen, in its order.
+    /// For a dry run: all that would happen, in its order. For a rollback: its version, and what it removes.
     pub decisions: Vec<Decision>,
     /// The id of each service's template. Another id later means that another `up` has replaced it.
     pub templates: BTreeMap<String, String>,
@@ -268,6 +269,8 @@ pub struct ProjectView {
     pub entrances: BTreeMap<String, String>,
     /// Why published ports are not open on hosts that should have them.
     pub closed_ports: Vec<String>,
+    /// The published ports and the routes that don't lead to their services.
+    pub unreachable: Unreachable,
 }
 
 /// A container that has a host.

@@ -48,3 +48,5 @@ pub const MOUNTS: &str = "portolan.mounts";
 pub const EARLY_CHECK: &str = "portolan.early-check";
 /// Marks a volume that was created from its definition in a Compose file.
 pub const DECLARED: &str = "portolan.declared";
+/// Marks a container whose health check has a start period only in order to begin early.
+pub const ADDED_START_PERIOD: &str = "portolan.added-start-period";

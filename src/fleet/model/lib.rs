@@ -57,6 +57,6 @@ pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,
 };
 pub use state::{ByProject, Concerns, Standing, State};
-pub use summary::{PROBLEMS_MAX, Summary, Trouble};
+pub use summary::{PROBLEMS_MAX, Summary, Trouble, refused_routes};
 pub use usage::{HostFigures, ServiceUse, Usage};
 pub use words::Fate;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::sample::Disk;
 use crate::summary::Trouble;
 use crate::volumes::Kind;
 
@@ -46,6 +47,10 @@ pub enum Problem {
     JobStalled { project: String, service: String, why: String },
     /// A host doesn't forward a published port.
     PortClosed { project: String, service: String, host: String, why: String },
+    /// A copy doesn't listen on the port of a route.
+    RouteRefused { project: String, url: String, container: String, host: String, port: u16 },
+    /// A file system with the data of Docker or of the agent has next to no room.
+    DiskFull { host: String, disk: Disk },
     /// Containers are stopped for a move, a backup or a restore.
     VolumesHeld { volumes: String, kind: Kind },
     /// Another host than that of a volume has one with the same name, which no service uses.
@@ -64,6 +69,8 @@ pub enum IngressProblem {
     EntryDown { host: String },
     /// An entry host reports that it can't serve.
     EntryFails { host: String, why: String },
+    /// An entry host is still preparing a route.
+    EntryStarts { host: String },
     /// No host serves a name.
     NoEntry { name: String },
     /// Two services claim one route.
@@ -93,9 +100,11 @@ impl Problem {
             | Self::Unmeasured { project, .. }
             | Self::JobStalled { project, .. }
             | Self::VolumeTwin { project, .. }
+            | Self::RouteRefused { project, .. }
             | Self::PortClosed { project, .. } => Some(project),
             Self::NoLeader
             | Self::HostsVanished { .. }
+            | Self::DiskFull { .. }
             | Self::VolumesHeld { .. }
             | Self::Webhook { .. }
             | Self::Ingress(_) => None,
@@ -154,6 +163,19 @@ impl fmt::Display for Problem {
             Self::PortClosed { project, service, host, why } => {
                 write!(f, "{service} of {project} is not published on {host}: {why}")
             }
+            Self::RouteRefused { url, container, host, port, .. } => {
+                write!(
+                    f,
+                    "{url} doesn't answer: {container} on {host} doesn't listen on port {port}"
+                )
+            }
+            Self::DiskFull { host, disk } => {
+                let (path, percent, left) = (&disk.path, disk.percent(), disk.free >> 20);
+                write!(
+                    f,
+                    "the disk with {path} on {host} is {percent} % full, and has {left} MiB left"
+                )
+            }
             Self::VolumesHeld { volumes, kind } => {
                 write!(f, "the users of volume {volumes} are stopped for its {kind}")
             }
@@ -174,6 +196,7 @@ impl fmt::Display for IngressProblem {
         match self {
             Self::EntryDown { host } => write!(f, "the entry host {host} is down, or its agent is"),
             Self::EntryFails { host, why } => write!(f, "the entry host {host} {why}"),
+            Self::EntryStarts { host } => write!(f, "the entry host {host} doesn't serve it yet"),
             Self::NoEntry { name } => write!(
                 f,
                 "{name} has no entry host; choose one with \"portolan node label HOST ingress=yes\""

@@ -86,6 +86,11 @@ pub struct Disk {
 }
 
 impl Disk {
+    /// Whether the next image or log may not fit. A large disk still has room at 90 %.
+    pub fn is_full(&self) -> bool {
+        self.percent() >= 90 && self.free < 1 << 30
+    }
+
     /// How full it is, as `df` counts: what only root may use is left out, and the result is rounded up.
     pub fn percent(&self) -> u64 {
         let (used, free) = (u128::from(self.used), u128::from(self.free));

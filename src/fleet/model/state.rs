@@ -133,6 +133,8 @@ impl State {
             keys::SETTINGS => (put(&mut self.settings, name, raw), of_host(name.to_owned())),
             keys::LOST => (put(&mut self.losses, name, raw), of_host(name.to_owned())),
             keys::VOLUME => (put(&mut self.volumes, name, raw), Concerns::Nothing),
+            // A deployment may wait for an entry host.
+            keys::SERVED => (true, Concerns::All),
             _ if key == crate::volumes::KEY => (self.transfers.read(raw), Concerns::All),
             _ => (true, Concerns::Nothing),
         };

@@ -106,6 +106,7 @@ impl Summary {
             let hosts = vanished.into_iter().map(str::to_owned).collect();
             problems.push(Problem::HostsVanished { hosts });
         }
+        problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
         for (project, progress) in &state.progress {
             summary.unplaced += progress.unplaced_count;
             problems.extend(of_planner(project, progress).take(PROBLEMS_MAX));
@@ -130,6 +131,7 @@ impl Summary {
         }
         for project in state.assignments.keys() {
             summary.add_containers(state, project, &mut problems);
+            problems.extend(refused_routes(state, project));
         }
         problems.extend(crate::volumes::twins(state));
         problems.truncate(PROBLEMS_MAX);
@@ -179,6 +181,43 @@ impl Summary {
             }
         }
     }
+}
+
+fn full_disks(state: &State) -> impl Iterator<Item = Problem> {
+    state.samples.iter().flat_map(|(host, sample)| {
+        let full = sample.host.disks.iter().filter(|disk| disk.is_full());
+        full.map(|disk| Problem::DiskFull { host: host.clone(), disk: disk.clone() })
+    })
+}
+
+/// For each route of a project, the first copy that doesn't listen on its port. A copy that is still being
+/// checked may take its time.
+pub fn refused_routes(state: &State, project: &str) -> Vec<Problem> {
+    let mut found = BTreeMap::new();
+    let statuses = state.statuses.get(project).into_iter().flatten();
+    for (host, status) in statuses.filter(|(host, _)| state.standing(host) == Standing::Up) {
+        for (name, report) in &status.reports {
+            let refused = report.closed_route_ports().filter_map(|port| {
+                let instance = state.assignments.get(project)?.get(host)?.instances.get(name)?;
+                let service = state.projects.get(project)?.services.get(&instance.service)?;
+                let is_started = instance.wanted == Wanted::Run
+                    && instance.rollout_status(report).is_none()
+                    && report.health.is_none_or(|health| health == Health::Healthy);
+                service.routes.iter().find(|route| is_started && route.port == port)
+            });
+            for route in refused {
+                found.entry(route.url()).or_insert((name.clone(), host.clone(), route.port));
+            }
+        }
+    }
+    let problem = |(url, (container, host, port))| Problem::RouteRefused {
+        project: project.to_owned(),
+        url,
+        container,
+        host,
+        port,
+    };
+    found.into_iter().map(problem).collect()
 }
 
 /// What the planner and the controller could not do for a project.

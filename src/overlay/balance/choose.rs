@@ -38,6 +38,8 @@ pub(crate) struct ServiceView {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) is_single: bool,
     pub(crate) has_copies: bool,
+    /// The state of the copies that get the connections, unless all hosts with copies are silent.
+    pub(crate) best: Option<CopyState>,
     /// The endpoints of the copies that could take over from another one.
     pub(crate) staying: BTreeSet<String>,
 }
@@ -87,6 +89,7 @@ pub(super) fn choose<'a>(
             addresses,
             is_single: service.is_single,
             has_copies: !copies.is_empty(),
+            best: copies.iter().filter(|copy| !copy.is_silent).map(|copy| copy.record.state).min(),
             staying: staying.map(|copy| copy.endpoint.to_owned()).collect(),
         };
         view.services.insert(id.clone(), seen);

@@ -128,6 +128,37 @@ impl Overlay {
         }
     }
 
+    /// The short ids of this host's copies that get no connections, because their services have better ones. A
+    /// copy that doesn't run yet counts as one that has just started.
+    fn passed_over(&self) -> BTreeSet<String> {
+        let views = self.inner.balancing.views.borrow().clone();
+        let has_better = |copy: &LocalCopy| {
+            let own = copy.state.unwrap_or(CopyState::Running);
+            views
+                .values()
+                .filter_map(|view| view.services.get(&copy.service)?.best)
+                .any(|best| best < own)
+        };
+        let state = self.inner.state.lock();
+        state.copies.iter().filter(|(_, copy)| has_better(copy)).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Waits until the copies that get no connections differ from these, and returns their short ids. Cancel safe.
+    pub async fn passed_over_changed(&self, known: &BTreeSet<String>) -> BTreeSet<String> {
+        let mut views = self.inner.balancing.views.subscribe();
+        loop {
+            let changed = self.inner.changed.notified();
+            let present = self.passed_over();
+            if present != *known {
+                return present;
+            }
+            tokio::select! {
+                () = changed => {}
+                _ = views.changed() => {}
+            }
+        }
+    }
+
     /// Returns when no other copy could take the connections of this one.
     pub async fn irreplaceable(&self, container: &str) {
         let Some(copy) = self.inner.state.lock().copies.get(short(container)).cloned() else {

@@ -42,7 +42,16 @@ pub(super) struct PortView {
     pub(super) hosts: BTreeSet<String>,
     /// The services that have a copy on another host which could take over.
     pub(super) staying: BTreeSet<String>,
-    problems: PortProblems,
+    report: PortReport,
+}
+
+/// What this host reports of the published ports that it shall have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PortReport {
+    /// The ports that it has looked at, by [`service_id`](crate::service_id).
+    pub checked: BTreeMap<String, BTreeSet<HostPort>>,
+    /// Why some of them are not open.
+    pub problems: PortProblems,
 }
 
 /// All that decides where the ports of this host lead.
@@ -119,14 +128,14 @@ struct Ports {
 }
 
 impl Overlay {
-    /// Why ports are not open on this host.
-    pub fn port_problems(&self) -> PortProblems {
-        self.inner.balancing.ports.borrow().problems.clone()
+    /// Which ports are open on this host, and why others are not.
+    pub fn port_report(&self) -> PortReport {
+        self.inner.balancing.ports.borrow().report.clone()
     }
 
-    /// Returns when the problems differ from these.
-    pub async fn port_problems_changed(&self, known: &PortProblems) {
-        drop(self.inner.balancing.ports.subscribe().wait_for(|it| it.problems != *known).await);
+    /// Returns when the report differs from this one.
+    pub async fn port_report_changed(&self, known: &PortReport) {
+        drop(self.inner.balancing.ports.subscribe().wait_for(|it| it.report != *known).await);
     }
 
     pub(super) async fn forward_ports(self) {
@@ -212,7 +221,9 @@ impl Ports {
             facts.used = spawn_blocking(used_ports).await.unwrap_or_default();
         }
         let forwards;
-        (forwards, view.problems) = facts.plan(&mut self.last_free, time::now());
+        (forwards, view.report.problems) = facts.plan(&mut self.last_free, time::now());
+        let checked = facts.wanted.iter().map(|(id, own)| ((*id).to_owned(), own.ports.clone()));
+        view.report.checked = checked.collect();
         let is_thorough = time::now() >= self.compare_at;
         if is_thorough {
             self.compare_at = time::now() + COMPARE_INTERVAL;
@@ -225,7 +236,7 @@ impl Ports {
                 tracing::warn!(why, "published ports are open only where their copies run");
             }
             for (service, _) in &facts.wanted {
-                view.problems.entry((*service).to_owned()).or_default().insert(why.clone());
+                view.report.problems.entry((*service).to_owned()).or_default().insert(why.clone());
             }
         }
         if *balancing.ports.borrow() != view {

@@ -20,6 +20,6 @@ pub use allocate::{WantedService, WantedServices};
 pub(crate) use choose::{ServiceView, View};
 pub(crate) use copies::Balancing;
 pub use copies::LocalCopy;
-pub use forward::PortProblems;
+pub use forward::{PortProblems, PortReport};
 pub(crate) use records::service_of_owner;
 pub use records::{CopyState, PortRecord, service_id, split_service_id};

@@ -163,7 +163,10 @@ impl Inner {
             ProposeError::NotApplied(why) => Response::Unavailable(Unavailable::NotApplied(why)),
             ProposeError::Unknown(why) => Response::Unavailable(Unavailable::Unknown(why)),
             ProposeError::Stopped => {
-                Response::Unavailable(Unavailable::Unknown(STOPPING.to_owned()))
+                // The fault is often a full disk, which the caller can't see in any other way.
+                let fault = self.raft.fault().borrow().clone();
+                let why = fault.map_or(STOPPING.to_owned(), |fault| format!("{STOPPING}: {fault}"));
+                Response::Unavailable(Unavailable::Unknown(why))
             }
         }
     }

@@ -90,11 +90,11 @@ pub(super) async fn add(
 
 /// What the controller has decided of the command that has deployed a version.
 fn outcome(version: &Version) -> Cell {
-    let Some(stored) = &version.outcome else { return Cell::default() };
-    let tone = if stored.result == Outcome::Succeeded { Tone::Good } else { Tone::Warn };
+    let Some(result) = version.result() else { return Cell::default() };
+    let tone = if *result == Outcome::Succeeded { Tone::Good } else { Tone::Warn };
     // The state has the reason of a failed update already.
     let why = version.why_failed().filter(|_| version.failure.is_none());
-    Cell::badge(tone, stored.result.word()).note(why.unwrap_or_default())
+    Cell::badge(tone, result.word()).note(why.unwrap_or_default())
 }
 
 pub(super) fn add_events(page: &mut Page, view: &ProjectView, service: &str) {

@@ -94,7 +94,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         .push(Link::new("Restart", url("restart", &[("project", name), ("service", service)])));
     let mut versions = overview.view.project.history.iter();
     if let Some(earlier) = versions
-        .rfind(|version| overview.view.fate(version) == Fate::Replaced)
+        .rfind(|version| overview.view.fate(version) == Fate::Replaced && !version.has_failed())
         .filter(|_| service.is_empty())
     {
         page.actions.push(history::rollback(name, earlier.number));

@@ -76,8 +76,8 @@ fn a_service_keeps_its_address_and_its_ports() {
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
     let shop = Project::new(&all[0], "shop", SHOP);
-    all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
     let up = shop.shell("compose up -d --wait");
+    all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
     assert!(up.contains(&format!("{}:8082->80", all[0].address())), "{up:?}");
     let address = names_lead_to_one_address(all);
     ports_stay_open(&shop, all);
@@ -156,12 +156,13 @@ fn ports_stay_open(shop: &Project<'_>, all: &[Host; 3]) {
         seen.ends_with(&format!(" {}", all[1].address())),
         "a local copy sees the client: {seen}"
     );
-    for (to, port) in [(1, 8082), (0, 8083), (2, 8081)] {
-        assert!(!all[1].try_run(&ask(&all[to], port)).succeeded(), "{port}");
-    }
     let problem =
         "front of shop is not published on h3: port 8081/tcp is in use by another program";
     all[0].wait_for_text("portolan status", problem, seconds(10));
+    for (to, port) in [(1, 8082), (0, 8083), (2, 8081)] {
+        assert!(!all[1].try_run(&ask(&all[to], port)).succeeded(), "{port}");
+    }
+    all[2].run("docker rm -f other");
 
     // The home host's own copy has to stop before its replacement starts.
     let load = format!(

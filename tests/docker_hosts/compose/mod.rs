@@ -4,6 +4,7 @@ mod addresses;
 mod alerts;
 mod authority;
 mod commands;
+mod exit_codes;
 mod failover;
 mod fleet;
 mod home;

@@ -39,7 +39,10 @@ fn the_library_the_command_the_page_and_status_have_the_same_outcome() {
     shop.write("compose.yaml", &file("false", ""));
     let rolled_back = "shop-web-1 on h1 is unhealthy, so the update of web was rolled back";
     clients.agree(&shop, 2, Some(rolled_back));
-    // The earlier version runs, so monitoring has nothing to report.
+    // The earlier version runs, so this is only a warning, until somebody accepts that version.
+    shop.wait_for("portolan status || [ $? = 1 ]", seconds(60));
+    shop.fails("portolan status", &["WARNING   the deployment of version 2 of shop has failed"]);
+    shop.shell("compose rollback");
     shop.wait_for("portolan status", seconds(60));
 
     let sick = Project::new(host, "sick", &file("false", ""));
@@ -55,7 +58,7 @@ fn the_library_the_command_the_page_and_status_have_the_same_outcome() {
     late.wait_for("{ portolan status -json || true; } | grep failed_earlier", seconds(60));
     assert!(!late.try_shell("portolan status").contains("of late has failed"));
     late.shell(r#"compose history --format json | grep '"Outcome":"failed"'"#);
-    late.shell("compose history | grep 'current .*its deployment failed: late-web-1 has no place'");
+    late.shell("compose history | grep 'current .*its deployment failed at first: late-web-1 has no place'");
 }
 
 /// The library's connection, and a browser of the web interface.

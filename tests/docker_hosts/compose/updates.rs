@@ -119,7 +119,7 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
         host.wait_for_success("[ -z \"$(docker ps -aq --filter ancestor=bad:1)\" ]", seconds(10));
     }
     site.shell("compose history | grep -E '^2 .* current'");
-    site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1\\)'");
+    site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1; '");
 }
 
 /// The first version that fails mounts no volume where the data is. Each `failure_action` ends with an error.

@@ -14,13 +14,13 @@ use model::ingress::CLAIMS;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use model::{Options, Project, State, Summary, keys};
 use overlay::Directory;
-use planner::commands::{Changed, Given, apply, is_name, kept_images};
+use planner::commands::{Changed, Given, apply, is_name, kept_images, rollback_effects};
 use planner::dry_run;
 use planner::transfers::relocation;
 
 use super::error::{AdminError, refuse};
 use super::views;
-use crate::{networks, store};
+use crate::{differences, networks, store};
 
 /// How often a command begins anew if others change the same record at the same moment.
 const ATTEMPTS_MAX: usize = 20;
@@ -84,7 +84,9 @@ impl Admin {
     ///
     /// See [`Self::state`].
     pub async fn summary(&self) -> Result<Summary> {
-        let Snapshot { records, state } = self.read(|_| true).await?;
+        let Snapshot { records, mut state } = self.read(|_| true).await?;
+        // Only the disks need the samples, so the other problems are reported without them too.
+        state.samples = self.usage(|_| false).await.unwrap_or_default().samples;
         let (summary, problems) = views::summary(&state, &records);
         Ok(summary.with_problems(&problems))
     }
@@ -151,6 +153,7 @@ impl Admin {
                 (changed, relocation)
             };
             changed.project.timeout = timeout;
+            describe_version(name, &mut changed, &records);
             let mut accepted =
                 Accepted { revision: changed.project.revision, relocation, ..Accepted::default() };
             if let Change::Up(deployment) = change {
@@ -172,7 +175,8 @@ impl Admin {
                         .await?;
                 }
             }
-            if matches!(change, Change::Rollback(_)) {
+            if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
+                accepted.decisions = rollback_effects(name, before, &changed.project);
                 let restored = changed
                     .project
                     .services
@@ -360,6 +364,19 @@ impl Admin {
             }
         }
         refuse(format!("others change host {name} at the same time; try again"))
+    }
+}
+
+/// If a command has made a version, notes in it what has changed.
+fn describe_version(name: &str, changed: &mut Changed, read: &BTreeMap<String, Stored<Raw>>) {
+    let (project, blobs) = (&mut changed.project, &changed.blobs);
+    if !project.history.last().is_some_and(|version| blobs.contains_key(&version.blob)) {
+        return;
+    }
+    let stored = |id: &str| Some(&read.get(&format!("{}{name}/{id}", keys::BLOB))?.value);
+    let details = differences::details(&project.history, &|id| blobs.get(id).or(stored(id)));
+    if let Some(version) = project.history.last_mut() {
+        version.details = details;
     }
 }
 

@@ -4,8 +4,10 @@
 mod error;
 mod handle;
 mod samples;
+mod unreachable;
 mod views;
 
 pub use error::AdminError;
 pub use handle::Admin;
+pub(crate) use unreachable::unreachable;
 pub(crate) use views::{fleet, outline, summary};

@@ -6,6 +6,7 @@ use client::{Raw, Stored};
 use model::api::{ContainerView, FleetView, HostView, ProjectView};
 use model::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
+use super::unreachable::unreachable;
 use crate::{alerts, ingress};
 
 /// A project without its containers.
@@ -30,6 +31,7 @@ pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectVi
 
 pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
     let mut view = outline(state, name, index)?;
+    view.unreachable = unreachable(state, name, &view.project);
     for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
         let status = state.statuses.get(name).and_then(|all| all.get(host));
         let address =

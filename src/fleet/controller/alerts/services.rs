@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use model::outcome::{DeploymentState, LastDeployment};
 use model::{
     Goal, Health, Instance, Phase, Problem, Project, Report, Service, Standing, State, Trouble,
     Wanted,
@@ -125,12 +126,12 @@ fn containers<'a>(
     all
 }
 
-/// Only a failed update has an alert of its own. Other failures of a deployment raise those of their causes.
+/// The alert lasts for as long as `status` reports the deployment.
 fn failed_update(project: &str, record: &Project, search: &mut Search<'_>) {
-    let Some(version) = record.history.last() else { return };
-    if let Some(why) = &version.failure {
-        let cause = Cause::UpdateFailed { project, version: version.number, why };
-        let (project, name) = (project.to_owned(), version.number.to_string());
+    let last = record.last_deployment().filter(|last| last.state == DeploymentState::Failed);
+    if let Some(LastDeployment { version, reason: Some(why), .. }) = last {
+        let cause = Cause::UpdateFailed { project, version, why: &why };
+        let (project, name) = (project.to_owned(), version.to_string());
         search.add(Subject { project, name, ..Subject::of(Kind::UpdateFailed) }, BRIEFLY, &cause);
     }
 }

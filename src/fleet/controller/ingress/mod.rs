@@ -31,4 +31,4 @@ mod view;
 
 pub use admin::IngressChange;
 pub(crate) use leader::Lead;
-pub(crate) use view::{endings, problems, view};
+pub(crate) use view::{endings, problems, unserved, view};

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use model::ingress::{DAY, IngressView, Name, RouteView, Settings, Tls, is_crowded};
 use model::limits::ERROR_CHARS_MAX;
-use model::{IngressProblem, State, date};
+use model::outcome::{EntryState, UnservedRoute};
+use model::{IngressProblem, Project, State, date, refused_routes};
 
 use super::entries::{Claim, Site, ready, sites};
 
@@ -29,7 +30,9 @@ pub(crate) fn view(state: &State, now: u64) -> IngressView {
         }
     }
     let settings = state.ingress.settings.clone().unwrap_or_default();
-    let problems = problems(state, now).iter().map(ToString::to_string).collect();
+    let mut problems: Vec<_> = problems(state, now).iter().map(ToString::to_string).collect();
+    let refused = state.projects.keys().flat_map(|project| refused_routes(state, project));
+    problems.extend(refused.map(|problem| problem.to_string()));
     IngressView { settings, routes, problems }
 }
 
@@ -37,13 +40,7 @@ pub(crate) fn view(state: &State, now: u64) -> IngressView {
 pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
     let (sites, mut problems) = (sites(state), Vec::new());
     for host in sites.values().flat_map(Site::hosts).collect::<BTreeSet<_>>() {
-        let problem = state.ingress.served.get(host).and_then(|served| served.problem.as_ref());
-        if !state.live.contains(host) {
-            problems.push(IngressProblem::EntryDown { host: host.into() });
-        } else if let Some(problem) = problem {
-            let why = problem.chars().take(ERROR_CHARS_MAX).collect();
-            problems.push(IngressProblem::EntryFails { host: host.into(), why });
-        }
+        problems.extend(of_entry_host(state, host));
     }
     let (settings, none) = (state.ingress.settings.clone().unwrap_or_default(), Name::default());
     for (name, site) in &sites {
@@ -62,6 +59,48 @@ pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
         }
     }
     problems
+}
+
+fn of_entry_host(state: &State, host: &str) -> Option<IngressProblem> {
+    if !state.live.contains(host) {
+        return Some(IngressProblem::EntryDown { host: host.into() });
+    }
+    let why = state.ingress.served.get(host)?.problem.as_ref()?.chars().take(ERROR_CHARS_MAX);
+    Some(IngressProblem::EntryFails { host: host.into(), why: why.collect() })
+}
+
+/// The routes of a project that no entry host serves. One host is enough, so that a deployment doesn't fail
+/// while another one is down.
+pub(crate) fn unserved(state: &State, name: &str, project: &Project) -> Vec<UnservedRoute> {
+    if project.routes().next().is_none() {
+        return Vec::new();
+    }
+    let mut all = Vec::new();
+    for (host_name, site) in &sites(state) {
+        if !ready(state, host_name, site).is_empty() {
+            continue;
+        }
+        let hosts = site.hosts().into_iter().map(|host| why_not_serving(state, host));
+        let none = || (EntryState::Failing, IngressProblem::NoEntry { name: host_name.clone() });
+        let (entry, why) = hosts.min_by_key(|(entry, _)| *entry).unwrap_or_else(none);
+        all.extend(site.claims.iter().filter(|claim| claim.project == name).map(|claim| {
+            let (service, url) = (claim.service.clone(), claim.route.url());
+            UnservedRoute { service, url, state: entry, why: why.to_string() }
+        }));
+    }
+    all
+}
+
+fn why_not_serving(state: &State, host: &str) -> (EntryState, IngressProblem) {
+    let Some(problem) = of_entry_host(state, host) else {
+        return (EntryState::Starting, IngressProblem::EntryStarts { host: host.into() });
+    };
+    let entry = match state.ingress.served.get(host).filter(|_| state.live.contains(host)) {
+        Some(served) if served.is_pulling => EntryState::Starting,
+        Some(served) if served.lacks_image.is_some() => EntryState::LacksImage,
+        _ => EntryState::Failing,
+    };
+    (entry, problem)
 }
 
 fn of_order(

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::model::{Index, Unavailable};
 use client::Operation;
-use model::{Project, keys};
+use model::{Goal, Project, keys};
 use overlay::{Directory, DirectoryError, PortRecord, WantedService, WantedServices, service_id};
 
 use super::mirror::Mirror;
@@ -80,7 +80,8 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
                 };
                 wanted.networks.entry(network.clone()).or_default().insert(id.clone(), in_network);
             }
-            if !reach.ports.is_empty() && !project.is_ending {
+            // A stopped service leaves its ports to others, as under Docker Compose.
+            if !reach.ports.is_empty() && !project.is_ending && service.goal != Goal::Stopped {
                 let host = (!reach.is_on_all_hosts).then(|| project.home.clone());
                 wanted.ports.insert(id, PortRecord { ports: reach.ports.clone(), host });
             }

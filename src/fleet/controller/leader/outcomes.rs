@@ -1,19 +1,25 @@
 //! Decides whether each deployment has succeeded, and adds the outcome to the project's plan.
 //!
 //! The tracker sees the project as it will be after the plan, so the outcome is written together with the last
-//! progress, and a command doesn't wait for another round. A new leader begins the times of patience anew.
+//! progress, and a command doesn't wait for another round. A new leader begins the times of patience anew,
+//! but goes on with the time of `--wait-timeout`.
 //!
 //! A failed deployment is followed further, whenever its project is planned anyway, because the fleet keeps
 //! trying. When its expectation is met at last, `status` stops reporting it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use model::outcome::{Expectation, Observation, ObservedContainer, Outcome, OutcomeTracker};
+use model::outcome::{
+    Expectation, Observation, ObservedContainer, Outcome, OutcomeTracker, Unreachable,
+};
 use model::{Assignment, Project, Report, Standing, State};
 use planner::Plan;
 use tokio::time::Instant;
 
-/// The deployments whose expectations are open, by project.
+use crate::admin::unreachable;
+
+/// The deployments whose expectations are open or unmet, by project.
 #[derive(Default)]
 pub(super) struct Outcomes(BTreeMap<String, Followed>);
 
@@ -31,27 +37,41 @@ impl Outcomes {
         let project = plan.record.as_ref().or_else(|| state.projects.get(&plan.project));
         // The state may have an outdated copy of an unreadable record, and that must not be written back.
         let Some(project) = project.filter(|_| state.unreadable.is_empty()) else { return };
-        let Some(expectation) = project.open_expectation() else { return };
-        let stored = state.progress.get(&plan.project);
-        let are_orders_stored = stored.is_some_and(|progress| expectation.is_planned(progress));
-        let has_failed = project.outcome_of(expectation.revision).is_some();
-        let wait_seconds = expectation.wait_seconds.filter(|_| !has_failed);
-        let expectation = Expectation { wait_seconds, ..expectation.clone() };
+        let (open, revision) = (project.open_expectation(), project.revision);
+        let Some(expectation) = open.or(project.unmet_expectation()) else { return };
+        let expectation = Expectation { revision, ..expectation.clone() };
+        let stored = state.progress.get(&plan.project).filter(|own| expectation.is_planned(own));
+        let are_orders_stored = stored.is_some();
+        let since = stored.and_then(|progress| progress.awaited_since).unwrap_or(state.now);
+        let awaited_since = expectation.wait_seconds.map(|_| since);
         let (mut tracker, began) = match earlier {
             Some(Followed { tracker, began, .. }) if *tracker.expectation() == expectation => {
                 (tracker, began)
             }
-            _ => (OutcomeTracker::new(expectation), now),
+            // Both times are rounded, so up to a second less may have passed.
+            _ => {
+                let waited = Duration::from_secs(state.now.saturating_sub(since + 1));
+                (OutcomeTracker::resume(expectation, waited), now)
+            }
         };
         let (absent, elapsed) = (Report::default(), now - began);
-        let outcome = tracker.observe(&after_plan(state, plan, project, &absent), elapsed);
-        let is_news = |outcome: &Outcome| !has_failed || *outcome == Outcome::Succeeded;
-        if let Some(outcome) = outcome.filter(is_news) {
-            let mut record = project.clone();
-            record.conclude_deployment(outcome);
-            plan.record = Some(record);
-        } else {
-            plan.progress.awaits_outcome = !has_failed;
+        let unreachable = unreachable(state, &plan.project, project);
+        let seen = after_plan(state, plan, project, (&absent, &unreachable));
+        match (tracker.observe(&seen, elapsed), open) {
+            (Some(outcome), Some(_)) => {
+                let mut record = project.clone();
+                record.conclude_deployment(outcome);
+                plan.record = Some(record);
+            }
+            (None, Some(_)) => {
+                (plan.progress.awaits_outcome, plan.progress.awaited_since) = (true, awaited_since);
+            }
+            (Some(Outcome::Succeeded), None) => {
+                let mut record = project.clone();
+                record.note_recovery();
+                plan.record = Some(record);
+            }
+            (_, None) => {}
         }
         // The hosts can't answer before they have their orders, so no time runs until then. The write of the
         // progress causes another plan.
@@ -81,10 +101,10 @@ fn after_plan<'a>(
     state: &'a State,
     plan: &'a Plan,
     project: &'a Project,
-    absent: &'a Report,
+    (absent, unreachable): (&'a Report, &'a Unreachable),
 ) -> Observation<'a> {
     let (progress, host_errors, containers) = (&plan.progress, Vec::new(), Vec::new());
-    let mut seen = Observation { project, progress, host_errors, containers };
+    let mut seen = Observation { project, progress, host_errors, containers, unreachable };
     let stored = state.assignments.get(&plan.project).into_iter().flatten();
     let unchanged = stored.filter(|(host, _)| !plan.assignments.contains_key(*host));
     // An empty assignment is deleted.
@@ -105,8 +125,6 @@ fn after_plan<'a>(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use model::outcome::{DeploymentState, Obstacle};
     use model::{Progress, Version};
 
@@ -154,6 +172,19 @@ mod tests {
         let failure = Outcome::failed([Obstacle::TimedOut]);
         assert_eq!(state.projects["shop"].outcome_of(2), Some(&failure));
         assert!(outcomes.0.is_empty());
+    }
+
+    #[test]
+    fn a_new_leader_goes_on_with_the_time_of_the_last_one() {
+        let (mut state, now) = (deployed(Some(60)), base::time::now());
+        state.now = 1000;
+        assert_eq!(round(&mut Outcomes::default(), &mut state, true, now), (false, true));
+        let mut next = Outcomes::default();
+        state.now = 1041;
+        assert_eq!(round(&mut next, &mut state, true, now), (false, true));
+        assert_eq!(next.next_due(now + Duration::from_secs(99)), now + Duration::from_secs(20));
+        state.now = 1061;
+        assert_eq!(round(&mut Outcomes::default(), &mut state, true, now), (true, false));
     }
 
     #[test]

@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::{differences, views};
+use super::views;
 use crate::admin::{Admin, AdminError};
+use crate::differences;
 use crate::sample_feed::SampleFeed;
 use crate::{admin, ingress, store};
 

@@ -5,7 +5,6 @@
 //!
 //! [`model::overview`] lists the routes and has the answers.
 
-mod differences;
 mod mirror;
 mod views;
 

@@ -6,7 +6,7 @@
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
-//! `sampling` measures what the host uses, and `sweeping` removes old images.
+//! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
 //!
 //! Without the store, the containers are left alone. Only a singleton is stopped then.
 
@@ -15,6 +15,7 @@ mod last_lines;
 mod link;
 mod reconcile;
 mod rollout_check;
+mod route_ports;
 mod sampling;
 mod steps;
 mod sweeping;

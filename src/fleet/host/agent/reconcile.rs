@@ -50,6 +50,7 @@ impl<R: Runtime> Reconciler<R> {
         observed: &watch::Sender<Observed>,
     ) {
         let mut last_lines = super::last_lines::LastLines::default();
+        let mut route_ports = super::route_ports::RoutePorts::default();
         loop {
             // A step that has ended counts only if the list of containers is read after it.
             self.work.collect();
@@ -61,8 +62,10 @@ impl<R: Runtime> Reconciler<R> {
                     self.wake_at = time::now() + PAUSE_MAX;
                     let desired = desired.borrow_and_update().clone();
                     let mut statuses = self.compare(&desired, containers);
-                    if let Some(statuses) = &mut statuses {
+                    if let (Some(statuses), Some(orders)) = (&mut statuses, &desired.assignments) {
                         last_lines.add(&*self.runtime, statuses).await;
+                        let next = route_ports.add(&*self.runtime, orders, statuses).await;
+                        self.wake_by(next.unwrap_or(self.wake_at));
                     }
                     Observed { host: Some(host), statuses }
                 }

@@ -1,4 +1,8 @@
 //! Checks whether a new or restarted container works (pure).
+//!
+//! Many programs exit until their database answers, and rely on their restart policy. So an exit within
+//! [`Report::start_allowance`] is no failure if that policy starts the container again. The check then begins anew,
+//! and is stricter: the container has to be healthy, or to run for [`STEADY`].
 
 use std::time::Duration;
 
@@ -12,6 +16,9 @@ const SETTLING: Duration = Duration::from_secs(1);
 const MONITOR: Duration = Duration::from_secs(5);
 /// How long such a container may take to listen, if the one before it has.
 const LISTENING_MAX: Duration = Duration::from_mins(2);
+/// How long a container without a health check runs after an exit until it counts as working. Source: Docker's
+/// restart policies.
+const STEADY: Duration = Duration::from_secs(10);
 /// How long a status is [`RolloutStatus::Failing`].
 const LAST_LOOK: Duration = Duration::from_secs(1);
 
@@ -35,6 +42,10 @@ enum Failure {
 pub(super) struct RolloutChecker {
     id: u64,
     started: Option<Instant>,
+    /// When the present run has begun, as the Engine writes it.
+    run: Option<String>,
+    /// When the container was last seen to be down, or in a new run.
+    restarted: Option<Instant>,
     worked: Option<Instant>,
     failed: Option<(Instant, Failure)>,
     has_passed: bool,
@@ -76,11 +87,19 @@ impl RolloutChecker {
         let report = report.filter(is_this_run);
         let started =
             *self.started.insert(self.started.filter(|_| report.is_some()).unwrap_or(now));
+        let allowed_until = started + report.map_or(Duration::ZERO, Report::start_allowance);
+        let is_down = report.is_some_and(|report| awaits_restart(instance, report));
+        self.follow_runs(report, is_down, now);
         let is_late = now >= started + LISTENING_MAX && self.worked.is_none();
         let trouble = error.map(|error| Failure::Trouble(Trouble::Error(error))).or_else(|| {
             let report = report?;
-            let trouble =
-                Trouble::of(instance, &Report { order: instance.order, ..report.clone() });
+            if self.restarted.is_some_and(|at| at >= allowed_until && now < at + STEADY) {
+                return Some(Failure::Trouble(Trouble::Restarting));
+            } else if is_down {
+                return None;
+            }
+            let this_run = Report { order: instance.order, is_crashing: false, ..report.clone() };
+            let trouble = Trouble::of(instance, &this_run);
             let has_left = check.must_run && report.phase == Phase::Exited;
             let trouble = trouble.or(has_left.then_some(Trouble::Exited(report.exit_code)));
             let lacks_port =
@@ -94,12 +113,28 @@ impl RolloutChecker {
             (Some((at, _)), _) if now < *at + LAST_LOOK => {
                 (RolloutStatus::Failing, Some(*at + LAST_LOOK))
             }
-            (Some((_, why)), _) => (RolloutStatus::Failed(why.to_string()), None),
+            (Some((_, why)), _) => {
+                let steady = self.restarted.map(|at| at + STEADY).filter(|at| *at > now);
+                (RolloutStatus::Failed(why.to_string()), steady)
+            }
             (None, None) => {
                 self.started = None;
                 (RolloutStatus::Pending, None)
             }
+            (None, Some(_)) if is_down => (RolloutStatus::Pending, Some(allowed_until)),
             (None, Some(report)) => self.watch(check, report, (started, now)),
+        }
+    }
+
+    /// Notes a restart. What the container has shown before it no longer counts.
+    fn follow_runs(&mut self, report: Option<&Report>, is_down: bool, now: Instant) {
+        let last = std::mem::replace(&mut self.run, report.map(|own| own.started_at.clone()));
+        let Some(report) = report else {
+            self.restarted = None;
+            return;
+        };
+        if is_down || last.map_or(report.is_crashing, |last| last != report.started_at) {
+            (self.restarted, self.worked) = (Some(now), None);
         }
     }
 
@@ -111,6 +146,10 @@ impl RolloutChecker {
         (started, now): (Instant, Instant),
     ) -> (RolloutStatus, Option<Instant>) {
         let is_checked = report.health.is_some();
+        let steady = self.restarted.map(|at| at + STEADY).filter(|_| !is_checked);
+        if steady.is_some_and(|at| now < at) && report.phase != Phase::Exited {
+            return (RolloutStatus::Pending, steady);
+        }
         let limit = started + if check.needs_port { LISTENING_MAX } else { SETTLING };
         let is_settled = !is_checked && !check.needs_port && now >= limit;
         let has_finished = report.phase == Phase::Exited;
@@ -118,7 +157,11 @@ impl RolloutChecker {
             return (RolloutStatus::Pending, Some(limit).filter(|at| *at > now));
         }
         let worked = *self.worked.get_or_insert(now);
-        let usual = if is_checked || !check.is_update { Duration::ZERO } else { MONITOR };
+        let usual = if is_checked || steady.is_some() || !check.is_update {
+            Duration::ZERO
+        } else {
+            MONITOR
+        };
         let rested = worked + Duration::from_millis(check.delay_ms);
         let watched = worked + check.monitor_ms.map_or(usual, Duration::from_millis);
         if now < rested {
@@ -130,6 +173,18 @@ impl RolloutChecker {
             (RolloutStatus::Passed, None)
         }
     }
+}
+
+/// Whether a container has exited, and its restart policy will start it again. The Engine shows that by the phase.
+/// A singleton is restarted by the agent.
+fn awaits_restart(instance: &Instance, report: &Report) -> bool {
+    let restarts = match instance.spec.restart {
+        Restart::Never => false,
+        Restart::OnFailure => report.exit_code != 0,
+        Restart::Always => true,
+    };
+    report.phase == Phase::Restarting
+        || report.phase == Phase::Exited && instance.spec.is_singleton && restarts
 }
 
 #[cfg(test)]
@@ -149,6 +204,12 @@ mod tests {
             "starting" => checked(Health::Starting),
             "healthy" => Report { is_serving: true, ..checked(Health::Healthy) },
             "unhealthy" => checked(Health::Unhealthy),
+            "restarting" => Report { phase: Phase::Restarting, is_crashing: true, ..running },
+            "slow" => Report { start_seconds: Some(90), ..report("restarting")? },
+            "again" => {
+                Report { started_at: "later".into(), is_crashing: true, ..report("listens")? }
+            }
+            "recovered" => Report { health: Some(Health::Healthy), ..report("again")? },
             "done" => Report { phase: Phase::Exited, ..running },
             _ => Report { phase: Phase::Exited, exit_code: 3, ..running },
         })
@@ -163,14 +224,21 @@ mod tests {
             RolloutChecker::default(),
         );
         let stopped = Report { exit_code: TERMINATED, ..report("crashed").unwrap() };
-        let statuses = [&stopped, &report("runs").unwrap(), &stopped].map(|report| {
+        let (runs, began) = (report("runs").unwrap(), base::time::now());
+        let steps = [(&stopped, 0), (&runs, 60), (&stopped, 61), (&stopped, 90)];
+        let statuses = steps.map(|(report, seconds)| {
             let observation =
                 Observation { instance: &instance, report: Some(report), error: None };
-            checker.check(check, observation, base::time::now()).0
+            checker.check(check, observation, began + Duration::from_secs(seconds)).0
         });
         assert_eq!(
             statuses,
-            [RolloutStatus::Pending, RolloutStatus::Pending, RolloutStatus::Failing]
+            [
+                RolloutStatus::Pending,
+                RolloutStatus::Pending,
+                RolloutStatus::Pending,
+                RolloutStatus::Failing
+            ]
         );
     }
 
@@ -189,6 +257,20 @@ mod tests {
             (update, "0 absent Pending, 9 runs Pending, 10 runs Monitored, 15 runs Passed"),
             (update, "0 runs Pending, 1 runs Monitored, 3 crashed Failing, 4 listens Failed"),
             (update, "0 runs Pending, 0 done Passed"),
+            (server, "0 runs Pending, 1 restarting Pending, 3 again Pending, 13 again Passed"),
+            (server, "0 again Pending, 9 again Pending, 10 again Passed"),
+            (
+                server,
+                "0 listens Monitored, 2 restarting Pending, 29 again Pending, 39 again Passed",
+            ),
+            (update, "0 starting Pending, 1 restarting Pending, 2 recovered Passed"),
+            (update, "0 restarting Pending, 29 restarting Pending, 30 restarting Failing"),
+            (update, "0 starting Pending, 31 again Failing, 50 again Failed"),
+            (update, "0 slow Pending, 89 slow Pending, 90 slow Failing"),
+            (
+                restart,
+                "0 restarting Pending, 30 restarting Failing, 31 again Failed, 41 again Passed",
+            ),
             (restart, "0 stale Pending, 9 runs Pending, 10 runs Passed"),
             (restart, "0 unhealthy Failing, 1 unhealthy Failed, 2 healthy Passed"),
             (server, "0 runs Pending, 119 runs Pending, 119 listens Monitored, 124 runs Passed"),

@@ -30,8 +30,10 @@ impl Docker {
         inventory.used = cache.usage.of(inventory.capacity);
         inventory.image_removals = cache.image_removals;
         let overlay = self.options.overlay.as_ref();
-        inventory.closed_ports = overlay.map(overlay::Overlay::port_problems).unwrap_or_default();
-        cache.closed_ports.clone_from(&inventory.closed_ports);
+        let ports = overlay.map(overlay::Overlay::port_report);
+        inventory.checked_ports = ports.as_ref().map(|ports| ports.checked.clone());
+        cache.ports = ports.unwrap_or_default();
+        inventory.closed_ports.clone_from(&cache.ports.problems);
         cache.inventory = Some((inventory.clone(), changes));
         Ok(inventory)
     }

@@ -116,6 +116,7 @@ impl Observed {
             exit_code: state.exit_code.unwrap_or(0),
             started_at: state.started_at.filter(|_| started.is_some()).unwrap_or_default(),
             is_crashing: phase == Phase::Restarting || (is_young && found.restart_count > Some(0)),
+            start_seconds: start_seconds(found),
             ports: ports(found),
             keeps_data: notes
                 .anonymous
@@ -221,6 +222,13 @@ fn health(found: &ContainerInspectResponse) -> Option<Health> {
     }
 }
 
+/// The start period that the file or the image has chosen.
+fn start_seconds(found: &ContainerInspectResponse) -> Option<u32> {
+    let nanos = found.config.as_ref()?.healthcheck.as_ref()?.start_period?;
+    let is_chosen = nanos > 0 && label(found, labels::ADDED_START_PERIOD).is_none();
+    is_chosen.then(|| u32::try_from(nanos / 1_000_000_000).unwrap_or(u32::MAX))
+}
+
 fn ports(found: &ContainerInspectResponse) -> Vec<String> {
     let all = found.network_settings.iter().flat_map(|settings| settings.ports.iter().flatten());
     let all = all.flat_map(|(inside, bindings)| {
@@ -322,6 +330,18 @@ mod tests {
             assert_eq!((report.restarts, report.is_out_of_memory), expected, "at {now}");
             assert_eq!(seen.has_become_steady(NOON + now + 60), expected != (0, false));
             before = Some(seen);
+        }
+    }
+
+    #[test]
+    fn a_start_period_counts_unless_portolan_has_added_it() {
+        for (labels, expected) in
+            [(json!({}), Some(90)), (json!({labels::ADDED_START_PERIOD: "true"}), None)]
+        {
+            let config =
+                json!({"Labels": labels, "Healthcheck": {"StartPeriod": 90_000_000_000_u64}});
+            let found = serde_json::from_value(json!({"Config": config})).unwrap();
+            assert_eq!(Observed::new(&found, NOON).container.report.start_seconds, expected);
         }
     }
 

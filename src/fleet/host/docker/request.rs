@@ -127,12 +127,17 @@ pub(super) fn build(
     body.networking_config = Some(NetworkingConfig { endpoints_config });
     (body.image, body.host_config) = (Some(findings.image.clone()), Some(host));
     let is_early = creation.is_awaited && findings.api >= START_INTERVAL;
+    let mut checks = body.healthcheck.iter().chain(&findings.image_check);
+    let has_start_period = checks.any(|check| check.start_period > Some(0));
     let early = is_early
         .then(|| check_early(&mut body.healthcheck, findings.image_check.as_ref()))
         .flatten();
 
     let all = body.labels.get_or_insert_default();
     all.extend(early.map(|millis| (labels::EARLY_CHECK.to_owned(), millis.to_string())));
+    if early.is_some() && !has_start_period {
+        all.insert(labels::ADDED_START_PERIOD.to_owned(), "true".to_owned());
+    }
     let is_one_off = all.get(labels::COMPOSE_ONE_OFF).is_some_and(|value| value == "True");
     let mut set = |name: &str, value: &str| all.insert(name.to_owned(), value.to_owned());
     set(labels::NODE, placeholders.node_id);

@@ -227,6 +227,10 @@ impl Runtime for Docker {
         self.measure(counted).await
     }
 
+    async fn listeners(&self, id: &str) -> Option<BTreeSet<u16>> {
+        self.read_listeners(id).await
+    }
+
     async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
         let Ok(engine) = self.engine().await else { return Vec::new() };
         let tail = count.to_string();

@@ -25,6 +25,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After this time any port counts, because a program need not use the ports that its image declares.
 const DECLARED_WAIT_MAX: Duration = Duration::from_secs(10);
+/// What the names of gVisor and Kata Containers have in them.
+const OWN_KERNELS: [&str; 2] = ["runsc", "kata"];
 
 /// How a container is connected.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +41,8 @@ pub(super) struct Wiring {
     is_published: bool,
     /// Whether it is in the network namespace of the host or of another container.
     pub(super) is_guest: bool,
+    /// Whether its runtime has a kernel of its own, so that this host doesn't see its sockets.
+    has_own_kernel: bool,
     /// If its health check begins early: when the first one would have run. Until then it has to listen too,
     /// because a check such as `pgrep` passes too soon.
     early_until: Option<Duration>,
@@ -58,6 +62,7 @@ impl Wiring {
             declared.extend(exposed.filter_map(tcp));
         }
         let mode = host.and_then(|config| config.network_mode.as_deref()).unwrap_or_default();
+        let runtime = host.and_then(|config| config.runtime.as_deref()).unwrap_or_default();
         let ports = bindings.flat_map(|(inside, all)| {
             all.iter().flatten().filter_map(move |binding| {
                 let (address, number) = (binding.host_ip.as_deref(), binding.host_port.as_deref()?);
@@ -84,6 +89,7 @@ impl Wiring {
             declared,
             is_published,
             is_guest: mode == "host" || mode.starts_with("container:"),
+            has_own_kernel: OWN_KERNELS.iter().any(|name| runtime.contains(name)),
             early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
         }
     }
@@ -216,6 +222,17 @@ impl Docker {
             }
         }
         has_news
+    }
+
+    /// See [`Runtime::listeners`](crate::runtime::Runtime::listeners).
+    pub(super) async fn read_listeners(&self, id: &str) -> Option<BTreeSet<u16>> {
+        let wiring = self.cache.lock().containers.get(id)?.wiring.clone();
+        let read = move || {
+            let listeners = tcp_listeners(&wiring.sockets);
+            // A container that has just ended has no folder.
+            (!wiring.has_own_kernel && wiring.sockets.join("tcp").exists()).then_some(listeners)
+        };
+        tokio::task::spawn_blocking(read).await.ok()?
     }
 
     /// Tells the balancer the state of all copies. The cache must have all containers.

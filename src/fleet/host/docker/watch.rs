@@ -16,7 +16,7 @@ use engines::found;
 use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use model::{Phase, labels};
-use overlay::{CopyState, Overlay, PortProblems};
+use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
 
 use super::engine::{Engine, Result, ask};
@@ -68,8 +68,8 @@ pub(super) struct Cache {
     /// Whether all containers have been inspected once.
     pub(super) is_complete: bool,
     pub(super) serving: Serving,
-    /// The problems of published ports that were last reported.
-    pub(super) closed_ports: PortProblems,
+    /// What was last reported of the published ports.
+    pub(super) ports: PortReport,
     /// The containers to inspect, each with the number of its last mark.
     outdated: BTreeMap<String, u64>,
     marks: u64,
@@ -106,7 +106,7 @@ impl Cache {
             containers: BTreeMap::new(),
             is_complete: false,
             serving: Serving::default(),
-            closed_ports: PortProblems::new(),
+            ports: PortReport::default(),
             outdated: BTreeMap::new(),
             marks: 0,
             killed: BTreeSet::new(),
@@ -308,11 +308,11 @@ impl Docker {
         reports
     }
 
-    /// Returns when a container has begun to serve, or the ports have other problems. Cancel safe.
+    /// Returns when a container has begun to serve, or the report of the ports has changed. Cancel safe.
     async fn serving_changed(&self) {
-        let (unstored, closed_ports) = {
+        let (unstored, reported) = {
             let cache = self.cache.lock();
-            (cache.serving.unstored.clone(), cache.closed_ports.clone())
+            (cache.serving.unstored.clone(), cache.ports.clone())
         };
         let overlay = self.options.overlay.as_ref();
         let listens = async {
@@ -325,14 +325,14 @@ impl Docker {
                 }
             }
         };
-        let ports = overlay.map(|overlay| overlay.port_problems_changed(&closed_ports));
+        let ports = overlay.map(|overlay| overlay.port_report_changed(&reported));
         tokio::select! {
             () = listens => {}
             Some(()) = OptionFuture::from(overlay.map(|overlay| overlay.copy_stored(&unstored))) => {
                 self.cache.lock().serving.unstored.clear();
             }
             Some(()) = OptionFuture::from(ports) => {
-                self.cache.lock().closed_ports = overlay.map(Overlay::port_problems).unwrap_or_default();
+                self.cache.lock().ports = overlay.map(Overlay::port_report).unwrap_or_default();
             }
         }
     }

@@ -198,6 +198,7 @@ impl<'a> Keeper<'a> {
         if current.as_ref().is_none_or(|proxy| proxy.image != entry.image) {
             outcome = self.find_image(&container.docker, &entry.image).await;
             served.lacks_image = outcome.is_err().then(|| entry.image.clone());
+            served.is_pulling = outcome.is_err() && self.pulled.1.is_none();
             if outcome.is_ok() {
                 container.remove().await?;
                 container.create(&entry.image).await?;

@@ -167,6 +167,9 @@ pub struct Served {
     pub names: BTreeMap<String, String>,
     /// The image that its Engine lacks.
     pub lacks_image: Option<String>,
+    /// Whether its first pull of that image is still under way.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_pulling: bool,
     /// Why it can't serve its routes.
     pub problem: Option<String>,
 }

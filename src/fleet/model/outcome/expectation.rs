@@ -7,11 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::observation::{Observation, ObservedContainer};
 use super::obstacle::Obstacle;
+use super::patience::{Obstacles, Patience};
 use crate::api::Change;
 use crate::records::{
-    Health, Instance, Phase, Progress, Project, RolloutStatus, Service, Setback, Wanted,
+    Condition, Goal, Health, Instance, Phase, Progress, Project, RolloutStatus, Service, Setback,
+    Wanted,
 };
 use crate::summary::Trouble;
+
+/// A host reports a container as crashing for at most this long after its last restart.
+const CRASHING_MAX: Duration = Duration::from_secs(15);
 
 /// What a command waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,31 +36,8 @@ pub struct Expectation {
     pub templates: BTreeMap<String, String>,
 }
 
-/// How long an obstacle must last until the command fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Patience {
-    /// The command fails at once.
-    None,
-    /// An error may be from before the command, or from a race that the host wins next.
-    Error,
-    /// A container may move away from a host that has just gone down.
-    Host,
-    /// Many programs exit until their database answers.
-    Restart,
-}
-
-impl Patience {
-    pub(super) fn duration(self) -> Duration {
-        match self {
-            Self::None => Duration::ZERO,
-            Self::Error => Duration::from_millis(1500),
-            Self::Host => Duration::from_secs(5),
-            Self::Restart => Duration::from_secs(30),
-        }
-    }
-}
-
-pub(super) type Obstacles = BTreeSet<(Obstacle, Patience)>;
+/// The services that others wait for, each with whether it has to end. Otherwise it has to be healthy.
+type Awaited<'a> = BTreeMap<&'a str, bool>;
 
 impl Expectation {
     /// What the sender of a change usually waits for. The revision is known only after it is stored.
@@ -85,6 +67,51 @@ impl Expectation {
         self.services.is_empty() || self.services.contains(service)
     }
 
+    /// Whether the command has asked for a service to run. A rollback doesn't ask that of the unchanged ones.
+    pub(super) fn starts(&self, project: &Project, name: &str) -> bool {
+        project.services.get(name).is_some_and(|service| {
+            let is_meant = self.services.contains(name)
+                || self.services.is_empty() && service.started >= self.revision;
+            is_meant && service.goal == Goal::Running && !project.is_ending
+        })
+    }
+
+    /// Whether it asks for all that another one does.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let has_services = self.services.is_empty()
+            || !other.services.is_empty() && self.services.is_superset(&other.services);
+        has_services && (self.needs_health || !other.needs_health)
+    }
+
+    /// Makes it ask for all that another one does too.
+    pub(super) fn include(&mut self, other: Self) {
+        self.needs_health |= other.needs_health;
+        if self.services.is_empty() || other.services.is_empty() {
+            self.services.clear();
+        } else {
+            self.services.extend(other.services);
+        }
+    }
+
+    /// The conditions of `depends_on` that the command waits for. The planner holds only those dependents back
+    /// that have to start, but Docker Compose also waits for the conditions of one that keeps running.
+    fn awaited<'a>(&self, project: &'a Project) -> Awaited<'a> {
+        let mut all = Awaited::new();
+        for (name, service) in &project.services {
+            for (other, dependency) in &service.depends_on {
+                let must_end = dependency.condition == Condition::Completed;
+                let is_required = self.starts(project, name)
+                    && dependency.condition != Condition::Started
+                    && !dependency.is_optional
+                    && !service.skipped.contains(other);
+                if (is_required || must_end && self.needs_health) && self.starts(project, other) {
+                    *all.entry(other).or_default() |= must_end;
+                }
+            }
+        }
+        all
+    }
+
     /// Whether the command waits for a container. No command waits for the run of a job, unless it ends that.
     pub fn waits_for(&self, project: &Project, instance: &Instance) -> bool {
         let service = project.services.get(&instance.service);
@@ -112,16 +139,20 @@ impl Expectation {
 
     /// Whether all is done, provided that there is no obstacle.
     pub(super) fn is_met(&self, seen: &Observation<'_>) -> bool {
+        let awaited = self.awaited(seen.project);
         let is_ready = |container: &ObservedContainer<'_>| {
             let ObservedContainer { is_host_up, instance, report, .. } = *container;
-            !is_host_up
-                || instance.wanted != Wanted::Run
-                || report.phase != Phase::Running
-                || report.health.is_none_or(|health| health == Health::Healthy)
+            let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
+            match awaited.get(instance.service.as_str()) {
+                _ if !is_host_up || instance.wanted != Wanted::Run => true,
+                Some(true) => !report.phase.is_alive(),
+                Some(false) => {
+                    !report.phase.is_alive() || report.phase == Phase::Running && is_healthy
+                }
+                None => !self.needs_health || report.phase != Phase::Running || is_healthy,
+            }
         };
-        self.is_planned(seen.progress)
-            && !self.is_busy(seen)
-            && (!self.needs_health || self.containers(seen).all(is_ready))
+        self.is_planned(seen.progress) && !self.is_busy(seen) && self.containers(seen).all(is_ready)
     }
 
     /// Whether the fleet still works for this command. Another service may be busy for ever.
@@ -158,56 +189,87 @@ impl Expectation {
             all.insert((Obstacle::HostError { host, error }, Patience::Error));
         }
         let is_idle = !progress.is_busy || !project.is_ending && !self.is_busy(seen);
+        let awaited = self.awaited(project);
         all.extend(self.containers(seen).filter_map(|container| {
             if container.is_host_up {
-                self.of_container(container, is_idle)
+                let must_end = awaited.get(container.instance.service.as_str()).copied();
+                self.of_container(container, must_end, is_idle)
             } else {
                 of_missing_host(seen, container, is_idle)
             }
         }));
-        // What the planner could not do is final only when it has nothing else to do.
+        all.extend(self.of_unplaced(seen, is_idle));
+        all.extend(self.of_ports(seen));
+        all.extend(self.of_routes(seen));
+        // What else the planner could not do is final only when it has nothing else to do.
         if is_idle {
             let finals = self.of_planner(seen).into_iter().chain(self.of_updates(project));
             all.extend(finals.map(|obstacle| (obstacle, Patience::None)));
         }
         // Without --wait, a container that has started may do what it likes.
         if !self.needs_health && self.is_met(seen) {
-            all.retain(|(_, patience)| *patience != Patience::Restart);
+            all.retain(|(_, patience)| !matches!(patience, Patience::Restart(_)));
         }
         all
     }
 
-    /// The obstacle of a container whose host is up.
+    /// The obstacle of a container whose host is up. `must_end` is its service's entry in [`Awaited`].
     fn of_container(
         &self,
         container: &ObservedContainer<'_>,
+        must_end: Option<bool>,
         is_idle: bool,
     ) -> Option<(Obstacle, Patience)> {
         let ObservedContainer { name, host, instance, report, .. } = *container;
-        let Some(trouble) = Trouble::of(instance, report) else {
-            let is_halted = instance.wanted == Wanted::Stop || report.phase == Phase::Paused;
-            return (self.needs_health && is_idle && is_halted).then(|| {
-                (Obstacle::Halted { container: name.into(), host: host.into() }, Patience::None)
+        let must_work = self.needs_health || must_end.is_some();
+        // A migration may have the health check of the application's image, which it never passes.
+        let counts = |trouble: &Trouble| must_end != Some(true) || *trouble != Trouble::Unhealthy;
+        let Some(trouble) = Trouble::of(instance, report).filter(counts) else {
+            let is_paused = report.phase == Phase::Paused && report.order == instance.order;
+            // A dependent would wait for a paused container for ever, so the planner need not be idle.
+            let is_halted = is_paused || is_idle && instance.wanted == Wanted::Stop;
+            let patience = if is_idle { Patience::None } else { Patience::Remedy };
+            return (must_work && is_halted).then(|| {
+                (Obstacle::Halted { container: name.into(), host: host.into() }, patience)
             });
         };
         let is_new = is_idle || instance.basis.revision >= self.revision;
         // While a container is checked for a rollout, the planner decides what follows from its failure.
         let patience = match (&trouble, instance.rollout_status(report)) {
             (Trouble::Error(_), check) if check != Some(&RolloutStatus::Failing) => Patience::Error,
-            (_, Some(RolloutStatus::Failed(_))) if self.needs_health => Patience::Error,
-            (Trouble::Restarting, None) if is_new => Patience::Restart,
+            (_, Some(RolloutStatus::Failed(_))) if must_work => Patience::Error,
+            (Trouble::Restarting, None) if is_new => {
+                // One that runs may have come up in time.
+                let lag =
+                    if report.phase == Phase::Running { CRASHING_MAX } else { Duration::ZERO };
+                Patience::Restart(report.start_allowance() + lag)
+            }
             (_, None) if self.needs_health && is_new => Patience::None,
+            // If a dependent has to start, the planner reports the failure as the reason why that can't.
+            (_, None) if must_work && is_new => Patience::Error,
             _ => return None,
         };
         Some((Obstacle::Container { container: name.into(), host: host.into(), trouble }, patience))
     }
 
+    /// The containers without a host. They don't wait for the other services, which may be busy for ever.
+    fn of_unplaced(&self, seen: &Observation<'_>, is_idle: bool) -> Obstacles {
+        if !seen.progress.unplaced_services.iter().any(|name| self.concerns(name)) {
+            return Obstacles::new();
+        }
+        let patience = if is_idle {
+            Patience::None
+        } else if seen.has_leaving_containers() {
+            Patience::Remedy
+        } else {
+            Patience::Error
+        };
+        let unplaced = seen.progress.unplaced.clone().into_iter();
+        unplaced.map(|(container, why)| (Obstacle::Unplaced { container, why }, patience)).collect()
+    }
+
     fn of_planner(&self, seen: &Observation<'_>) -> Vec<Obstacle> {
         let (mut all, progress) = (Vec::new(), seen.progress);
-        if progress.unplaced_services.iter().any(|name| self.concerns(name)) {
-            let unplaced = progress.unplaced.clone().into_iter();
-            all.extend(unplaced.map(|(container, why)| Obstacle::Unplaced { container, why }));
-        }
         for (service, why) in progress.blocked.iter().filter(|(name, _)| self.concerns(name)) {
             all.push(Obstacle::Blocked { service: service.clone(), why: why.clone() });
         }

@@ -1,7 +1,7 @@
 //! Whether a command has succeeded.
 //!
 //! A command waits for an [`Expectation`]: the services that it concerns run, and with `--wait` they are
-//! healthy. An [`Obstacle`] is a reason why that is not so. Some obstacles end the command at once, and others
+//! healthy and their routes answer. An [`Obstacle`] is a reason why that is not so. Some obstacles end the command at once, and others
 //! only if they last, so an [`OutcomeTracker`] compares one [`Observation`] after the other with the
 //! expectation until it has an [`Outcome`]. Nothing here reads a clock or the store.
 //!
@@ -18,16 +18,20 @@
 //! # Invariants
 //!
 //! - **A stored outcome doesn't change.** Only another `up` of the same version replaces it.
+//! - **A command that asks for less doesn't undo a failure.** The version counts as failed until the fleet has
+//!   met the expectation that it failed.
 //! - **A stored expectation counts only for the revision that it names.** An earlier release keeps the field
 //!   without knowing it, and its next command makes it void.
 
 mod expectation;
 mod observation;
 mod obstacle;
+mod patience;
 mod stored;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod unreachable;
 
 pub use expectation::Expectation;
 pub use observation::{Observation, ObservedContainer};
@@ -35,3 +39,4 @@ pub use obstacle::Obstacle;
 pub(crate) use stored::readable_outcome;
 pub use stored::{DeploymentState, LastDeployment, StoredOutcome};
 pub use tracker::{Outcome, OutcomeTracker};
+pub use unreachable::{ClosedPort, EntryState, Unreachable, UnservedRoute};

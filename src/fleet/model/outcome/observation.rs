@@ -1,5 +1,6 @@
 //! A project with its containers at one moment, borrowed from a client's view or the controller's records.
 
+use super::unreachable::Unreachable;
 use crate::api::{ContainerView, ProjectView};
 use crate::records::{Instance, Progress, Project, Report};
 
@@ -14,6 +15,15 @@ pub struct Observation<'a> {
     pub host_errors: Vec<(&'a str, &'a str)>,
     /// The containers that have a host, in any order.
     pub containers: Vec<ObservedContainer<'a>>,
+    /// The published ports and the routes that don't lead to their services.
+    pub unreachable: &'a Unreachable,
+}
+
+impl Observation<'_> {
+    /// Whether a container is on its way out, which frees its ports and its reservation.
+    pub(super) fn has_leaving_containers(&self) -> bool {
+        self.containers.iter().any(|own| own.is_host_up && own.instance.wanted.is_leaving())
+    }
 }
 
 /// A container that has a host.
@@ -45,6 +55,7 @@ impl<'a> From<&'a ProjectView> for Observation<'a> {
             progress: &view.progress,
             host_errors: view.errors.iter().map(|(host, error)| (&**host, &**error)).collect(),
             containers: view.containers.iter().map(ObservedContainer::from).collect(),
+            unreachable: &view.unreachable,
         }
     }
 }

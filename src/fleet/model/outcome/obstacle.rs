@@ -32,6 +32,12 @@ pub enum Obstacle {
     Blocked { service: String, why: String },
     /// A container or a volume can't leave its host.
     Stuck { name: String, why: String },
+    /// A host doesn't have a published port. Without a reason, it has not looked at the port.
+    PortClosed { service: String, host: String, why: Option<String> },
+    /// No entry host serves a route.
+    RouteUnserved { url: String, why: String },
+    /// A copy doesn't listen on the port of a route.
+    RouteRefused { url: String, container: String, host: String, port: u16 },
     /// An update has failed. It was rolled back unless it has gone on.
     UpdateFailed { services: Vec<String>, why: String, has_gone_on: bool },
     /// The time of the command is over, and nothing else is wrong.
@@ -55,7 +61,10 @@ impl Obstacle {
             | Self::Container { container: subject, .. }
             | Self::Unplaced { container: subject, .. }
             | Self::Blocked { service: subject, .. }
-            | Self::Stuck { name: subject, .. } => subject.clear(),
+            | Self::Stuck { name: subject, .. }
+            | Self::PortClosed { host: subject, .. }
+            | Self::RouteUnserved { url: subject, .. } => subject.clear(),
+            Self::RouteRefused { container, host, .. } => (*container, *host) = Default::default(),
             Self::Superseded { .. }
             | Self::ControllerError { .. }
             | Self::UpdateFailed { .. }
@@ -83,6 +92,17 @@ impl fmt::Display for Obstacle {
             Self::Unplaced { container, why } => write!(f, "{container} has no place: {why}"),
             Self::Blocked { service, why } => write!(f, "{service} can't go on: {why}"),
             Self::Stuck { name, why } => write!(f, "{name}: {why}"),
+            Self::PortClosed { service, host, why } => {
+                let why = why.as_deref().unwrap_or("its agent has not opened the ports");
+                write!(f, "{service} is not published on {host}: {why}")
+            }
+            Self::RouteUnserved { url, why } => write!(f, "{url} doesn't answer: {why}"),
+            Self::RouteRefused { url, container, host, port } => {
+                write!(
+                    f,
+                    "{url} doesn't answer: {container} on {host} doesn't listen on port {port}"
+                )
+            }
             Self::UpdateFailed { services, why, has_gone_on: true } => write!(
                 f,
                 "{why}, but the update of {} has gone on, as its failure_action says",

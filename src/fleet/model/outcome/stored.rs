@@ -46,7 +46,7 @@ pub enum DeploymentState {
     Succeeded,
     /// It has failed.
     Failed,
-    /// It had failed. Since then, the fleet has met its expectation, or another command has changed the project.
+    /// It had failed. Since then, the fleet has met its expectation, or a command has stopped or removed services.
     FailedEarlier,
     /// It is under way, or no outcome was stored.
     #[default]
@@ -66,10 +66,26 @@ impl LastDeployment {
 }
 
 impl Version {
+    /// The outcome that counts for it: that of its last deployment, unless an earlier one asked for more and failed.
+    pub fn result(&self) -> Option<&Outcome> {
+        let last = self.outcome.as_ref();
+        let failed = last.filter(|stored| stored.result != Outcome::Succeeded);
+        failed.or(self.earlier_failure.as_ref()).or(last).map(|stored| &stored.result)
+    }
+
+    /// Whether its update has failed, or its deployment has and the fleet has not made up for that.
+    pub fn has_failed(&self) -> bool {
+        self.failure.is_some() || self.has_failed_outcome()
+    }
+
+    fn has_failed_outcome(&self) -> bool {
+        !self.has_recovered && self.result().is_some_and(|result| *result != Outcome::Succeeded)
+    }
+
     /// Why its deployment has failed. The planner notes a failed update before the outcome is decided, and a
     /// controller that stores no outcomes notes nothing else. That reason comes first, because it outlasts the others.
     pub fn why_failed(&self) -> Option<String> {
-        let all = self.outcome.as_ref().map_or(&[][..], |stored| stored.result.obstacles());
+        let all = self.result().map_or(&[][..], Outcome::obstacles);
         let of_update = all.iter().find(|one| matches!(one, Obstacle::UpdateFailed { .. }));
         let of_update = of_update.map(ToString::to_string).or_else(|| self.failure.clone());
         of_update.or_else(|| all.first().map(ToString::to_string))
@@ -77,9 +93,14 @@ impl Version {
 }
 
 impl Project {
-    /// The expectation of the last command, if that was a deployment and has not been met yet.
+    /// The expectation of the last command, if that was a deployment and has no outcome yet.
     pub fn open_expectation(&self) -> Option<&Expectation> {
         self.expectation.as_ref().filter(|expectation| expectation.revision == self.revision)
+    }
+
+    /// What the fleet still has to achieve, so that the newest version no longer counts as failed.
+    pub fn unmet_expectation(&self) -> Option<&Expectation> {
+        self.unmet.as_ref().filter(|_| self.history.last().is_some_and(Version::has_failed_outcome))
     }
 
     /// The stored outcome of the command that has made a revision.
@@ -88,39 +109,50 @@ impl Project {
         all.find(|stored| stored.revision == revision).map(|stored| &stored.result)
     }
 
-    /// Notes that the present revision deploys the newest version, which has no outcome then.
+    /// Notes that the present revision deploys the newest version, which has no outcome then. An earlier failure
+    /// of this version stays, unless the command asks for all that has failed.
     pub fn begin_deployment(&mut self, expectation: Expectation) {
+        self.unmet = self.unmet_expectation().filter(|unmet| !expectation.covers(unmet)).cloned();
+        let Some(version) = self.history.last_mut() else { return };
+        let failed = version.outcome.take().filter(|stored| stored.result != Outcome::Succeeded);
+        let failed = failed.or(version.earlier_failure.take());
+        version.earlier_failure = failed.filter(|_| self.unmet.is_some());
+        version.has_recovered = false;
+        self.expectation = Some(Expectation { revision: self.revision, ..expectation });
+    }
+
+    /// Stores the outcome of the present revision.
+    pub fn conclude_deployment(&mut self, mut result: Outcome) {
+        let mut expectation = self.expectation.take().unwrap_or_default();
+        if let Outcome::Failed { obstacles, omitted } = &mut result {
+            *omitted += obstacles.len().saturating_sub(OBSTACLES_MAX);
+            obstacles.truncate(OBSTACLES_MAX);
+            if let Some(earlier) = self.unmet.take() {
+                expectation.include(earlier);
+            }
+            self.unmet = Some(Expectation { wait_seconds: None, ..expectation });
+        }
         if let Some(version) = self.history.last_mut() {
-            version.outcome = None;
-            self.expectation = Some(Expectation { revision: self.revision, ..expectation });
+            version.outcome = Some(StoredOutcome { revision: self.revision, result });
         }
     }
 
-    /// Stores the outcome of the present revision, unless it has one. A success closes the expectation, also if
-    /// it comes after a failure.
-    pub fn conclude_deployment(&mut self, mut result: Outcome) {
-        match &mut result {
-            Outcome::Succeeded => self.expectation = None,
-            Outcome::Failed { obstacles, omitted } => {
-                *omitted += obstacles.len().saturating_sub(OBSTACLES_MAX);
-                obstacles.truncate(OBSTACLES_MAX);
-            }
-        }
-        if self.outcome_of(self.revision).is_none()
-            && let Some(version) = self.history.last_mut()
-        {
-            version.outcome = Some(StoredOutcome { revision: self.revision, result });
+    /// Notes that the fleet has met the [`Self::unmet_expectation`]. The outcome stays.
+    pub fn note_recovery(&mut self) {
+        self.unmet = None;
+        if let Some(version) = self.history.last_mut() {
+            version.has_recovered = true;
         }
     }
 
     /// What has become of the newest version; `None` if there is none.
     pub fn last_deployment(&self) -> Option<LastDeployment> {
         let version = self.history.last()?;
-        let state = match version.outcome.as_ref().map(|stored| &stored.result) {
+        let state = match version.result() {
             _ if version.failure.is_some() => DeploymentState::Failed,
             None => DeploymentState::Undecided,
             Some(Outcome::Succeeded) => DeploymentState::Succeeded,
-            Some(_) if self.open_expectation().is_some() => DeploymentState::Failed,
+            Some(_) if self.unmet_expectation().is_some() => DeploymentState::Failed,
             Some(_) => DeploymentState::FailedEarlier,
         };
         Some(LastDeployment { version: version.number, state, reason: version.why_failed() })

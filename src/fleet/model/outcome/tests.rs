@@ -4,13 +4,20 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{DeploymentState, Expectation, Obstacle, Outcome, OutcomeTracker};
+use super::{
+    ClosedPort, DeploymentState, EntryState, Expectation, Obstacle, Outcome, OutcomeTracker,
+    UnservedRoute,
+};
 use crate::api::{ContainerView, ProjectView};
-use crate::records::{Health, Phase, Project, Service, Setback, Version, Wanted};
+use crate::ingress::Route;
+use crate::records::{
+    Condition, Dependency, Health, Phase, Project, Service, Setback, Version, Wanted,
+};
 
-/// The service `web` at revision 2, whose only container is in the state that a word names.
-fn view(word: &str) -> ProjectView {
-    let (mut view, mut service) = (ProjectView::default(), Service::default());
+/// The service `web` at revision 2, whose only container is in the state that some words name, joined by `+`.
+fn view(words: &str) -> ProjectView {
+    let (mut view, mut service) =
+        (ProjectView::default(), Service { started: 2, ..Service::default() });
     let mut container =
         ContainerView { name: "web-1".into(), host: "h1".into(), ..ContainerView::default() };
     container.is_host_up = true;
@@ -18,8 +25,48 @@ fn view(word: &str) -> ProjectView {
     container.instance.wanted = Wanted::Run;
     container.report.phase = Phase::Running;
     view.progress.revision = 2;
+    for word in words.split('+') {
+        apply(word, &mut view, &mut service, &mut container);
+    }
+    view.project.services.insert("web".into(), service);
+    view.containers.push(container);
+    view
+}
+
+fn apply(word: &str, view: &mut ProjectView, service: &mut Service, container: &mut ContainerView) {
     match word {
         "runs" => {}
+        "done" => container.report.phase = Phase::Exited,
+        "failed" => (container.report.phase, container.report.exit_code) = (Phase::Exited, 1),
+        "crashing" => container.report.is_crashing = true,
+        "slow" => container.report.start_seconds = Some(90),
+        "serving" => container.report.is_serving = true,
+        "leaving" => container.instance.wanted = Wanted::Remove,
+        "migration" | "optional" | "database" => {
+            let condition =
+                if word == "database" { Condition::Healthy } else { Condition::Completed };
+            let on =
+                Dependency { condition, is_optional: word == "optional", ..Dependency::default() };
+            let depends_on = [("web".to_owned(), on)].into();
+            view.project.services.insert("app".into(), Service { depends_on, ..service.clone() });
+        }
+        "taken" | "unchecked" | "own" => {
+            let host = if word == "own" { "h1" } else { "h2" }.into();
+            let why = (word != "unchecked").then(|| "port 80/tcp is in use".into());
+            view.unreachable.ports.push(ClosedPort { service: "web".into(), host, why });
+        }
+        "pulling" | "imageless" => {
+            let state =
+                if word == "pulling" { EntryState::Starting } else { EntryState::LacksImage };
+            let (service, url, why) = ("web".into(), "https://a.b".into(), word.into());
+            view.unreachable.routes.push(UnservedRoute { service, url, state, why });
+        }
+        "open" | "closed" | "unread" | "unseen" => {
+            service.routes.push(Route { host: "a.b".into(), port: 80, ..Route::default() });
+            container.instance.spec.route_ports.insert(80);
+            let read = (word != "unread").then_some((80, word == "open"));
+            container.report.route_ports = (word != "unseen").then(|| read.into_iter().collect());
+        }
         "unplanned" => view.progress.revision = 1,
         "busy" => view.progress.is_busy = true,
         "anew" => container.report.started_at = "later".into(),
@@ -40,9 +87,6 @@ fn view(word: &str) -> ProjectView {
         }
         _ => panic!("no such state: {word}"),
     }
-    view.project.services.insert("web".into(), service);
-    view.containers.push(container);
-    view
 }
 
 /// Shows a tracker the steps `MILLISECONDS STATE`. Only the last one may give an outcome.
@@ -87,6 +131,90 @@ fn a_command_ends_when_its_expectation_is_met_or_an_obstacle_has_lasted() {
     }
 }
 
+/// Checks the end of each story: without `--wait` for the first ones, and with it for the others.
+fn assert_ends(of_up: &[(&str, &str)], of_wait: &[(&str, &str)]) {
+    for (needs_health, stories) in [(false, of_up), (true, of_wait)] {
+        let expectation = Expectation { revision: 2, needs_health, ..Expectation::default() };
+        for (story, end) in stories {
+            assert_eq!(end_of(&expectation, story), *end, "{story}");
+        }
+    }
+}
+
+#[test]
+fn the_conditions_of_a_dependent_count_although_it_keeps_running() {
+    let exited = "web-1 on h1 has exited with code 1";
+    assert_ends(
+        &[
+            ("0 migration, 9000 migration, 9001 migration+done", "succeeded"),
+            ("0 migration, 1 migration+failed, 1501 migration+failed", exited),
+            ("0 migration+unhealthy, 9000 migration+unhealthy, 9001 migration+done", "succeeded"),
+            ("0 optional", "succeeded"),
+            (
+                "0 database+paused+busy, 30000 database+paused+busy",
+                "web-1 on h1 is stopped or paused",
+            ),
+            ("0 database+starting, 9000 database+healthy", "succeeded"),
+            ("0 database+unhealthy, 1500 database+unhealthy", "web-1 on h1 is unhealthy"),
+            ("0 database+restarting, 30000 database+restarting", "web-1 on h1 keeps restarting"),
+        ],
+        &[
+            ("0 migration, 9000 migration, 9001 migration+failed", exited),
+            ("0 optional, 9000 optional, 9001 optional+done", "succeeded"),
+        ],
+    );
+}
+
+#[test]
+fn a_container_may_restart_for_a_while_but_not_for_ever() {
+    let restarts = "web-1 on h1 keeps restarting";
+    assert_ends(
+        &[],
+        &[
+            ("0 restarting, 29000 crashing, 38000 crashing, 39000 runs", "succeeded"),
+            ("0 slow+restarting, 89999 slow+restarting, 90000 slow+restarting", restarts),
+            ("0 restarting, 11000 starting, 50000 starting+crashing", restarts),
+        ],
+    );
+}
+
+#[test]
+fn a_taken_port_or_a_missing_place_ends_a_command() {
+    let (unplaced, closed) = ("web-2 has no place: no host fits", "web is not published on h2: ");
+    assert_ends(
+        &[
+            ("0 busy+unplaced, 1499 busy+unplaced, 1500 busy+unplaced", unplaced),
+            ("0 busy+unplaced+leaving, 29999 busy+unplaced+leaving, 30000 runs", "succeeded"),
+            ("0 unchecked, 1 taken, 5001 taken", &format!("{closed}port 80/tcp is in use")),
+            (
+                "0 unchecked, 30000 unchecked",
+                &format!("{closed}its agent has not opened the ports"),
+            ),
+            ("0 unchecked, 9000 runs", "succeeded"),
+            ("0 own", "succeeded"),
+        ],
+        &[],
+    );
+}
+
+#[test]
+fn only_wait_needs_the_routes_to_answer() {
+    let refused = "https://a.b doesn't answer: web-1 on h1 doesn't listen on port 80";
+    assert_ends(
+        &[("0 closed+imageless", "succeeded")],
+        &[
+            ("0 unread, 1000 closed, 100000 closed, 100001 open", "succeeded"),
+            ("0 closed, 120000 closed", refused),
+            ("0 closed+serving, 19999 closed+serving, 20000 closed+serving", refused),
+            ("0 closed+starting, 200000 closed+starting, 200001 open+healthy", "succeeded"),
+            ("0 unseen, 500 unseen", "succeeded"),
+            ("0 pulling, 300000 pulling, 300001 runs", "succeeded"),
+            ("0 imageless, 30000 imageless", "https://a.b doesn't answer: imageless"),
+            ("0 pulling, 1 pulling+unhealthy", "web-1 on h1 is unhealthy"),
+        ],
+    );
+}
+
 #[test]
 fn only_a_running_time_gives_a_deadline() {
     for (word, millis) in
@@ -119,15 +247,41 @@ fn a_stored_failure_is_bounded_and_stays_after_the_fleet_has_recovered() {
     project.conclude_deployment(Outcome::failed((1..=7).map(unplaced)));
     let stored = Outcome::Failed { obstacles: (1..=5).map(unplaced).collect(), omitted: 2 };
     assert_eq!((state(&project), project.outcome_of(2)), (DeploymentState::Failed, Some(&stored)));
-    // A command of an earlier release keeps the expectation.
-    assert_eq!(state(&Project { revision: 3, ..project.clone() }), DeploymentState::FailedEarlier);
-    project.conclude_deployment(Outcome::Succeeded);
+    project.note_recovery();
     assert_eq!(state(&project), DeploymentState::FailedEarlier);
     assert_eq!(project.outcome_of(2), Some(&stored));
     project.revision = 3;
     project.begin_deployment(Expectation::default());
     project.conclude_deployment(Outcome::Succeeded);
     assert_eq!((state(&project), project.expectation), (DeploymentState::Succeeded, None));
+}
+
+#[test]
+fn a_deployment_that_asks_for_less_leaves_the_failure() {
+    let of = |services: &[&str], needs_health| {
+        let services = services.iter().map(|name| (*name).to_owned()).collect();
+        Expectation { services, needs_health, ..Expectation::default() }
+    };
+    let whole = of(&["db", "web"], true);
+    for (next, state) in [
+        (of(&["db", "web"], false), DeploymentState::Failed),
+        (of(&["db"], true), DeploymentState::Failed),
+        (whole.clone(), DeploymentState::Succeeded),
+    ] {
+        let mut project = Project { history: vec![Version::default()], ..Project::default() };
+        project.begin_deployment(whole.clone());
+        project.conclude_deployment(Outcome::failed([unplaced(1)]));
+        for revision in 1..=2 {
+            project.revision = revision;
+            project.begin_deployment(next.clone());
+            project.conclude_deployment(Outcome::Succeeded);
+            assert_eq!(project.outcome_of(revision), Some(&Outcome::Succeeded));
+            assert_eq!(project.last_deployment().unwrap().state, state, "{next:?}");
+            let has_failed = state == DeploymentState::Failed;
+            assert_eq!(project.unmet_expectation(), has_failed.then_some(&whole));
+            assert_eq!(project.history[0].has_failed(), has_failed);
+        }
+    }
 }
 
 #[test]

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::expectation::{Expectation, Patience};
+use super::expectation::Expectation;
 use super::observation::Observation;
 use super::obstacle::Obstacle;
+use super::patience::Patience;
 use crate::records::Phase;
 
 /// How long a container without a health check must have run to count as healthy. A program that fails at its
@@ -61,6 +62,10 @@ pub struct OutcomeTracker {
     expectation: Expectation,
     /// The obstacles of the last observation, each with the time since which it is there.
     obstacles: BTreeMap<(Obstacle, Patience), Duration>,
+    /// When each container was first seen to restart, by its obstacle.
+    first_restarts: BTreeMap<Obstacle, Duration>,
+    /// How much of `--wait-timeout` was over before this tracker began.
+    waited: Duration,
     /// When each run of a container without a health check was first seen, by its id and its start.
     runs: BTreeMap<(String, String), Duration>,
     /// When the newest of these runs has lasted for long enough.
@@ -72,8 +77,13 @@ pub struct OutcomeTracker {
 impl OutcomeTracker {
     /// A tracker that has seen nothing yet.
     pub fn new(expectation: Expectation) -> Self {
-        let (obstacles, runs) = Default::default();
-        Self { expectation, obstacles, runs, probation_end: Duration::ZERO, is_met: false }
+        Self::resume(expectation, Duration::ZERO)
+    }
+
+    /// The same for a command that another tracker has followed for some time.
+    pub fn resume(expectation: Expectation, waited: Duration) -> Self {
+        let (obstacles, first_restarts, runs, probation_end) = Default::default();
+        Self { expectation, obstacles, first_restarts, waited, runs, probation_end, is_met: false }
     }
 
     /// What the command waits for.
@@ -85,6 +95,11 @@ impl OutcomeTracker {
     pub fn observe(&mut self, seen: &Observation<'_>, now: Duration) -> Option<Outcome> {
         let present = self.expectation.obstacles(seen).into_iter();
         self.obstacles = keep_times(&self.obstacles, present, now);
+        for ((obstacle, patience), since) in &mut self.obstacles {
+            if matches!(patience, Patience::Restart(_)) {
+                *since = *self.first_restarts.entry(obstacle.clone()).or_insert(now);
+            }
+        }
         if self.expectation.needs_health {
             let reports = self.expectation.containers(seen).map(|container| container.report);
             let runs = reports
@@ -96,10 +111,26 @@ impl OutcomeTracker {
         }
         self.is_met = self.obstacles.is_empty() && self.expectation.is_met(seen);
         if self.failure_times().any(|time| time <= now) {
-            let timed_out = self.obstacles.is_empty().then_some(Obstacle::TimedOut);
-            return Some(Outcome::failed(self.obstacles().cloned().chain(timed_out)));
+            return Some(self.failure(now));
         }
         (self.is_met && self.probation_end <= now).then_some(Outcome::Succeeded)
+    }
+
+    /// A port or a route that is merely not open yet is named only if nothing else explains the failure.
+    fn failure(&self, now: Duration) -> Outcome {
+        let is_early = |((obstacle, patience), since): &(&(Obstacle, Patience), &Duration)| {
+            let may_be_on_its_way = matches!(
+                obstacle,
+                Obstacle::PortClosed { why: None, .. }
+                    | Obstacle::RouteUnserved { .. }
+                    | Obstacle::RouteRefused { .. }
+            );
+            may_be_on_its_way && now < **since + patience.duration()
+        };
+        let (early, certain): (Vec<_>, Vec<_>) = self.obstacles.iter().partition(is_early);
+        let named = if certain.is_empty() { early } else { certain };
+        let timed_out = named.is_empty().then_some(Obstacle::TimedOut);
+        Outcome::failed(named.into_iter().map(|((one, _), _)| one.clone()).chain(timed_out))
     }
 
     /// The obstacles of the last observation, also those that have not yet lasted for long enough.
@@ -120,7 +151,8 @@ impl OutcomeTracker {
 
     fn failure_times(&self) -> impl Iterator<Item = Duration> {
         let ends = self.obstacles.iter().map(|((_, patience), since)| *since + patience.duration());
-        ends.chain(self.expectation.wait_seconds.map(Duration::from_secs))
+        let limit = self.expectation.wait_seconds.map(Duration::from_secs);
+        ends.chain(limit.map(|limit| limit.saturating_sub(self.waited)))
     }
 }
 

@@ -1,11 +1,15 @@
 //! What the leader asks of a host, and what the host reports.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::instance::Instance;
 use super::update::RolloutStatus;
+
+/// The [`Report::start_allowance`] of a container without a longer start period.
+const START_ALLOWANCE_MIN: Duration = Duration::from_secs(30);
 
 /// The containers of one project on one host. Those that it doesn't list are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +56,9 @@ pub struct Report {
     pub is_crashing: bool,
     /// How often it was started again without running for a minute in between.
     pub restarts: u32,
+    /// The `start_period` of its health check in seconds, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_seconds: Option<u32>,
     /// Whether it has ended for lack of memory, or has lost a process to that within the last minute.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_out_of_memory: bool,
@@ -64,6 +71,10 @@ pub struct Report {
     /// Whether it runs and is ready for requests: it is healthy, or has no health check and listens on a
     /// port. If its service has an address, the store has it among the ready copies by now.
     pub is_serving: bool,
+    /// Whether it listens on each of [`Spec::route_ports`](super::Spec::route_ports). `None` if it doesn't
+    /// run, or if its host can't see its sockets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route_ports: Option<BTreeMap<u16, bool>>,
     /// Its published ports, such as `0.0.0.0:8080->80/tcp`.
     pub ports: Vec<String>,
     /// Why it has data that only this host has, such as a travelling file that it has changed.
@@ -72,6 +83,19 @@ pub struct Report {
     pub error: Option<String>,
     /// Whether the host lacks the image, and can't get it from a registry.
     pub lacks_image: bool,
+}
+
+impl Report {
+    /// For how long after its first start it may exit, if its restart policy starts it again. Many programs
+    /// exit until their database answers.
+    pub fn start_allowance(&self) -> Duration {
+        Duration::from_secs(self.start_seconds.unwrap_or(0).into()).max(START_ALLOWANCE_MIN)
+    }
+
+    /// The ports of routes on which it doesn't listen.
+    pub fn closed_route_ports(&self) -> impl Iterator<Item = u16> {
+        self.route_ports.iter().flatten().filter(|(_, listens)| !**listens).map(|(port, _)| *port)
+    }
 }
 
 /// The state of a container.
@@ -150,4 +174,7 @@ pub struct Progress {
     /// Whether the leader follows the deployment of this revision, and will store its outcome.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_outcome: bool,
+    /// When the `--wait-timeout` of that deployment began, in seconds since 1970. A new leader counts from there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited_since: Option<u64>,
 }

@@ -37,6 +37,10 @@ pub struct Host {
     pub foreign_projects: BTreeMap<String, BTreeMap<String, String>>,
     /// Why it doesn't forward the published ports of services, by `PROJECT:SERVICE`.
     pub closed_ports: netspec::PortProblems,
+    /// The published ports that it has looked at, by `PROJECT:SERVICE`. `None` if it forwards no ports, or
+    /// runs a release that doesn't report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_ports: Option<BTreeMap<String, BTreeSet<netspec::HostPort>>>,
     /// Why it can't run containers, such as an Engine that doesn't answer.
     pub problem: Option<String>,
     /// Whether its agent was stopped while the containers went on, as for an upgrade.

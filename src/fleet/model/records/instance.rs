@@ -11,6 +11,8 @@
 //!
 //! The parts exist only in the code. The stored form is one JSON object with the fields of all of them.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::assignment::Report;
@@ -142,6 +144,9 @@ pub struct Spec {
     /// Whether the host counts its connections, because its service scales by them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub counts_connections: bool,
+    /// The ports to which the routes of its service lead. The host reports whether it listens on them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub route_ports: BTreeSet<u16>,
 }
 
 /// The part of a container in an update, a move or a restart. It is empty at other times.

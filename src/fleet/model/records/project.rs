@@ -55,9 +55,13 @@ pub struct Project {
     pub history: Vec<Version>,
     /// The blobs that those versions need. The leader keeps them without reading the versions.
     pub kept_blobs: BTreeSet<String>,
-    /// What the last deployment waits for, until that is met. See [`Self::open_expectation`].
+    /// What the last deployment waits for, until it has an outcome. See [`Self::open_expectation`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expectation: Option<Expectation>,
+    /// What the failed deployments of the newest version have waited for, until that is met. See
+    /// [`Self::unmet_expectation`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmet: Option<Expectation>,
 }
 
 impl Project {

@@ -123,6 +123,9 @@ pub struct Version {
     pub changes: BTreeMap<String, Option<String>>,
     /// The number of all such services.
     pub change_count: usize,
+    /// What has changed in each of the first services, in a few words. It has no secrets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub details: BTreeMap<String, String>,
     /// The version that `rollback` has brought back.
     pub restores: Option<u64>,
     /// Why its update has failed.
@@ -130,4 +133,10 @@ pub struct Version {
     /// Whether its deployment has succeeded; `None` until the controller has decided that.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "readable_outcome")]
     pub outcome: Option<StoredOutcome>,
+    /// The failure of an earlier `up` of this version, if the last one has asked for less.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "readable_outcome")]
+    pub earlier_failure: Option<StoredOutcome>,
+    /// Whether the fleet has met the expectation of a failed deployment afterwards.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_recovered: bool,
 }

@@ -61,6 +61,10 @@ pub fn apply(
     }
     project.revision += 1;
     project.expectation = None;
+    // Services that are stopped or gone would meet the expectation of a failed deployment without working.
+    if matches!(change, Change::Stop(_) | Change::Remove { .. } | Change::Down { .. }) {
+        project.unmet = None;
+    }
     let (mut blobs, mut restores) = (BTreeMap::new(), None);
     match change {
         Change::Up(deployment) => blobs = up(&mut project, deployment, &working(state, name))?,

@@ -108,7 +108,10 @@ pub(super) fn record(
     let old = last.as_deref().and_then(|version| Edition::read(version, given)).unwrap_or_default();
     let (changed, number) =
         (new.changes(&old), last.as_deref().map_or(0, |version| version.number) + 1);
-    if changed.is_empty() {
+    // A rollback makes a version even if no service differs, so that its outcome is not that of the version it leaves.
+    let is_repeated =
+        |last: &Version| restores.is_none_or(|own| own == last.number || restores == last.restores);
+    if changed.is_empty() && last.as_deref().is_none_or(is_repeated) {
         // The same version gets another try.
         let is_tried = project.services.values().all(|service| service.setback.is_none());
         last?.failure.take_if(|_| is_tried);
@@ -126,13 +129,11 @@ pub(super) fn record(
         changes: changed.iter().take(CHANGES_MAX).map(image).collect(),
         change_count: changed.len(),
         restores,
-        failure: None,
-        outcome: None,
+        ..Version::default()
     });
     if project.history.len() > VERSIONS_MAX {
         // Failed versions don't push out the last one that has worked.
-        let is_last_good =
-            project.history[1..VERSIONS_MAX].iter().all(|version| version.failure.is_some());
+        let is_last_good = project.history[1..VERSIONS_MAX].iter().all(Version::has_failed);
         project.history.remove(usize::from(is_last_good));
     }
     let earlier = project.history.iter().filter_map(|version| Edition::read(version, given));
@@ -231,7 +232,10 @@ fn choose(
             .into_iter()
             .any(|service| !present.is_job(service) && !edition.is_job(service))
     };
-    let good = project.history.iter().rev().filter(|version| version.failure.is_none());
-    let found = good.filter_map(read).find(differs);
-    found.map_or_else(|| refuse("the project has no other version that has worked".to_owned()), Ok)
+    // After a failure, the last good version is meant, even if the fleet has gone back to it by itself.
+    let follows_failure = project.history.last().is_some_and(Version::has_failed);
+    let good = project.history.iter().rev().filter(|version| !version.has_failed());
+    let found = good.filter_map(read).find(|version| follows_failure || differs(version));
+    let none = "the project has no other version that has worked; \"compose history\" lists all";
+    found.map_or_else(|| refuse(none.to_owned()), Ok)
 }

@@ -8,8 +8,10 @@ mod change;
 mod history;
 mod home;
 mod refusal;
+mod rollback_effects;
 
 pub use change::{Changed, Given, apply, is_name};
 pub use history::{Edition, edition, kept_images};
 pub use refusal::Refusal;
 pub(crate) use refusal::refuse;
+pub use rollback_effects::rollback_effects;

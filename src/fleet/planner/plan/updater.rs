@@ -53,6 +53,7 @@ impl Updater<'_, '_> {
                 .upkeep
                 .autoscale
                 .is_some_and(|rule| rule.connections.is_some()),
+            route_ports: service.routes.iter().map(|route| route.port).collect(),
         };
         next.basis = Basis {
             revision: self.view.project.revision,

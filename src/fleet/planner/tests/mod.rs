@@ -8,6 +8,7 @@ mod jobs;
 mod overruling;
 mod placing;
 mod rebalancing;
+mod rollbacks;
 mod scaling;
 mod updates;
 mod volumes;

@@ -36,7 +36,7 @@ impl Fleet {
         }
     }
 
-    fn fail(&mut self, name: &str) {
+    pub(super) fn fail(&mut self, name: &str) {
         self.report_check(name, &RolloutStatus::Failed("is unhealthy".to_owned()));
     }
 

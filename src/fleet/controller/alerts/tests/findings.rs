@@ -167,6 +167,11 @@ fn a_failed_job_and_a_failed_update_last_until_the_next_success() {
         fleet.state.projects.get_mut("p").unwrap().history.push(version);
         assert_eq!(watch.look(&fleet.state), expected);
     }
+    let failure = model::outcome::Outcome::failed([model::outcome::Obstacle::TimedOut]);
+    fleet.state.projects.get_mut("p").unwrap().conclude_deployment(failure);
+    assert_eq!(watch.look(&fleet.state), "update_failed 8 2s");
+    fleet.state.projects.get_mut("p").unwrap().note_recovery();
+    assert_eq!(watch.look(&fleet.state), "");
 }
 
 #[test]

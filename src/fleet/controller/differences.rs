@@ -13,13 +13,18 @@ use serde_json::Value;
 
 /// Maximum number of differences of a version.
 const DIFFERENCES_MAX: usize = 100;
+/// Maximum number of settings that [`Version::details`] names for a service, and the length of each in characters.
+const DETAILS_MAX: usize = 4;
+const DETAIL_CHARS_MAX: usize = 50;
+/// What stands for a value that may be a secret.
+const HIDDEN: &str = "(hidden)";
 /// The number of digits of an image's id that people compare.
 const ID_DIGITS: usize = 12;
 
 /// The settings of a service by name. The flag says whether a value may be shown.
 type Settings = BTreeMap<String, (String, bool)>;
 
-pub(super) fn of<'a>(
+pub(crate) fn of<'a>(
     history: &[Version],
     number: u64,
     blob: &dyn Fn(&str) -> Option<&'a Raw>,
@@ -40,7 +45,7 @@ pub(super) fn of<'a>(
                 continue;
             }
             let shown = |(text, is_open): &(String, bool)| {
-                if *is_open { text.clone() } else { "(hidden)".to_owned() }
+                if *is_open { text.clone() } else { HIDDEN.to_owned() }
             };
             let [before, after] = both.map(|setting| setting.map(shown).unwrap_or_default());
             all.push(Difference { service: name.clone(), what: what.clone(), before, after });
@@ -48,6 +53,35 @@ pub(super) fn of<'a>(
     }
     all.truncate(DIFFERENCES_MAX);
     Some(all)
+}
+
+/// The [`Version::details`] of the newest version. The first one of a project has nothing to be compared with.
+pub(crate) fn details<'a>(
+    history: &[Version],
+    blob: &dyn Fn(&str) -> Option<&'a Raw>,
+) -> BTreeMap<String, String> {
+    let [.., _, newest] = history else { return BTreeMap::new() };
+    let all = of(history, newest.number, blob).unwrap_or_default();
+    let of_service = |name: &String| {
+        let own = all.iter().filter(|difference| difference.service == *name);
+        let mut words: Vec<_> = own.filter_map(detail).collect();
+        let more = words.len().saturating_sub(DETAILS_MAX);
+        words.truncate(DETAILS_MAX);
+        words.extend((more > 0).then(|| format!("{more} more")));
+        (!words.is_empty()).then(|| (name.clone(), words.join(", ")))
+    };
+    newest.changes.keys().filter_map(of_service).collect()
+}
+
+/// A difference in a few words. The history names the image anyway.
+fn detail(Difference { what, before, after, .. }: &Difference) -> Option<String> {
+    let text = match (what.as_str(), after.as_str()) {
+        ("image", _) => return before.is_empty().then(|| "added".to_owned()),
+        (_, "") => format!("no {what}"),
+        (_, HIDDEN) => what.clone(),
+        _ => format!("{what} {after}"),
+    };
+    Some(text.chars().take(DETAIL_CHARS_MAX).collect())
 }
 
 fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Settings {

@@ -1,0 +1,62 @@
+//! Names the version that a rollback brings back, and all that it takes away (pure).
+
+use model::api::{Action, Decision};
+use model::{Project, Service};
+
+/// What a version lacks. The number is that of the version.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum Lack<'a> {
+    #[error("version {0} doesn't have this service")]
+    Service(u64),
+    #[error("version {0} doesn't have this job")]
+    Job(u64),
+    #[error("version {0} doesn't have this route of {1}")]
+    Route(u64, &'a str),
+    #[error("version {0} doesn't publish this port of {1}")]
+    Port(u64, &'a str),
+    #[error("version {0} doesn't run {1} on a schedule")]
+    Schedule(u64, &'a str),
+    #[error("version {0} doesn't mount this volume in {1}; its data stays")]
+    Mount(u64, &'a str),
+}
+
+/// The decisions of the rollback that has made `after` out of `before`. The first one names the version.
+pub fn rollback_effects(name: &str, before: &Project, after: &Project) -> Vec<Decision> {
+    let version = after.history.last().map_or(0, |last| last.restores.unwrap_or(last.number));
+    let decision = |action, name, reason| Decision { action, name, host: String::new(), reason };
+    let reason = format!("it goes back to version {version}");
+    let removed = before
+        .services
+        .iter()
+        .flat_map(|(service, old)| losses(version, service, old, after.services.get(service)));
+    let removed = removed.map(|(name, lack)| decision(Action::Remove, name, lack.to_string()));
+    [decision(Action::RollBack, name.to_owned(), reason)].into_iter().chain(removed).collect()
+}
+
+/// What a service loses, each with its name.
+fn losses<'a>(
+    version: u64,
+    name: &'a str,
+    old: &Service,
+    new: Option<&Service>,
+) -> Vec<(String, Lack<'a>)> {
+    let mut all = Vec::from_iter(match (new, &old.cron) {
+        (None, None) => Some((name.to_owned(), Lack::Service(version))),
+        (None, Some(_)) => Some((name.to_owned(), Lack::Job(version))),
+        (Some(new), Some(_)) if new.cron.is_none() => {
+            Some(("x-cron".to_owned(), Lack::Schedule(version, name)))
+        }
+        (Some(_), _) => None,
+    });
+    let none = Service::default();
+    let new = new.unwrap_or(&none);
+    let routes = old.routes.iter().map(model::ingress::Route::url);
+    let routes = routes.filter(|url| new.routes.iter().all(|route| route.url() != *url));
+    all.extend(routes.map(|url| (url, Lack::Route(version, name))));
+    let ports = old.placement.ports.iter().filter(|port| !new.placement.ports.contains(port));
+    let ports = ports.map(|port| format!("{}/{}", port.number, port.protocol));
+    all.extend(ports.map(|port| (port, Lack::Port(version, name))));
+    let volumes = old.placement.volumes.difference(&new.placement.volumes);
+    all.extend(volumes.map(|volume| (format!("mount of {volume}"), Lack::Mount(version, name))));
+    all
+}

@@ -1,0 +1,90 @@
+//! Which version `rollback` chooses, and what it says.
+
+use model::api::Change;
+use model::outcome::{DeploymentState, Obstacle, Outcome};
+use serde_json::{Value, json};
+
+use crate::commands::rollback_effects;
+use crate::testing::Fleet;
+
+fn web(version: u32) -> Value {
+    json!({"web": {"version": version}})
+}
+
+/// Runs `rollback` without a number, and returns what it says.
+fn roll_back(fleet: &mut Fleet) -> Vec<String> {
+    let before = fleet.project().clone();
+    fleet.change(&Change::Rollback(None));
+    let effects = rollback_effects("p", &before, fleet.project()).into_iter();
+    effects.map(|effect| format!("{} {}: {}", effect.action, effect.name, effect.reason)).collect()
+}
+
+#[test]
+fn after_an_automatic_rollback_the_last_good_version_is_not_skipped() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&web(1));
+    fleet.up(&web(2));
+    let good = fleet.project().services["web"].template.clone();
+    fleet.submit(&Fleet::deployment(&web(3)));
+    fleet.fail("p-web-1");
+    fleet.settle();
+    assert_eq!(roll_back(&mut fleet), ["roll back p: it goes back to version 2"]);
+    assert_eq!((&fleet.project().services["web"].template, fleet.steps.len()), (&good, 0));
+    assert_ne!(fleet.project().last_deployment().unwrap().state, DeploymentState::Failed);
+    assert_eq!(roll_back(&mut fleet), ["roll back p: it goes back to version 1"]);
+}
+
+#[test]
+fn a_version_whose_deployment_has_failed_is_chosen_only_if_it_has_recovered() {
+    for (has_recovered, chosen) in [(false, 1), (true, 2)] {
+        let mut fleet = Fleet::new(1);
+        fleet.up(&web(1));
+        fleet.up(&web(2));
+        let project = fleet.state.projects.get_mut("p").unwrap();
+        project.conclude_deployment(Outcome::failed([Obstacle::TimedOut]));
+        if has_recovered {
+            project.note_recovery();
+        }
+        fleet.up(&web(3));
+        assert_eq!(
+            roll_back(&mut fleet),
+            [format!("roll back p: it goes back to version {chosen}")]
+        );
+    }
+}
+
+#[test]
+fn a_failed_migration_keeps_its_outcome_through_a_rollback() {
+    let waits = json!({"depends_on": {"migrate": {"condition": "completed"}}});
+    let mut fleet = Fleet::new(1);
+    for version in [1, 2] {
+        fleet.up(&json!({"migrate": {"version": version}, "web": waits}));
+    }
+    let failure = Outcome::failed([Obstacle::TimedOut]);
+    fleet.state.projects.get_mut("p").unwrap().conclude_deployment(failure);
+    assert_eq!(roll_back(&mut fleet), ["roll back p: it goes back to version 1"]);
+    let failed: Vec<_> = fleet.project().history.iter().map(model::Version::has_failed).collect();
+    assert_eq!(failed, [false, true, false]);
+}
+
+#[test]
+fn a_rollback_names_all_that_it_removes() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&web(1));
+    let route = json!({"host": "a.b", "network": "n", "target": "web.n", "port": 80});
+    let ports = json!([{"address": null, "number": 8080, "protocol": "tcp"}]);
+    fleet.up(&json!({
+        "web": {"routes": [route], "placement": {"ports": ports, "volumes": ["data"]}},
+        "cache": {},
+        "report": {"cron": {"schedule": "0 3 * * *"}},
+    }));
+    let expected = [
+        "roll back p: it goes back to version 1",
+        "remove cache: version 1 doesn't have this service",
+        "remove report: version 1 doesn't have this job",
+        "remove https://a.b: version 1 doesn't have this route of web",
+        "remove 8080/tcp: version 1 doesn't publish this port of web",
+        "remove mount of data: version 1 doesn't mount this volume in web; its data stays",
+    ];
+    assert_eq!(roll_back(&mut fleet), expected);
+}
