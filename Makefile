@@ -11,7 +11,7 @@ LONG = .ci/nextest run --workspace --locked --test all --profile long --no-captu
 MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: timing screenshots volume-speed balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: timing screenshots volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -107,6 +107,15 @@ update-speed: build ## an update of ten copies, and the last failed request afte
 volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
 	tests/hosts/engines get
 	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} $(MEASURED) compose::volumes
+
+files-speed: build ## a folder on its way to two more hosts beside `tar | nc`, and `up` with and without an edit: FILES
+	tests/hosts/engines get
+	PORTOLAN_FILES=$${FILES:-20000} $(MEASURED) compose::files
+
+compose-parity: build ## random steps with Docker Compose on one host and on three of ours, and whether any result differs: STEPS, SEED
+	tests/hosts/engines get
+	.ci/peers
+	PORTOLAN_PARITY_STEPS=$${STEPS:-2000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) compose::parity
 
 network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get

@@ -24,7 +24,7 @@ fn listed(program: &[&Path], command: Option<&str>) -> (BTreeSet<String>, BTreeS
             0 => is_among_commands = line.ends_with("Commands:"),
             2 if is_among_commands => commands.extend(words.next().map(str::to_owned)),
             1..=6 => {
-                flags.extend(words.take_while(|word| word.starts_with('-')).map(str::to_owned))
+                flags.extend(words.take_while(|word| word.starts_with('-')).map(str::to_owned));
             }
             _ => {}
         }

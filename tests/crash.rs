@@ -21,7 +21,9 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::harness::{Cluster, Http, Outcome, back_off, decoded, is_consul, setting, until, write};
+use crate::harness::{
+    Cluster, Http, Outcome, Rng, back_off, decoded, is_consul, setting, until, write,
+};
 
 const ROUNDS: usize = 30;
 const WRITERS: usize = 9;
@@ -148,22 +150,10 @@ fn counter_parts(entry: &Value) -> (u64, String) {
     (count.parse().expect("a count"), tag.to_owned())
 }
 
-/// A small xorshift generator, so that a run can be repeated from its seed.
-struct Rng(u64);
-
-impl Rng {
-    fn from_setting() -> Self {
-        let given = setting("PORTOLAN_CRASH_SEED").and_then(|text| text.parse().ok());
-        let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
-        Self(given.unwrap_or(random).max(1))
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % bound as u64).expect("the value is below a usize bound")
-    }
+fn seeded() -> Rng {
+    let given = setting("PORTOLAN_CRASH_SEED").and_then(|text| text.parse().ok());
+    let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
+    Rng::new(given.unwrap_or(random))
 }
 
 /// Waits until `more` further writes were acknowledged.
@@ -195,7 +185,7 @@ async fn round(cluster: &mut Cluster, history: &History, rng: &mut Rng) {
 async fn nothing_acknowledged_is_lost() {
     let rounds = setting("PORTOLAN_CRASH_ROUNDS").and_then(|text| text.parse().ok());
     let rounds: usize = rounds.unwrap_or(ROUNDS);
-    let mut rng = Rng::from_setting();
+    let mut rng = seeded();
     println!("crash: PORTOLAN_CRASH_SEED={}", rng.0);
     let mut cluster = Cluster::start().await;
     let history = Arc::new(History::default());

@@ -61,16 +61,19 @@ pub struct ContextEnvironment {
     pub context: Option<String>,
     /// The folder of the user's settings: `XDG_CONFIG_HOME`, or `.config` in `HOME`.
     pub config_home: Option<std::path::PathBuf>,
+    /// The folder of the user's caches: `XDG_CACHE_HOME`, or `.cache` in `HOME`.
+    pub cache_home: Option<std::path::PathBuf>,
 }
 
 /// Reads the variables that choose a cluster.
 pub fn context_environment() -> ContextEnvironment {
     let filled = |name: &str| variable(name).filter(|value| !value.is_empty());
-    let in_home = || Some(std::path::Path::new(&filled("HOME")?).join(".config"));
+    let in_home = |name| Some(std::path::Path::new(&filled("HOME")?).join(name));
     ContextEnvironment {
         host: filled("PORTOLAN_HOST"),
         context: filled("PORTOLAN_CONTEXT"),
-        config_home: filled("XDG_CONFIG_HOME").map(Into::into).or_else(in_home),
+        config_home: filled("XDG_CONFIG_HOME").map(Into::into).or_else(|| in_home(".config")),
+        cache_home: filled("XDG_CACHE_HOME").map(Into::into).or_else(|| in_home(".cache")),
     }
 }
 

@@ -38,7 +38,18 @@ pub(super) async fn change(mut call: Call) -> Outcome {
     let manner =
         Manner { is_dry_run: call.params.has("dry-run"), timeout: number(&call, "timeout")? };
     let change = body(&mut call).await?;
-    Ok(call.json(&admin.change(call.required("Missing project name")?, &change, manner).await?))
+    let name = call.required("Missing project name")?;
+    if !manner.is_dry_run {
+        admin.refresh_files_for(name, &change).await?;
+    }
+    Ok(call.json(&admin.change(name, &change, manner).await?))
+}
+
+/// `PUT /v1/internal/compose/files/<name>`.
+pub(super) async fn refresh_files(call: Call) -> Outcome {
+    let (name, host) = (call.required("Missing project name")?, call.params.get("host"));
+    admin(&call)?.refresh_files(name, host).await?;
+    Ok(call.json(&true))
 }
 
 /// `GET /v1/internal/compose/use`.

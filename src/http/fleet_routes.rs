@@ -102,6 +102,12 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "deploys, changes or removes a project",
     ),
     deploy(
+        PUT,
+        "/v1/internal/compose/files/",
+        Async(|call| Box::pin(compose::refresh_files(call))),
+        "sends the edited files of a project to its hosts at once",
+    ),
+    deploy(
         GET,
         "/v1/internal/compose/summary",
         Async(|call| Box::pin(compose::summary(call))),

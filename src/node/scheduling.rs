@@ -11,7 +11,7 @@ use access::{Identity, Problem};
 use controller::alerts::Alerter;
 use controller::{Admin, Leader};
 use host::ingress::EntryHost;
-use host::{Docker, DockerOptions, HostAgent};
+use host::{Docker, DockerOptions, FileKeeper, HostAgent};
 use model::Summary;
 use tokio::sync::watch;
 
@@ -39,6 +39,7 @@ pub(super) fn start_server(
         name: local.config.node_name.clone(),
         servers: Arc::new(servers),
         networks: Some(networks.clone()),
+        engines: Some(Arc::new(tunnels.clone())),
     };
     let (summary, figures) = watch::channel(None::<Summary>);
     gauges::register_scheduler(&core.metrics, figures);
@@ -62,7 +63,12 @@ fn alerter(local: &LocalNode, core: &Core, admin: Admin) -> Option<Alerter> {
 }
 
 /// Lets this host run the containers of projects. `tasks` must end before the store does.
-pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay>, tasks: &Tasks) {
+pub(super) fn start_host(
+    local: &LocalNode,
+    core: &Core,
+    (overlay, files): (Option<Overlay>, FileKeeper),
+    tasks: &Tasks,
+) {
     let (name, id) = (local.config.node_name.clone(), local.id.to_string());
     // Both folders are in memory.
     let is_root = nix::unistd::geteuid().is_root();
@@ -73,7 +79,7 @@ pub(super) fn start_host(local: &LocalNode, core: &Core, overlay: Option<Overlay
     };
     let data_dir = std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
     let docker = Docker::new(DockerOptions {
-        files: data_dir.join("compose"),
+        files,
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),
         node_name: name.clone(),

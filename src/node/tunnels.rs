@@ -16,6 +16,7 @@ use engines::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use host::FileKeeper;
 use host::volumes::Keeper;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,7 @@ struct Inner {
     gossip: Gossip,
     tasks: Tasks,
     keeper: Keeper,
+    files: FileKeeper,
     links: Mutex<BTreeMap<String, Calling>>,
 }
 
@@ -107,6 +109,9 @@ impl Tunnels {
     /// Also answers the calls of servers from now on, if this host runs containers.
     pub(super) fn start(local: &LocalNode, core: &Core) -> Self {
         let config = &local.config;
+        let data_dir =
+            std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
+        let files = FileKeeper::new(data_dir.join("compose"));
         let tunnels = Self(Arc::new(Inner {
             name: config.node_name.clone(),
             address: host_port(&local.address, config.ports.server),
@@ -117,7 +122,8 @@ impl Tunnels {
             client: core.client.clone(),
             gossip: core.gossip.clone(),
             tasks: core.tasks.clone(),
-            keeper: Keeper::new(core.tasks.clone()),
+            keeper: Keeper::new(core.tasks.clone(), files.clone()),
+            files,
             links: Mutex::default(),
         }));
         if config.docker.register {
@@ -132,6 +138,11 @@ impl Tunnels {
             core.tasks.spawn_until_shutdown(tunnels.clone().answer_calls(servers));
         }
         tunnels
+    }
+
+    /// What keeps the files of projects that arrive on this host.
+    pub(super) fn files(&self) -> FileKeeper {
+        self.0.files.clone()
     }
 
     /// What connects the streams of administrators to the hosts that they name.

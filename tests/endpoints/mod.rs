@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 21] = [
+pub(crate) const FLEET_ROUTES: [&str; 22] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -41,6 +41,7 @@ pub(crate) const FLEET_ROUTES: [&str; 21] = [
     "/v1/internal/compose/engines",
     "/v1/internal/compose/projects",
     "/v1/internal/compose/project/",
+    "/v1/internal/compose/files/",
     "/v1/internal/compose/summary",
     "/v1/internal/compose/glance/",
     "/v1/internal/compose/hosts",

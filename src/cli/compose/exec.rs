@@ -51,6 +51,10 @@ impl Exec {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.deployed(&name).await?;
         let ContainerView { host, report, .. } = self.choose(&view)?;
+        // The command may be the reload after an edit of a moment ago. The home host mounts the originals.
+        if *host != view.project.home {
+            fleet.refresh_files(&name, host).await?;
+        }
         let engine = fleet.connect(host).await.map_err(engine_error)?;
         let exec =
             engine.create_exec(&report.id, self.config(streams)).await.map_err(engine_error)?;

@@ -99,7 +99,7 @@ impl Quiet {
             let is_hidden = match notice {
                 Notice::Step { .. } => self.steps,
                 Notice::Output { .. } => self.builds,
-                Notice::Warning(_) => false,
+                Notice::Path { .. } | Notice::Warning(_) => false,
             };
             if !is_hidden {
                 let line = if self.is_json {

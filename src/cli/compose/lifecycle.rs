@@ -156,15 +156,27 @@ async fn send(
     console: &mut Console<'_>,
 ) -> Result<u8> {
     let ((name, files), fleet) = (invocation.load_if_present()?, invocation.fleet()?);
-    // The services of inactive profiles are not among "all".
+    let needs_project = matches!(change, Change::Start(_));
     if let Change::Start(services) | Change::Stop(services) | Change::Restart(services) =
         &mut change
-        && let Some(files) = files.filter(|_| services.is_empty())
+        && let Some(files) = files
     {
-        let stored = fleet.deployed(&name).await?.project.services.into_keys();
-        services.extend(stored.filter(|service| files.services.contains_key(service)));
+        let stored = match fleet.project(&name).await? {
+            None if needs_project => return Err(not_deployed(&name)),
+            view => view.unwrap_or_default().project.services,
+        };
+        // The services of inactive profiles are not among "all".
         if services.is_empty() {
-            return Err(not_deployed(&name));
+            services.extend(files.services.keys().cloned());
+        }
+        // As in Docker Compose, a service of the files that has no containers is no error.
+        let is_in_files = |service: &String| {
+            files.services.contains_key(service) || files.disabled_services.contains_key(service)
+        };
+        services.retain(|service| stored.contains_key(service) || !is_in_files(service));
+        if services.is_empty() {
+            let text = format_args!("Warning: these services of {name} have no containers");
+            return console.print_error(text).map(|()| DONE);
         }
     }
     let mut request = ChangeRequest::new(&name, change, invocation.manner(None));

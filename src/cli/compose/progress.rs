@@ -71,7 +71,29 @@ async fn follow(
         Some(aftermath) => print_failure(&finished, aftermath, console).map(|()| FAILED)?,
         None => DONE,
     };
+    if let Some(view) = &finished.view {
+        print_held_files(view, &finished.expectation, console)?;
+    }
     Ok(Ending { code, view: finished.view })
+}
+
+/// Names the paths whose edits don't reach the containers, which a user would not expect.
+fn print_held_files(
+    view: &ProjectView,
+    expectation: &Expectation,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    for (name, service) in
+        view.project.services.iter().filter(|(name, _)| expectation.concerns(name))
+    {
+        if !service.held_files.is_empty() {
+            let paths = Vec::from_iter(service.held_files.clone()).join(", ");
+            console.print_error(shown(&format!(
+                "{name} has {paths} of the restored version. Edits reach it after the next \"up\"."
+            )))?;
+        }
+    }
+    Ok(())
 }
 
 fn print_failure(

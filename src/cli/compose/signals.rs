@@ -71,6 +71,13 @@ impl Kill {
         let singletons = containers.extract_if(.., is_revived);
         let singletons: BTreeSet<_> =
             singletons.map(|copy| copy.instance.service.clone()).collect();
+        // The signal may mean "reload", after an edit of a moment ago.
+        if !invocation.dry_run && self.signal.to_uppercase().trim_start_matches("SIG") == "HUP" {
+            let hosts: BTreeSet<_> = containers.iter().map(|container| &container.host).collect();
+            for host in hosts.into_iter().filter(|host| **host != named.view.project.home) {
+                named.fleet.refresh_files(&named.view.name, host).await?;
+            }
+        }
         let signal = &self.signal;
         let kill = |engine: Docker, id: String| async move {
             let options = KillContainerOptions { signal: signal.clone() };

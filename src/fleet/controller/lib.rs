@@ -8,7 +8,7 @@
 //!
 //! Any server stores a command ([`Admin`]). One server leads ([`Leader`]): it follows all records, asks [`planner`] for
 //! the next step, and writes it. This crate has the reading, the writing and the waiting; the decisions about containers
-//! are in `planner`. [`ingress`] orders certificates, [`alerts`] reports problems, and [`overview`] answers the web interface.
+//! are in `planner`. `files` supplies the hosts with the files of projects, [`ingress`] orders certificates, [`alerts`] reports problems, and [`overview`] answers the web interface.
 //!
 //! Start reading at `leader`.
 //!
@@ -21,6 +21,7 @@
 mod admin;
 pub mod alerts;
 mod differences;
+mod files;
 pub mod ingress;
 mod internet;
 mod leader;

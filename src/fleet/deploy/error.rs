@@ -43,6 +43,33 @@ pub enum DeployError {
          do as well"
     )]
     HomeLost { service: String, home: String, server: String },
+    #[error("{name} can't be sent to {}: {why}", printable(host))]
+    FilesNotSent { name: String, host: String, why: String },
+    #[error(
+        "The project's data is on its home host {}, which can't be asked: {why}",
+        printable(host)
+    )]
+    DataUnreachable { host: String, why: String },
+    #[error(
+        "The project has had data in its folder on {host}, and this command can't find it there. Run it on \
+         {host}, in that folder. After \"compose down\", it would start anew with the files of this machine",
+        host = printable(host)
+    )]
+    DataNotFound { host: String },
+    #[error(
+        "A container has changed {name} on {}, and the file is only there: {cure}",
+        printable(host)
+    )]
+    ChangedElsewhere { name: String, host: String, cure: &'static str },
+    #[error(
+        "{name} has changed in more than one place, and all are kept: {} and {}. Put the content that counts \
+         into the first, delete the others, and run this again",
+        printable(home),
+        printable(others)
+    )]
+    ChangedTwice { name: String, home: String, others: String },
+    #[error("{service} doesn't stop, so its file can't be brought home; \"compose ps\" shows why")]
+    NotStopped { service: String },
     #[error("Nothing has changed. --yes takes the project over, and -p chooses another name")]
     TakeOverDeclined,
     #[error(

@@ -94,6 +94,18 @@ impl Fleet {
             .await
     }
 
+    /// Waits until the containers of a project on one host have the latest state of its files. This does nothing
+    /// if the host or the server is of an earlier release.
+    pub async fn refresh_files(&self, name: &str, host: &str) -> Result<()> {
+        let hosts = self.hosts().await?.hosts;
+        if hosts.get(host).is_some_and(|view| view.host.files.is_some()) {
+            let query = &[("host", host)];
+            self.call::<bool>(Request { name, query, ..put("internal/compose/files/", &())? })
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Reads the hosts that can run containers.
     pub async fn hosts(&self) -> Result<FleetView> {
         self.call(get("internal/compose/hosts")).await

@@ -30,6 +30,7 @@
 //! Start reading at `up`, then `pending` and `translate`.
 
 mod error;
+mod files;
 mod fleet;
 pub mod images;
 mod logs;
@@ -46,7 +47,7 @@ pub use fleet::Fleet;
 pub use logs::{FailureLogs, split_log_time};
 pub use pending::{Aftermath, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, TakeOver};
-pub use translate::{Context, KEYS, TranslateError, Translated, translate};
+pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, translate};
 pub use transport::{AdminSocket, Reply, Request, Transport};
 pub use up::{Up, UpOptions, select};
 pub use waiter::Decider;

@@ -11,6 +11,7 @@ use model::Phase;
 use model::api::{Deployment, FleetView, ProjectView};
 
 use crate::error::DeployError;
+use crate::files::Files;
 use crate::fleet::Fleet;
 use crate::images::{self, Keychain, Notice};
 use crate::proxies::proxy_variables;
@@ -105,7 +106,8 @@ impl FleetSnapshot {
         Ok(Some(TakeOver { host: host.clone(), containers }))
     }
 
-    /// Gets the images of a project, and translates it. `context` has only what concerns `run`.
+    /// Gets the images of a project, sends its large files, and translates it. `context` has only what concerns the
+    /// command.
     ///
     /// # Errors
     ///
@@ -121,8 +123,12 @@ impl FleetSnapshot {
         self.check_home(project, &context)?;
         context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
         context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;
+        let (home, is_on_home) = (self.home(), context.is_folder_on_home);
+        let is_dry_run = options.is_dry_run;
+        let files = Files { snapshot: self, project, home, is_on_home, is_dry_run, notify };
+        files.begin(&mut context);
         // A mistake in the files shows before a long build.
-        translate(project, &context)?;
+        let first = translate(project, &context)?;
         let mut with_images = project.clone();
         with_images.services.retain(|name, _| Some(name) != context.one_off.as_ref());
         let origin = context.one_off_of.as_ref();
@@ -138,7 +144,7 @@ impl FleetSnapshot {
             context.credentials.extend(resolved.credentials.map(|login| (name.clone(), login)));
             context.images.insert(name, resolved.image);
         }
-        let mut translated = translate(project, &context)?;
+        let mut translated = Box::pin(files.send_all(&first, context)).await?;
         self.add_former_subnets(&mut translated.deployment).await?;
         for warning in &translated.warnings {
             notify(Notice::Warning(warning));
@@ -167,7 +173,8 @@ impl FleetSnapshot {
         if !self.stored.as_ref().is_some_and(|view| view.project.has_lost_home(host)) {
             return Ok(());
         }
-        let at_home = Context { is_folder_on_home: true, ..context.clone() };
+        let at_home =
+            Context { is_folder_on_home: true, trees: Some([].into()), ..context.clone() };
         let services = translate(project, &at_home)?.deployment.services;
         let needs_home = |own: &model::Service| own.placement.home.is_some() && !own.is_global;
         match services.into_iter().find(|(_, definition)| needs_home(&definition.service)) {

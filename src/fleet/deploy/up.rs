@@ -113,8 +113,8 @@ impl<'a> Up<'a> {
     ) -> Result<ChangeRequest> {
         let UpOptions { build, pull, manner, remove_orphans, .. } = self.options;
         let images = images::Options { build, pull, is_dry_run: manner.is_dry_run };
-        let mut deployment =
-            snapshot.prepare(&self.selected, Context::default(), &images, notify).await?;
+        let context = Context { may_replace: !self.options.no_recreate, ..Context::default() };
+        let mut deployment = snapshot.prepare(&self.selected, context, &images, notify).await?;
         self.apply_options(&mut deployment);
         deployment.orphans = snapshot.orphans(self.files, remove_orphans, notify);
         Ok(ChangeRequest::new(&self.selected.name, Change::Up(Box::new(deployment)), manner))

@@ -9,6 +9,7 @@
 //! | `agent` | the loop: assignments in, steps to the Engine, reports and samples out |
 //! | `runtime` | the [`Runtime`], which is all that the loop needs of an Engine |
 //! | `docker`, `simulated` | its two implementations |
+//! | `files` | keeps the files of projects, and the copies that containers mount |
 //! | [`ingress`] | the proxy of an entry host |
 //! | [`volumes`] | packs and unpacks the data of volumes |
 //!
@@ -21,6 +22,7 @@
 
 mod agent;
 mod docker;
+mod files;
 pub mod ingress;
 mod runtime;
 #[cfg(feature = "sim")]
@@ -30,4 +32,5 @@ pub mod volumes;
 
 pub use agent::HostAgent;
 pub use docker::{Docker, DockerOptions};
+pub use files::FileKeeper;
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};

@@ -16,6 +16,9 @@ pub enum RuntimeError {
     /// The host lacks the image, and no registry gives it.
     #[error("{0}")]
     NoImage(String),
+    /// The host still waits for files of the project.
+    #[error("{0}")]
+    NoFiles(String),
     /// The container runs, but its `post_start` has failed. To repeat the start would not run it again.
     #[error("{0}")]
     Hook(String),

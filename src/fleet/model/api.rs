@@ -5,6 +5,7 @@
 //! | `GET /v1/internal/compose/projects` | | a [`ProjectView`] for each project |
 //! | `GET /v1/internal/compose/project/NAME` | | [`ProjectView`], or 404 |
 //! | `PUT /v1/internal/compose/project/NAME`, also with [`Manner`] as parameters | [`Change`] | [`Accepted`] |
+//! | `PUT /v1/internal/compose/files/NAME`, also with `?host=HOST` | | `true`, when the copies of its files are up to date |
 //! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::summary::Summary) |
 //! | `GET /v1/internal/compose/use`; with `?project=NAME` also its containers | | [`UseView`] |
 //! | `GET /v1/internal/compose/glance/…` | | see [`overview`](crate::overview) |

@@ -47,10 +47,10 @@ pub use placeholders::Placeholders;
 pub use problem::{IngressProblem, Problem, date};
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Condition, Constraint, Cron, Dependency,
-    Entry, Goal, Healing, Health, History, Host, HostSettings, Image, Instance, JobRun, Journal,
-    Loss, Move, Network, OnFailure, Options, OrderOptions, OwnData, Phase, Placement, Platform,
-    Policy, Port, Presence, Progress, Project, Reach, Report, Resources, Restart, Rollout,
-    RolloutCheck, RolloutStatus, Service, Setback, Spec, Status, Upkeep, Version, Volume,
+    Entry, Goal, Healing, Health, History, Host, HostFiles, HostSettings, Image, Instance, JobRun,
+    Journal, Loss, Move, Network, OnFailure, Options, OrderOptions, OwnData, Phase, Placement,
+    Platform, Policy, Port, Presence, Progress, Project, Reach, Report, Resources, Restart,
+    Rollout, RolloutCheck, RolloutStatus, Service, Setback, Spec, Status, Upkeep, Version, Volume,
     VolumeHost, Wanted,
 };
 pub use sample::{

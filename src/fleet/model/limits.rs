@@ -19,6 +19,10 @@ pub const SINGLETON_DELAY: Duration = Duration::from_secs(20);
 pub const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum length of a template, in bytes. One command of the store has to hold it.
 pub const TEMPLATE_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Maximum size of a file or a folder that travels between hosts, in bytes.
+pub const TREE_BYTES_MAX: u64 = 2 << 30;
+/// Maximum number of files, folders and links in it.
+pub const TREE_NODES_MAX: usize = 100_000;
 /// Maximum length of a project's record, in bytes.
 pub const PROJECT_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of containers of a project.

@@ -76,10 +76,13 @@ pub struct Delivery {
     pub kind: DeliveryKind,
     /// The SELinux option of the mount, if it has one.
     pub selinux: String,
-    /// The original, which its host mounts in place of a copy.
+    /// The original, which its host mounts in place of a copy. The read-only copies on other hosts follow it.
     pub original: Option<Original>,
     /// The file or folder itself, and then all that is in it. A folder comes before its content.
     pub entries: Vec<Entry>,
+    /// For a path that is too large for `entries`: the id under which the hosts send it to each other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tree: Option<String>,
 }
 
 /// How a host keeps a [`Delivery`].
@@ -89,14 +92,15 @@ pub enum DeliveryKind {
     /// It is on the disk as long as the container exists.
     #[default]
     ReadOnly,
-    /// It is one file. Once a container has changed it, it stays.
+    /// It is one file. Once a container has changed it, it stays. Only a global service gets such a file for each
+    /// host, but the templates of earlier releases have it for any service.
     Writable,
     /// It is read-only, and only in memory.
     Secret,
 }
 
 /// A path on the home host.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Original {
     /// The home host.

@@ -40,6 +40,8 @@ pub struct Admin {
     pub servers: Arc<dyn Fn() -> BTreeSet<String> + Send + Sync>,
     /// The cluster's networks. A simulation has none.
     pub networks: Option<Directory>,
+    /// The way to the hosts' files. A simulation has none.
+    pub engines: Option<Arc<dyn engines::Engines>>,
 }
 
 impl std::fmt::Debug for Admin {
@@ -76,6 +78,15 @@ impl Admin {
     /// If the store can't be reached. So do the other methods.
     pub async fn state(&self) -> Result<State> {
         Ok(self.read(|_| true).await?.state)
+    }
+
+    /// What a command for one project needs, decoded and as it is stored.
+    pub(crate) async fn project_records(
+        &self,
+        name: &str,
+    ) -> Result<(State, BTreeMap<String, Stored<Raw>>)> {
+        let Snapshot { records, state } = self.read(|key| is_for(name, key)).await?;
+        Ok((state, records))
     }
 
     /// What is wrong in the fleet.

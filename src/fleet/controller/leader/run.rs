@@ -135,6 +135,7 @@ struct Term<'a> {
     outcomes: Outcomes,
     ingress: Lead,
     volumes: crate::volumes::Lead,
+    files: crate::files::Lead,
     /// The projects to plan again at the next tick.
     timed: BTreeSet<String>,
     /// Whether the summary has all changes.
@@ -160,6 +161,7 @@ impl<'a> Term<'a> {
             timers: Timers::new(),
             outcomes: Outcomes::default(),
             volumes: crate::volumes::Lead::new(leader.engines.clone()),
+            files: crate::files::Lead::new(leader.engines.clone()),
             timed: BTreeSet::new(),
             is_counted: false,
         }
@@ -186,6 +188,7 @@ impl<'a> Term<'a> {
                 project = self.chores.finished() => drop(self.mirror.dirty.insert(project)),
                 () = tokio::time::sleep_until(self.outcomes.next_due(self.timers.next_look)) => {}
                 () = self.volumes.changed() => {}
+                projects = self.files.changed() => self.mirror.dirty.extend(projects),
                 () = tokio::time::sleep_until(next_tick) => {
                     next_tick = time::now() + IDLE_TICK;
                     self.tick();
@@ -280,6 +283,9 @@ impl<'a> Term<'a> {
     fn plans(&mut self) -> Vec<Plan> {
         let (dirty, state) = (std::mem::take(&mut self.mirror.dirty), &self.mirror.state);
         self.is_counted &= dirty.is_empty();
+        self.files.review(state, &dirty, |project, id| {
+            Some(&self.mirror.stored(&format!("{}{project}/{id}", keys::BLOB))?.value)
+        });
         let mut plans = plan(state, dirty.iter().map(String::as_str), time::random());
         for plan in &mut plans {
             let unreadable = state.unreadable.first();
@@ -298,6 +304,7 @@ impl<'a> Term<'a> {
                 *plan = Plan { project, progress, ..Plan::default() };
             }
             self.chores.review(state, plan);
+            plan.progress.errors.extend(self.files.errors(&plan.project));
             self.outcomes.review(state, plan, time::now());
             self.timers.note(plan);
             if plan.waits_for_time {

@@ -1,4 +1,4 @@
-//! What the user reads while images are pulled, built and copied.
+//! What the user reads while images are pulled, built and copied, and files are sent.
 
 /// One line of progress.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +17,13 @@ pub enum Notice<'a> {
         /// The line, without control characters.
         line: &'a str,
     },
+    /// Something happens to a path of the project.
+    Path {
+        /// The path, as the Compose file has it.
+        name: &'a str,
+        /// What happens.
+        text: &'a str,
+    },
     /// Something is wrong, but the command goes on.
     Warning(&'a str),
 }
@@ -26,6 +33,7 @@ impl std::fmt::Display for Notice<'_> {
         match self {
             Self::Step { image, text } => write!(f, "Image {image}: {text}"),
             Self::Output { service, line } => write!(f, "{service} | {line}"),
+            Self::Path { name, text } => write!(f, "{name}: {text}"),
             Self::Warning(text) => write!(f, "Warning: {text}"),
         }
     }

@@ -1,15 +1,17 @@
 //! Decides for a bind mount whether it travels with its service, or keeps the service on a host.
 //!
-//! Configuration travels, and data never does. A path counts as data if it is missing, if it is a
-//! folder that a container may write to, or if one service writes what another one mounts.
+//! What can be written is data, and exists once, on the home host. A path of the project that no service writes
+//! travels. A small one is part of the template, so it outlives the loss of any host, and a large one is a tree
+//! that the hosts send to each other.
 
 use std::path::Path;
 
 use compose::{Mount, MountType};
+use engines::files::Place;
 use model::template::{Delivery, DeliveryKind, Entry, Original};
 
-use super::draft::{Draft, Result};
-use super::pack::pack;
+use super::draft::{Draft, Result, is_global};
+use super::pack::{PackError, pack};
 
 /// Paths that serve as well on any host.
 const EVERYWHERE: [&str; 5] =
@@ -17,75 +19,141 @@ const EVERYWHERE: [&str; 5] =
 /// Paths that hold no data of a service.
 const SYSTEM: [&str; 5] = ["/proc", "/sys", "/dev", "/run", "/var/run"];
 
+const READ_ONLY_HINT: &str = "if the service only reads it, add :ro, and it can run on any host";
+
+/// Whether a path is a file, or a folder with something in it.
+fn has_content(path: &str) -> bool {
+    Path::new(path).is_file() || std::fs::read_dir(path).is_ok_and(|mut all| all.next().is_some())
+}
+
 pub(super) fn is_engine_socket(mount: &Mount) -> bool {
     mount.r#type == MountType::Bind && mount.source.ends_with("/docker.sock")
 }
 
+/// Why a path of the project doesn't travel.
+enum Stays {
+    /// A container may write it.
+    Written(String),
+    /// It has nothing yet, so something will fill it.
+    Empty(&'static str),
+    /// Nothing writes it, but it can't be sent.
+    Unsendable(String),
+}
+
 impl Draft<'_> {
-    /// Adds a bind mount as a delivery and returns true, or else notes what it means for the placement.
-    pub(super) fn travels(&mut self, key: &str, mount: &Mount) -> Result<bool> {
+    /// Returns the path that the Engine mounts, and notes what that means for the placement. `None` if the mount has
+    /// become a delivery.
+    pub(super) fn add_bind(&mut self, key: &str, mount: &Mount) -> Result<Option<String>> {
+        let source = &mount.source;
+        if !mount.relative {
+            self.note_absolute(mount);
+            return Ok(Some(source.clone()));
+        }
+        let (name, is_on_home) = (self.shown(source), self.context.is_folder_on_home);
+        let Err(stays) = self.add_delivery(&name, mount) else { return Ok(None) };
+        // The other hosts of a global service would not have what is sent to the home host.
+        let place = self.context.place.as_ref().filter(|_| is_on_home || !is_global(self.service));
+        let path = match (&stays, place) {
+            (Stays::Empty(_) | Stays::Unsendable(_), _) | (_, None) if is_on_home => source.clone(),
+            (Stays::Written(_) | Stays::Empty(_), Some(place)) => {
+                let data = self.whole.data.entry(name.clone()).or_default();
+                data.source.clone_from(source);
+                data.services.insert(self.name.to_owned());
+                let is_own = *place == Place::Project(self.project.working_dir.clone());
+                if is_own { source.clone() } else { place.path(&name).display().to_string() }
+            }
+            (Stays::Written(why) | Stays::Unsendable(why), _) => {
+                return Err(self.refuse(key, &self.needs_folder(&name, why)));
+            }
+            (Stays::Empty(why), None) => {
+                return Err(self.refuse(key, &self.needs_folder(&name, why)));
+            }
+        };
+        let hint = match stays {
+            Stays::Unsendable(why) => Some(why),
+            Stays::Written(_)
+                if !mount.read_only && has_content(source) && self.sharer(mount).is_none() =>
+            {
+                Some(READ_ONLY_HINT.to_owned())
+            }
+            _ => None,
+        };
+        if let Some(hint) = hint.filter(|_| !self.context.kept_home.contains(self.name)) {
+            self.warn(key, &format!("{name} keeps it on {}; {hint}", self.context.home));
+        }
+        self.keep_home(format!("mounts {name}"));
+        Ok(Some(path))
+    }
+
+    fn note_absolute(&mut self, mount: &Mount) {
         let source = &mount.source;
         let is_below =
             |roots: &[&str]| roots.iter().any(|root| Path::new(source).starts_with(root));
-        if !mount.relative {
-            if !is_below(&EVERYWHERE) {
-                self.use_host(format!("mounts {source}"));
-                // A constraint may allow several hosts, but the data is on one.
-                if !mount.read_only && !is_below(&SYSTEM) && self.record.placement.home.is_none() {
-                    self.stay(format!("writes to {source}"));
-                }
+        if !is_below(&EVERYWHERE) {
+            self.use_host(format!("mounts {source}"));
+            // A constraint may allow several hosts, but the data is on one.
+            if !mount.read_only && !is_below(&SYSTEM) && self.record.placement.home.is_none() {
+                self.stay(format!("writes to {source}"));
             }
-            return Ok(false);
         }
-        let name = self.shown(source);
-        let why = match self.load(mount) {
-            Ok(entries) if mount.read_only || Path::new(source).is_file() => {
-                let kind =
-                    if mount.read_only { DeliveryKind::ReadOnly } else { DeliveryKind::Writable };
-                let selinux =
-                    mount.bind.as_ref().map(|bind| bind.selinux.clone()).unwrap_or_default();
-                let (target, original) = (mount.target.clone(), self.original(source));
-                let delivery = Delivery { name, target, kind, selinux, original, entries };
-                self.template.deliveries.push(delivery);
-                return Ok(true);
-            }
-            Ok(_) => {
-                let cure = "if the service only reads it, add :ro, and it can run on any host";
-                self.warn(key, &format!("{name} keeps it on {}; {cure}", self.context.home));
-                format!("it is a writable folder ({cure})")
-            }
-            Err(why) => why,
-        };
-        if !self.context.is_folder_on_home {
-            return Err(self.refuse(key, &self.needs_folder(&name, &why)));
-        }
-        self.keep_home(format!("mounts {name}"));
-        Ok(false)
     }
 
-    /// Reads a relative path, or says why it could not travel even if it were read-only.
-    fn load(&self, mount: &Mount) -> std::result::Result<Vec<Entry>, String> {
-        let path = Path::new(&mount.source);
-        if matches!(path.try_exists(), Ok(false)) {
-            return Err("it doesn't exist, so it is a place for data".to_owned());
-        } else if let Some(other) = self.sharer(mount) {
-            return Err(format!("it is shared with {other}, and written to"));
-        } else if mount
-            .bind
-            .as_ref()
-            .is_some_and(|bind| !bind.propagation.is_empty() || !bind.recursive.is_empty())
-        {
-            return Err("its options concern the mounts of a host".to_owned());
+    /// Lets a path of the project travel, or says why it doesn't.
+    fn add_delivery(&mut self, name: &str, mount: &Mount) -> std::result::Result<(), Stays> {
+        let (source, context) = (&mount.source, self.context);
+        let options = mount.bind.clone().unwrap_or_default();
+        let has_host_options = !options.propagation.is_empty() || !options.recursive.is_empty();
+        // A global service has its own data on each host. And a home host of an earlier release has no place for
+        // the data of another machine.
+        let is_for_each_host = Path::new(source).is_file()
+            && (is_global(self.service) || !context.is_folder_on_home && context.place.is_none());
+        if let Some(other) = self.sharer(mount) {
+            return Err(Stays::Written(format!("it is shared with {other}, and written to")));
+        } else if !mount.read_only && (!is_for_each_host || has_host_options) {
+            return Err(Stays::Written(format!("it is writable ({READ_ONLY_HINT})")));
+        } else if matches!(Path::new(source).try_exists(), Ok(false)) {
+            return Err(Stays::Empty("it doesn't exist, so it is a place for data"));
+        } else if has_host_options {
+            return Err(Stays::Unsendable("its options concern the mounts of a host".to_owned()));
         }
-        let entries = pack(path, &self.template.deliveries).map_err(|error| error.to_string())?;
+        let (entries, tree) =
+            self.load(name, source, mount.read_only).map_err(Stays::Unsendable)?;
         // The Engine has created it for an earlier `up`, or something will fill it.
-        if path.is_dir()
-            && entries.len() == 1
-            && (self.context.is_folder_on_home || !mount.read_only)
-        {
-            return Err("it is an empty folder, so it is a place for data".to_owned());
+        if Path::new(source).is_dir() && entries.len() == 1 && context.is_folder_on_home {
+            return Err(Stays::Empty("it is an empty folder, so it is a place for data"));
         }
-        Ok(entries)
+        self.template.deliveries.push(Delivery {
+            name: name.to_owned(),
+            target: mount.target.clone(),
+            kind: if mount.read_only { DeliveryKind::ReadOnly } else { DeliveryKind::Writable },
+            selinux: options.selinux,
+            original: self.original(source),
+            entries,
+            tree,
+        });
+        Ok(())
+    }
+
+    /// Returns the content of a small path, or with `may_be_tree` the id of a large one's tree.
+    fn load(
+        &mut self,
+        name: &str,
+        path: &str,
+        may_be_tree: bool,
+    ) -> std::result::Result<(Vec<Entry>, Option<String>), String> {
+        match (pack(Path::new(path), &self.template.deliveries), &self.context.trees) {
+            (Ok(entries), _) => Ok((entries, None)),
+            (Err(PackError::TooLarge), Some(trees)) if may_be_tree => {
+                self.whole.large.insert(path.to_owned(), name.to_owned());
+                // The first translation only finds out which trees are needed.
+                let id = trees.get(path).cloned().unwrap_or_else(|| Ok(String::new()))?;
+                Ok((Vec::new(), Some(id)))
+            }
+            (Err(error @ PackError::TooLarge), None) if may_be_tree => {
+                Err(format!("{error}, and not all hosts are upgraded to send more"))
+            }
+            (Err(error), _) => Err(error.to_string()),
+        }
     }
 
     /// Finds a service that mounts this path, or one above or below it, where one of the two writes.

@@ -29,4 +29,4 @@ mod update;
 mod upkeep;
 
 pub use keys::KEYS;
-pub use project::{Context, TranslateError, Translated, translate};
+pub use project::{Context, DataPath, TranslateError, Translated, translate};

@@ -18,7 +18,10 @@ impl Draft<'_> {
         for (index, mount) in service.volumes.iter().enumerate() {
             let key = format!("volumes.{index}");
             let source = match mount.r#type {
-                MountType::Bind if self.travels(&key, mount)? => continue,
+                MountType::Bind => match self.add_bind(&key, mount)? {
+                    Some(path) => path,
+                    None => continue,
+                },
                 MountType::Volume if mount.source.is_empty() => {
                     self.stay_with_anonymous(format!(
                         "has an anonymous volume at {}",
@@ -27,7 +30,7 @@ impl Draft<'_> {
                     String::new()
                 }
                 MountType::Volume => self.add_volume(&mount.source)?,
-                MountType::Bind | MountType::Tmpfs => mount.source.clone(),
+                MountType::Tmpfs => mount.source.clone(),
                 MountType::Image => {
                     self.use_host(format!("mounts the image {}", mount.source));
                     mount.source.clone()

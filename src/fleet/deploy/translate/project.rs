@@ -1,6 +1,6 @@
 //! Translates a project, service by service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Place;
 use model::api::{Definition, Deployment};
@@ -19,6 +19,16 @@ pub struct Context {
     pub is_folder_on_home: bool,
     /// The name of the home host.
     pub home: String,
+    /// Where the home host has the paths that containers write. `None` means the project's folder if that is on the
+    /// home host, and else that there is no such place.
+    pub place: Option<engines::files::Place>,
+    /// For each path that is too large for a template: the id of its tree, or why it can't travel. `None` if the
+    /// fleet can't send trees.
+    pub trees: Option<BTreeMap<String, Result<String, String>>>,
+    /// The services that the fleet keeps on the home host already, so that the user has been told why.
+    pub kept_home: BTreeSet<String>,
+    /// Whether the deployment replaces the containers of services that have changed.
+    pub may_replace: bool,
     /// The image of each service. A dry run may lack some.
     pub images: BTreeMap<String, Image>,
     /// The credentials for the registry of each service's image.
@@ -41,6 +51,19 @@ pub struct Translated {
     pub deployment: Deployment,
     /// What the user should read, each with its file and line.
     pub warnings: Vec<String>,
+    /// The paths that need an entry in [`Context::trees`], each with its name for the user.
+    pub large: BTreeMap<String, String>,
+    /// The paths that containers write, by their names for the user.
+    pub data: BTreeMap<String, DataPath>,
+}
+
+/// A path of the project that containers write.
+#[derive(Clone, Debug, Default)]
+pub struct DataPath {
+    /// Where it is on this machine.
+    pub source: String,
+    /// The services that mount it.
+    pub services: BTreeSet<String>,
 }
 
 /// Something in the files that the fleet can't carry out. The user must act.

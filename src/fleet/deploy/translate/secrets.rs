@@ -96,7 +96,15 @@ impl Draft<'_> {
         let is_as_it_is = !from.file.is_empty() && uid.or(gid).is_none() && mode.is_none();
         let original = self.original(&from.file).filter(|_| is_as_it_is && !is_secret);
         let (name, kind, selinux) = (from.key, from.kind, String::new());
-        self.template.deliveries.push(Delivery { name, target, kind, selinux, original, entries });
+        self.template.deliveries.push(Delivery {
+            name,
+            target,
+            kind,
+            selinux,
+            original,
+            entries,
+            tree: None,
+        });
         Ok(())
     }
 

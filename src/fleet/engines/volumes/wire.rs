@@ -90,6 +90,13 @@ pub enum Request {
     SetAside(String),
     /// Deletes an unfinished copy.
     Discard(String),
+    /// A request about the files of a project.
+    Files {
+        /// The project.
+        project: String,
+        /// The request.
+        request: crate::files::Request,
+    },
 }
 
 /// The arguments of [`Request::Install`].

@@ -148,7 +148,9 @@ impl<R: Runtime> Work<R> {
         match memory.error.as_ref()? {
             error @ RuntimeError::Hook(_) => Some(text(error)),
             RuntimeError::Failed(_) => self.error(key),
-            RuntimeError::Unreachable(_) | RuntimeError::NoImage(_) => None,
+            RuntimeError::Unreachable(_) | RuntimeError::NoImage(_) | RuntimeError::NoFiles(_) => {
+                None
+            }
         }
     }
 

@@ -1,18 +1,16 @@
 //! Creates a container, after all that it needs.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::time;
 use bollard::models::{ContainerInspectResponse, NetworkConnectRequest, VolumeCreateRequest};
 use bollard::query_parameters::CreateContainerOptions;
 use engines::found;
-use model::template::{DeliveryKind, Endpoint, NamedVolume, Template};
+use model::template::{Endpoint, NamedVolume, Template};
 use model::{Placeholders, labels};
 use tokio::time::sleep;
 
 use super::engine::{Engine, Result, ask, failure, is_conflict};
-use super::files::Folders;
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
@@ -68,6 +66,7 @@ impl Docker {
                 source.clone_from(&file.path);
             }
         }
+        self.wait_for_files(&folders, project, template, &findings.sources).await?;
         let mut body = request::build(creation, &findings, &placeholders)?;
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
@@ -143,53 +142,6 @@ impl Docker {
             }
             sleep(NETWORK_PAUSE).await;
         }
-    }
-
-    /// Chooses for each delivery between its original and a copy. A copy that exists may hold changes.
-    fn sources(&self, folders: &Folders, project: &str, template: &Template) -> Vec<PathBuf> {
-        let service = [project, request::service(template)];
-        let all = template.deliveries.iter().enumerate().map(|(index, delivery)| {
-            let copy = folders.copy(service, index, delivery);
-            let original = delivery
-                .original
-                .as_ref()
-                .filter(|original| original.host == self.options.node_name);
-            let original = original.map(|original| Path::new(&original.path));
-            match original.filter(|path| path.exists() && delivery.kind != DeliveryKind::Secret) {
-                Some(original) if !copy.exists() => original.to_owned(),
-                _ => copy,
-            }
-        });
-        all.collect()
-    }
-
-    /// Writes the hooks, and the copies that are among the `mounted` paths. `is_starting` says whether
-    /// the predecessor has stopped.
-    pub(super) async fn deliver(
-        &self,
-        folders: &Folders,
-        project: &str,
-        template: &Template,
-        (mounted, is_starting): (&[PathBuf], bool),
-    ) -> Result {
-        let service = [project, request::service(template)];
-        let all = template.deliveries.iter().enumerate();
-        let all = all.map(|(index, delivery)| (folders.copy(service, index, delivery), delivery));
-        let copies = all.filter(|(copy, _)| mounted.contains(copy));
-        let copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
-        let (hooks, hooks_path) = (template.pre_stop.clone(), folders.hooks());
-        if copies.is_empty() && hooks.is_empty() {
-            return Ok(());
-        }
-        self.on_disk("write the container's files", move || {
-            if !hooks.is_empty() {
-                files::write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
-            }
-            copies
-                .iter()
-                .try_for_each(|(path, delivery)| files::deliver(path, delivery, is_starting))
-        })
-        .await
     }
 }
 

@@ -16,10 +16,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
+use engines::files::{folder_name, hash};
 use model::template::{Content, Delivery, DeliveryKind, Entry};
-use sha2::{Digest, Sha256};
 
 use super::observe::WritableFile;
+use crate::files::{READ_ONLY, WRITABLE, remove_all};
 
 /// How much of a file is compared, in bytes. No delivered file is that long.
 const COMPARED_BYTES_MAX: u64 = 4 << 20;
@@ -34,17 +35,6 @@ pub(super) struct Folders {
     writable: PathBuf,
 }
 
-pub(super) fn hash(bytes: &[u8]) -> String {
-    let digits = Sha256::digest(bytes).into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-/// A name for a folder that differs for different `parts`.
-fn folder_name(parts: [&str; 3]) -> String {
-    let readable = parts.join("-").replace(|sign: char| !sign.is_ascii_alphanumeric(), "-");
-    format!("{readable:.80}-{:.24}", hash(parts.join("\0").as_bytes()))
-}
-
 impl Folders {
     /// `container` is its project, its instance and its incarnation.
     pub(super) fn new(files: &Path, secrets: &Path, container: [&str; 3]) -> Self {
@@ -52,9 +42,9 @@ impl Folders {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let (files, secrets) = (absolute(files), absolute(secrets));
         Self {
-            files: files.join("delivered-read-only").join(&name),
+            files: files.join(READ_ONLY).join(&name),
             secrets: secrets.join(&name),
-            writable: files.join("delivered-writable"),
+            writable: files.join(WRITABLE),
         }
     }
 
@@ -88,15 +78,6 @@ impl Folders {
             .filter_map(|file| file.path.parent())
             .filter(|folder| *folder != self.writable);
         folders.chain([self.secrets.as_path(), self.files.as_path()]).try_for_each(remove_all)
-    }
-}
-
-fn remove_all(path: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
-        Ok(_) => fs::remove_file(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
     }
 }
 

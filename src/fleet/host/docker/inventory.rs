@@ -26,6 +26,7 @@ impl Docker {
             Some((inventory, read_at)) if read_at == changes => inventory,
             _ => read(&engine, &self.options.node_id).await?,
         };
+        inventory.files = Some(self.options.files.inventory());
         let mut cache = self.cache.lock();
         inventory.used = cache.usage.of(inventory.capacity);
         inventory.image_removals = cache.image_removals;

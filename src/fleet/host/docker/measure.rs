@@ -72,7 +72,7 @@ impl Docker {
             });
             (engine, subjects.collect::<Vec<_>>())
         };
-        let (meter, files) = (Arc::clone(&self.meter), self.options.files.clone());
+        let (meter, files) = (Arc::clone(&self.meter), self.options.files.root().to_owned());
         let taken =
             tokio::task::spawn_blocking(move || meter.lock().take(&engine, &files, subjects));
         taken.await.unwrap_or_else(|error| Err(RuntimeError::Failed(error.to_string())))

@@ -3,7 +3,7 @@
 //! All that must outlive the agent is in the labels of the containers and in two folders, so every
 //! call can be repeated after a crash. `watch` keeps a cache of the containers, which `observe` reads
 //! from the Engine's descriptions, and `inventory` and `usage` describe the host. `request` completes
-//! a template for one container, `create` sends it, and `files` writes what travels with it.
+//! a template for one container, `create` sends it, and `deliver` and `files` write what travels with it.
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
 //! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
 //! `sweep` removes old images.
@@ -13,6 +13,7 @@
 
 mod cgroup;
 mod create;
+mod deliver;
 mod engine;
 mod files;
 mod hooks;

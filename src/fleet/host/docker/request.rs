@@ -7,13 +7,13 @@ use bollard::models::{
     ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, Mount, MountType,
     NetworkingConfig,
 };
+use engines::files::hash;
 use model::template::{Content, DeliveryKind, Endpoint, Template};
 use model::{Placeholders, labels};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::engine::Result;
-use super::files::hash;
 use super::observe::{MountNotes, WritableFile};
 use crate::runtime::{Creation, RuntimeError};
 

@@ -29,6 +29,7 @@ use super::observe::{Observed, WritableFile, anonymous_volumes, label};
 use super::sweep::Sweeper;
 use super::watch::Cache;
 use super::{hooks, observe};
+use crate::files::FileKeeper;
 use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
 
 /// How long the hooks of `post_start` may take together.
@@ -45,8 +46,8 @@ const SWEEPS_A_DELAY: u32 = 6;
 /// What [`Docker`] needs to know of its host.
 #[derive(Clone, Default)]
 pub struct DockerOptions {
-    /// The folder for travelling files and configs. The Engine must see it at the same path.
-    pub files: PathBuf,
+    /// What keeps the travelling files and configs.
+    pub files: FileKeeper,
     /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
     pub secrets: PathBuf,
     /// The node's id.
@@ -117,7 +118,7 @@ impl Docker {
     }
 
     pub(super) fn folders_of(&self, identity: [&str; 3]) -> Folders {
-        Folders::new(&self.options.files, &self.options.secrets, identity)
+        Folders::new(self.options.files.root(), &self.options.secrets, identity)
     }
 
     pub(super) fn folders(&self, container: &Container) -> Folders {

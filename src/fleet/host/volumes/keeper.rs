@@ -22,6 +22,7 @@ use tokio::time::sleep;
 
 use super::archive::{ArchiveError, Reading, measure, pack, unpack};
 use super::shelf::{INCOMING, Shelf};
+use crate::files::FileKeeper;
 
 /// Maximum number of volumes that are read or written at the same time. Each takes a thread and some MiB.
 const WORKING_MAX: usize = 16;
@@ -38,6 +39,7 @@ pub struct Keeper(Arc<Inner>);
 
 struct Inner {
     tasks: Tasks,
+    files: FileKeeper,
     working: Semaphore,
     /// The volumes that data arrives in, each with its bytes so far.
     arriving: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
@@ -46,10 +48,17 @@ struct Inner {
 }
 
 impl Keeper {
-    /// Requests run in `tasks`. They are not cancelled with their streams, so none stops halfway.
-    pub fn new(tasks: Tasks) -> Self {
+    /// Requests run in `tasks`. They are not cancelled with their streams, so none stops halfway. `files` answers
+    /// those for the files of projects.
+    pub fn new(tasks: Tasks, files: FileKeeper) -> Self {
         let (arriving, renaming) = Default::default();
-        Self(Arc::new(Inner { tasks, working: Semaphore::new(WORKING_MAX), arriving, renaming }))
+        Self(Arc::new(Inner {
+            tasks,
+            files,
+            working: Semaphore::new(WORKING_MAX),
+            arriving,
+            renaming,
+        }))
     }
 
     /// Returns the caller's end of a new stream for one request.
@@ -68,6 +77,9 @@ impl Keeper {
         let request = receive(&mut input).await.map_err(|error| {
             VolumeError(format!("the agent can't read the request, and may be older: {error}"))
         });
+        if let Ok(Request::Files { project, request }) = request {
+            return self.0.files.serve((&project, request), input, output).await;
+        }
         let Ok(Request::Pack { volume, is_move }) = request else {
             let answer = async { self.answer(request?, input).await }.await;
             return Ok(send(&mut output, &answer).await?);
@@ -136,7 +148,9 @@ impl Keeper {
                 let _lock = self.0.renaming.lock().await;
                 shelf.install(installation).await
             }
-            Request::Pack { .. } => Err(VolumeError("an archive is no answer".to_owned())),
+            Request::Pack { .. } | Request::Files { .. } => {
+                Err(VolumeError("this request has another kind of answer".to_owned()))
+            }
         };
         done.map(|()| Value::Null)
     }

@@ -24,6 +24,9 @@ pub struct Host {
     pub used: Resources,
     /// The named volumes of its Engine, each with the Compose project that has created it.
     pub volumes: BTreeMap<String, Option<String>>,
+    /// What it has of the files of projects; `None` if its agent is too old to send and receive them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<HostFiles>,
     /// The networks that only its Engine has.
     pub local_networks: BTreeSet<String>,
     /// The subnets that it has routes to. Empty if its agent is too old to report them.
@@ -45,6 +48,16 @@ pub struct Host {
     pub problem: Option<String>,
     /// Whether its agent was stopped while the containers went on, as for an upgrade.
     pub is_away: bool,
+}
+
+/// What a host has of the files of projects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostFiles {
+    /// The projects for which it stores files.
+    pub projects: BTreeSet<String>,
+    /// Its folders with a writable file that has travelled.
+    pub writable: BTreeSet<String>,
 }
 
 /// What an administrator has said of a host.

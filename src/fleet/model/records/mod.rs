@@ -31,7 +31,7 @@ mod update;
 mod upkeep;
 
 pub use assignment::{Assignment, Health, Phase, Progress, Report, Status};
-pub use host::{Host, HostSettings, Loss, Platform, Resources, VolumeHost};
+pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, OwnData, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};

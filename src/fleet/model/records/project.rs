@@ -151,6 +151,9 @@ pub struct Service {
     pub template: String,
     /// The id of the registry's credentials.
     pub credentials: Option<String>,
+    /// The read-only paths that a rollback has brought back, and that don't follow their originals.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub held_files: BTreeSet<String>,
     /// What the last command has asked for.
     pub goal: Goal,
     /// The dependencies that the last command doesn't wait for, as with `--no-deps`.

@@ -89,6 +89,7 @@ pub fn apply(
                 .retain(|volume, _| only.as_ref().is_none_or(|only| only.contains(volume)));
         }
     }
+    super::held_files::hold((state.projects.get(name), &mut project), change, &mut blobs, given);
     if !project.is_ending {
         tidy(state, name, &mut project);
     }

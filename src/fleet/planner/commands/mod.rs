@@ -5,6 +5,7 @@
 //! changes here: the next plan follows from the new record.
 
 mod change;
+mod held_files;
 mod history;
 mod home;
 mod refusal;

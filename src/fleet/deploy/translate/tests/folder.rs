@@ -11,7 +11,8 @@ use crate::translate::project::{Context, TranslateError, Translated, translate};
 pub(super) struct Folder(pub(super) TempDir);
 
 pub(super) fn at_home() -> Context {
-    Context { is_folder_on_home: true, home: "h1".to_owned(), ..Context::default() }
+    let (home, trees) = ("h1".to_owned(), Some([].into()));
+    Context { is_folder_on_home: true, home, trees, ..Context::default() }
 }
 
 pub(super) fn on_laptop() -> Context {

@@ -1,9 +1,10 @@
 //! The rules that keep the behaviour of one host.
 
+use engines::files::Place;
 use model::{Image, Restart};
 
 use super::folder::{Folder, at_home, on_laptop};
-use crate::translate::project::Translated;
+use crate::translate::project::{Context, Translated};
 
 const SOCKET: &str = "volumes: ['/var/run/docker.sock:/var/run/docker.sock']";
 
@@ -50,7 +51,8 @@ fn configuration_travels_and_data_stays() {
         ("volumes: ['vol:/v']", "volumes: {vol: }", "volume p_vol"),
         ("volumes: ['vol:/v']", bound, "home: its volume vol is bound to /srv; volume p_vol"),
         ("volumes: ['/v']", "", "stays: has an anonymous volume at /v"),
-        ("volumes: ['./app.conf:/c']", "", "Writable ./app.conf"),
+        ("volumes: ['./app.conf:/c']", "", "home: mounts ./app.conf"),
+        ("volumes: ['./app.conf:/c'], deploy: {mode: global}", "", "Writable ./app.conf"),
         ("volumes: ['./app.conf:/c:ro']", "", "ReadOnly ./app.conf"),
         ("volumes: ['./app.conf:/c']", "  b: {image: box, volumes: ['./app.conf:/c:ro']}", "home: mounts ./app.conf"),
         (reads, "", "ReadOnly ./conf"),
@@ -58,7 +60,7 @@ fn configuration_travels_and_data_stays() {
         (reads, "  b: {image: box, volumes: ['./conf/sub:/c']}", "home: mounts ./conf"),
         (reads, "  b: {image: box, volumes: ['.:/c'], profiles: [x]}", "home: mounts ./conf"),
         ("volumes: ['./conf:/c']", "", "home: mounts ./conf"),
-        ("volumes: ['./large:/c:ro']", "", "home: mounts ./large"),
+        ("volumes: ['./large:/c:ro']", "", "ReadOnly ./large"),
         ("volumes: ['./empty:/c:ro']", "", "home: mounts ./empty"),
         ("volumes: ['./missing:/c:ro']", "", "home: mounts ./missing"),
         ("volumes: ['./missing:/c'], deploy: {mode: global}", "", "home: mounts ./missing"),
@@ -121,15 +123,41 @@ fn volumes_of_the_image_count_unless_a_mount_covers_them() {
 }
 
 #[test]
-fn from_outside_the_fleet_only_a_relative_path_with_data_is_an_error() {
+fn from_another_machine_data_gets_a_place_on_the_home_host() {
     let folder = Folder::new();
-    let found = |mount: &str| folder.translate(&format!("volumes: ['{mount}']"), "", &on_laptop());
-    assert_eq!(ties(&found("/srv:/c").unwrap()), "home: mounts /srv");
-    let travelling = found("./conf:/c:ro").unwrap();
-    assert!(travelling.deployment.services["a"].template.deliveries[0].original.is_none());
-    for (path, why) in [("./missing", "doesn't exist"), ("./conf", "add :ro"), ("./large", "1 MiB")]
-    {
-        let error = found(&format!("{path}:/c")).unwrap_err().to_string();
+    let context = Context { place: Some(Place::Agent("/lasting".into())), ..on_laptop() };
+    let found =
+        |mount: &str| folder.translate(&format!("volumes: ['{mount}']"), "", &context).unwrap();
+    assert_eq!(ties(&found("/srv:/c")), "home: mounts /srv");
+    assert!(
+        found("./conf:/c:ro").deployment.services["a"].template.deliveries[0].original.is_none()
+    );
+    assert_eq!(found("./large:/c:ro").large.into_values().collect::<Vec<_>>(), ["./large"]);
+    for (name, path) in [
+        ("./missing", "/lasting/project/missing"),
+        ("./app.conf", "/lasting/project/app.conf"),
+        ("./conf/sub", "/lasting/project/conf/sub"),
+        ("../beside", "/lasting/parent-1/beside"),
+    ] {
+        let translated = found(&format!("{name}:/c"));
+        let request = &translated.deployment.services["a"].template.request;
+        assert_eq!(request["HostConfig"]["Binds"][0], format!("{path}:/c:rw"));
+        assert_eq!(ties(&translated), format!("home: mounts {name}"));
+        assert_eq!(translated.data.into_keys().collect::<Vec<_>>(), [name]);
+    }
+}
+
+#[test]
+fn a_fleet_of_an_earlier_release_refuses_what_it_cannot_get_from_another_machine() {
+    let (folder, context) = (Folder::new(), Context { trees: None, ..on_laptop() });
+    let found = |mount: &str| folder.translate(&format!("volumes: ['{mount}']"), "", &context);
+    assert_eq!(ties(&found("./app.conf:/c").unwrap()), "Writable ./app.conf");
+    for (path, access, why) in [
+        ("./missing", "ro", "doesn't exist"),
+        ("./conf", "rw", "add :ro"),
+        ("./large", "ro", "upgraded"),
+    ] {
+        let error = found(&format!("{path}:/c:{access}")).unwrap_err().to_string();
         assert!(error.starts_with(&format!("compose.yaml:3: service a: {path} can't")), "{error}");
         assert!(error.contains(why), "{error}");
     }
@@ -159,6 +187,19 @@ fn the_planner_learns_which_guesses_about_storage_may_be_overruled() {
         let found = (service.placement.stays_for, service.why_exclusive().is_some());
         assert_eq!(found, (stays_for, is_exclusive), "{keys}");
     }
+}
+
+#[test]
+fn the_user_is_told_once_why_a_path_keeps_a_service_at_home() {
+    let (folder, mut context) = (Folder::new(), at_home());
+    let large = folder.load("", "").working_dir.join("large").display().to_string();
+    context.trees = Some([(large, Err("it is huge".to_owned()))].into());
+    let keys = "volumes: ['./app.conf:/a', './large:/b:ro', './missing:/c']";
+    let warnings = folder.translate(keys, "", &context).unwrap().warnings;
+    assert!(warnings.len() == 2 && warnings[0].contains("add :ro"), "{warnings:?}");
+    assert!(warnings[1].ends_with("./large keeps it on h1; it is huge"), "{warnings:?}");
+    context.kept_home.insert("a".to_owned());
+    assert_eq!(folder.translate(keys, "", &context).unwrap().warnings, [""; 0]);
 }
 
 #[test]

@@ -1,0 +1,12 @@
+//! Brings the paths of a project to the home host, before a deployment names them.
+//!
+//! [`translate`](crate::translate()) decides what each mount means. `trees` sends the read-only paths that are too large
+//! for a template. `data` finds the one place of the writable paths, and fills it if the command runs on another
+//! machine. `changed` brings home the writable files that earlier releases have sent to other hosts.
+
+mod changed;
+mod data;
+mod trees;
+mod work;
+
+pub(crate) use work::Files;

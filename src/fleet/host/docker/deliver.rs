@@ -1,0 +1,143 @@
+//! Gives a container the files of its template: the original on the home host, and else a copy.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::time;
+use engines::files::delivery_key;
+use model::template::{Delivery, DeliveryKind, Template};
+use tokio::time::sleep;
+
+use super::engine::Result;
+use super::files::Folders;
+use super::runtime::Docker;
+use super::{files, request};
+use crate::files::{FileKeeper, Readiness};
+use crate::runtime::RuntimeError;
+
+/// How long a new container waits for the latest state of an original, before it gets what was deployed. A leader of
+/// an earlier release sends none.
+const LATEST_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long it waits for files of which nothing arrives, until the attempt fails.
+const FILES_WAIT_MAX: Duration = Duration::from_secs(10);
+const FILES_PAUSE: Duration = Duration::from_millis(25);
+
+impl Docker {
+    /// Chooses for each delivery between its original and a copy. A copy that exists may hold changes.
+    pub(super) fn sources(
+        &self,
+        folders: &Folders,
+        project: &str,
+        template: &Template,
+    ) -> Vec<PathBuf> {
+        let service = [project, request::service(template)];
+        let all = template.deliveries.iter().enumerate().map(|(index, delivery)| {
+            let copy = folders.copy(service, index, delivery);
+            let original = delivery
+                .original
+                .as_ref()
+                .filter(|original| original.host == self.options.node_name);
+            let original = original.map(|original| Path::new(&original.path));
+            match original.filter(|path| path.exists() && delivery.kind != DeliveryKind::Secret) {
+                Some(original) if !copy.exists() => original.to_owned(),
+                _ => copy,
+            }
+        });
+        all.collect()
+    }
+
+    /// Writes the hooks, and the copies that are among the `mounted` paths. `is_starting` says whether
+    /// the predecessor has stopped.
+    pub(super) async fn deliver(
+        &self,
+        folders: &Folders,
+        project: &str,
+        template: &Template,
+        (mounted, is_starting): (&[PathBuf], bool),
+    ) -> Result {
+        let service = [project, request::service(template)];
+        let all = template.deliveries.iter().enumerate();
+        let all = all.map(|(index, delivery)| (folders.copy(service, index, delivery), delivery));
+        let copies = all.filter(|(copy, _)| mounted.contains(copy));
+        let copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
+        let (hooks, hooks_path) = (template.pre_stop.clone(), folders.hooks());
+        if copies.is_empty() && hooks.is_empty() {
+            return Ok(());
+        }
+        let (keeper, project) = (self.options.files.clone(), project.to_owned());
+        self.on_disk("write the container's files", move || {
+            if !hooks.is_empty() {
+                files::write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
+            }
+            copies.iter().try_for_each(|(path, delivery)| {
+                write_copy((&keeper, &project), path, delivery, is_starting)
+            })
+        })
+        .await
+    }
+
+    /// Waits until the host has what the copies among `sources` need, so that a container doesn't start on old files.
+    pub(super) async fn wait_for_files(
+        &self,
+        folders: &Folders,
+        project: &str,
+        template: &Template,
+        sources: &[PathBuf],
+    ) -> Result {
+        let (service, mut since) = ([project, request::service(template)], time::now());
+        for (index, (delivery, source)) in template.deliveries.iter().zip(sources).enumerate() {
+            if !is_sent(delivery) || *source != folders.copy(service, index, delivery) {
+                continue;
+            }
+            let follows = delivery
+                .original
+                .as_ref()
+                .is_some_and(|original| original.host != self.options.node_name);
+            let key = delivery_key(delivery);
+            loop {
+                match self.options.files.readiness(project, delivery, &key) {
+                    Readiness::Latest => break,
+                    Readiness::Deployed if !follows || since.elapsed() >= LATEST_WAIT_MAX => break,
+                    Readiness::Absent if since.elapsed() >= FILES_WAIT_MAX => {
+                        return Err(RuntimeError::NoFiles(format!(
+                            "the host waits for {}",
+                            delivery.name
+                        )));
+                    }
+                    Readiness::Arriving => since = time::now(),
+                    Readiness::Deployed | Readiness::Absent => {}
+                }
+                sleep(FILES_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether other hosts may send this delivery, or a later state of it.
+fn is_sent(delivery: &Delivery) -> bool {
+    delivery.kind == DeliveryKind::ReadOnly
+        && (delivery.tree.is_some() || delivery.original.is_some())
+}
+
+fn write_copy(
+    (keeper, project): (&FileKeeper, &str),
+    path: &Path,
+    delivery: &Delivery,
+    is_starting: bool,
+) -> io::Result<()> {
+    match is_sent(delivery).then(|| keeper.provide(project, delivery, path)) {
+        Some(Ok(true)) => Ok(()),
+        // The leader reports a copy that stays behind. That is no reason to keep its container down.
+        Some(Err(error)) if path.exists() => {
+            tracing::warn!(project, delivery.name, %error, "a container starts with its earlier files");
+            Ok(())
+        }
+        Some(Err(error)) => Err(error),
+        _ if delivery.tree.is_some() && !path.exists() => {
+            Err(io::Error::other(format!("the host lacks {}", delivery.name)))
+        }
+        _ => files::deliver(path, delivery, is_starting),
+    }
+}

@@ -1,0 +1,197 @@
+//! Makes a path equal to a tree of the store.
+//!
+//! A container has mounted the top of the path, so that file or folder stays, and is changed in place. Each file
+//! below it is replaced in one step.
+
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io::{self, ErrorKind, Seek as _};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use engines::files::{Hasher, Kind, Node, Tree};
+
+/// Writes one tree.
+pub(super) struct Writer<'a> {
+    pub tree: &'a Tree,
+    /// The store's folder of objects.
+    pub objects: PathBuf,
+    /// Whether containers may write the files, so that they can't be hard links to the objects.
+    pub is_writable: bool,
+}
+
+impl Writer<'_> {
+    /// Creates or updates `path`. A new one is complete or absent.
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        let Some(found) = present(fs::metadata(path))? else {
+            let new = self.write_beside(path)?;
+            fs::rename(new, path)?;
+            return sync(path.parent().unwrap_or(path));
+        };
+        match &self.tree.nodes[0] {
+            node @ Node { kind: Kind::File { hash, .. }, .. } if found.is_file() => {
+                if hash_of_file(path)? != *hash {
+                    self.copy(node, path)?;
+                    sync(path)?;
+                }
+                set_owner_and_mode(&File::open(path)?, node)
+            }
+            Node { kind: Kind::Folder, .. } if found.is_dir() && self.is_writable => {
+                // Only an empty folder gets data. It keeps its owner.
+                let new = self.write_beside(path)?;
+                for child in fs::read_dir(&new)? {
+                    let name = child?.file_name();
+                    fs::rename(new.join(&name), path.join(name))?;
+                }
+                fs::remove_dir(new)?;
+                sync(path)
+            }
+            Node { kind: Kind::Folder, .. } if found.is_dir() => {
+                self.fill(path)?;
+                self.prune(path)
+            }
+            _ => Err(io::Error::other("a file can't take the place of a folder, or the reverse")),
+        }
+    }
+
+    fn write_beside(&self, path: &Path) -> io::Result<PathBuf> {
+        let mode = if self.is_writable { 0o755 } else { 0o700 };
+        DirBuilder::new().recursive(true).mode(mode).create(path.parent().unwrap_or(path))?;
+        let new = beside(path, "new");
+        remove_all(&new)?;
+        match &self.tree.nodes[0] {
+            Node { kind: Kind::Folder, .. } => {
+                fs::create_dir(&new)?;
+                self.fill(&new)?;
+            }
+            node => self.copy(node, &new)?,
+        }
+        if self.is_writable {
+            rustix::fs::syncfs(File::open(&new)?)?;
+        } else {
+            sync(&new)?;
+        }
+        Ok(new)
+    }
+
+    /// Adds and replaces what differs below a folder.
+    fn fill(&self, root: &Path) -> io::Result<()> {
+        let part = beside(root, "part");
+        for node in &self.tree.nodes[1..] {
+            let path = root.join(&node.path);
+            let Some(found) = present(fs::symlink_metadata(&path))? else {
+                self.create(node, &path)?;
+                continue;
+            };
+            if self.is_same(node, &path, &found)? {
+                continue;
+            }
+            remove_all(&part)?;
+            self.create(node, &part)?;
+            if found.is_dir() || node.kind == Kind::Folder {
+                remove_all(&path)?;
+            }
+            fs::rename(&part, path)?;
+        }
+        let mut folders = self.tree.nodes.iter().rev().filter(|node| node.kind == Kind::Folder);
+        folders.try_for_each(|node| set_owner_and_mode(&File::open(root.join(&node.path))?, node))
+    }
+
+    fn is_same(&self, node: &Node, path: &Path, found: &Metadata) -> io::Result<bool> {
+        Ok(match &node.kind {
+            Kind::Folder => found.is_dir(),
+            Kind::Link(target) => found.is_symlink() && fs::read_link(path)? == Path::new(target),
+            Kind::File { .. } => fs::metadata(self.object(node))?.ino() == found.ino(),
+        })
+    }
+
+    fn create(&self, node: &Node, path: &Path) -> io::Result<()> {
+        match &node.kind {
+            Kind::Folder => fs::create_dir(path),
+            Kind::Link(target) => {
+                symlink(target, path)?;
+                unless_denied(lchown(path, Some(node.uid), Some(node.gid)))
+            }
+            // A file may have only so many links, and some disks have none.
+            Kind::File { .. } if self.is_writable => self.copy(node, path),
+            Kind::File { .. } => {
+                fs::hard_link(self.object(node), path).or_else(|_error| self.copy(node, path))
+            }
+        }
+    }
+
+    /// Overwrites a file without emptying it first, so that a reader never finds it empty.
+    fn copy(&self, node: &Node, path: &Path) -> io::Result<()> {
+        let mut object = File::open(self.object(node))?;
+        let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
+        set_owner_and_mode(&file, node)?;
+        io::copy(&mut object, &mut file)?;
+        let length = file.stream_position()?;
+        file.set_len(length)?;
+        file.set_modified(object.metadata()?.modified()?)
+    }
+
+    /// Removes what the tree doesn't have.
+    fn prune(&self, root: &Path) -> io::Result<()> {
+        let nodes = &self.tree.nodes;
+        for folder in nodes.iter().filter(|node| node.kind == Kind::Folder) {
+            for child in fs::read_dir(root.join(&folder.path))? {
+                let name = Path::new(&folder.path).join(child?.file_name());
+                let text = name.to_string_lossy();
+                if nodes.binary_search_by(|node| node.path.as_str().cmp(&text)).is_err() {
+                    remove_all(&root.join(&name))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn object(&self, node: &Node) -> PathBuf {
+        self.objects.join(node.object().unwrap_or_default())
+    }
+}
+
+/// A name in the same folder that no user has chosen.
+fn beside(path: &Path, ending: &str) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    path.with_file_name(format!(".{name}.portolan-{ending}"))
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+pub(super) fn set_owner_and_mode(file: &File, node: &Node) -> io::Result<()> {
+    unless_denied(fchown(file, Some(node.uid), Some(node.gid)))?;
+    file.set_permissions(Permissions::from_mode(node.mode))
+}
+
+/// An agent that is not root can't give files away, and keeps them.
+fn unless_denied(result: io::Result<()>) -> io::Result<()> {
+    let is_denied = |kind| matches!(kind, ErrorKind::PermissionDenied | ErrorKind::InvalidInput);
+    result.or_else(|error| if is_denied(error.kind()) { Ok(()) } else { Err(error) })
+}
+
+pub(super) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+pub(super) fn hash_of_file(path: &Path) -> io::Result<String> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other(format!("{} is no plain file", path.display())));
+    }
+    let mut hasher = Hasher::default();
+    io::copy(&mut File::open(path)?, &mut hasher)?;
+    Ok(hasher.finish())
+}
+
+/// Removes a file, a link, or a folder with its content. One that is missing is no error.
+pub(crate) fn remove_all(path: &Path) -> io::Result<()> {
+    match present(fs::symlink_metadata(path))? {
+        Some(found) if found.is_dir() => fs::remove_dir_all(path),
+        Some(_) => fs::remove_file(path),
+        None => Ok(()),
+    }
+}

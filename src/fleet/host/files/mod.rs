@@ -1,0 +1,29 @@
+//! Keeps the files of projects on this host: those that travel, and the data of projects from other machines.
+//!
+//! A read-only path of a project has its *original* on the home host, whose containers mount it. Each container on
+//! another host mounts a *copy*. A server watches the original, and sends each new state to these hosts, which
+//! update the copies in place. `controller::files` decides what goes where, and [`engines::files`] has the protocol.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `keeper` | answers the requests, and provides the copies of new containers |
+//! | `store` | the trees of one project on the disk |
+//! | `receive` | the receiver's side of a transfer |
+//! | `copy` | makes a path equal to a tree |
+//! | `originals` | scans the paths that other hosts follow |
+//! | `data` | the place of a project's writable paths, and the writable files that earlier releases have sent |
+//!
+//! The package's unit knows the folders by their names, `delivered-*`, because it must not change their owners.
+
+mod copy;
+mod data;
+mod keeper;
+mod originals;
+mod receive;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use copy::remove_all;
+pub use keeper::FileKeeper;
+pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE};

@@ -1,0 +1,127 @@
+//! The receiver's side of a transfer. [`engines::files`] has the protocol.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use engines::files::{Arrival, Channel, Hasher, Kind, Node, Page, Reply, Tree};
+use model::limits::TREE_NODES_MAX;
+
+use super::copy::set_owner_and_mode;
+use super::store::{Contents, Store};
+
+/// Up to this many files are synced one by one. That doesn't wait for what other programs have written.
+const FEW_FILES: usize = 64;
+/// Maximum size of the pages of a tree, in bytes.
+const LIST_BYTES_MAX: usize = TREE_NODES_MAX * 1024;
+
+/// Gets what the store lacks of the tree with these pages, and commits it.
+pub(super) fn receive(
+    store: &Store,
+    hashes: &[String],
+    channel: &mut Channel,
+) -> io::Result<Arrival> {
+    let present = store.contents()?;
+    let mut written = Vec::new();
+    let result = receive_parts(store, &present, hashes, channel, &mut written);
+    if !matches!(result, Ok(Arrival::Complete { .. })) {
+        // A full disk gets its room back. What can't be deleted now goes with the next old tree.
+        for path in written {
+            drop(std::fs::remove_file(path));
+        }
+    }
+    result
+}
+
+fn receive_parts(
+    store: &Store,
+    present: &Contents,
+    hashes: &[String],
+    channel: &mut Channel,
+    written: &mut Vec<PathBuf>,
+) -> io::Result<Arrival> {
+    let is_new = |hash: &String| !present.pages.contains(hash);
+    let tree = receive_tree(store, hashes, &is_new, channel)?;
+    let mut bytes = 0;
+    for page in tree.pages.iter().filter(|page| is_new(&page.hash)) {
+        written.push(store.path("pages", &page.hash)?);
+        std::fs::write(store.path("pages", &page.hash)?, &page.bytes)?;
+        bytes += page.bytes.len() as u64;
+    }
+    let objects = tree.nodes.iter().enumerate().filter_map(|(at, node)| Some((node.object()?, at)));
+    let lacking: BTreeMap<_, _> =
+        objects.filter(|(name, _)| !present.objects.contains(name)).collect();
+    // In the order of the paths, the sender's disk reads fastest.
+    let lacking: BTreeMap<_, _> = lacking.into_iter().map(|(name, at)| (at, name)).collect();
+    channel.send(&Reply::Wants(lacking.keys().copied().collect()))?;
+    for (at, name) in lacking {
+        let (node, path) = (&tree.nodes[at], store.objects().join(name));
+        written.push(path.clone());
+        match receive_file(node, &path, channel)? {
+            Some(count) => bytes += count,
+            None => return Ok(Arrival::Changed(node.path.clone())),
+        }
+    }
+    if written.len() > FEW_FILES {
+        rustix::fs::syncfs(File::open(&store.0)?)?;
+    } else {
+        let folders = [store.objects(), store.0.join("pages")];
+        written.iter().chain(&folders).try_for_each(|path| File::open(path)?.sync_all())?;
+    }
+    // From here on the tree may exist, and needs its files.
+    written.clear();
+    store.commit(&tree)?;
+    Ok(Arrival::Complete { bytes })
+}
+
+fn receive_tree(
+    store: &Store,
+    hashes: &[String],
+    is_new: &dyn Fn(&String) -> bool,
+    channel: &mut Channel,
+) -> io::Result<Tree> {
+    let numbers = (0..hashes.len()).filter(|at| is_new(&hashes[*at]));
+    channel.send(&Reply::Wants(numbers.collect()))?;
+    let (mut pages, mut bytes) = (Vec::new(), 0);
+    for hash in hashes {
+        let page = if is_new(hash) { Page::new(channel.frame()?) } else { store.page(hash)? };
+        bytes += page.bytes.len();
+        if page.hash != *hash || bytes > LIST_BYTES_MAX {
+            return Err(io::Error::other("the list of files is damaged, or too long"));
+        }
+        pages.push(page);
+    }
+    Tree::of_pages(pages)
+}
+
+/// Returns the file's length, or `None` if its content is not the one of the tree.
+fn receive_file(node: &Node, path: &Path, channel: &mut Channel) -> io::Result<Option<u64>> {
+    let Kind::File { hash, bytes } = &node.kind else { return Ok(None) };
+    let mut time = [0; 8];
+    channel.input().read_exact(&mut time)?;
+    let mut file = match File::create_new(path) {
+        // A copy may still have a link to an earlier file with this name.
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            std::fs::remove_file(path)?;
+            File::create_new(path)?
+        }
+        created => created?,
+    };
+    let (mut input, mut hasher) = (channel.input().take(*bytes), Hasher::default());
+    while input.limit() > 0 {
+        let part = input.fill_buf()?;
+        if part.is_empty() {
+            return Err(io::Error::other("the connection has ended too early"));
+        }
+        hasher.add(part);
+        file.write_all(part)?;
+        let count = part.len();
+        input.consume(count);
+    }
+    set_owner_and_mode(&file, node)?;
+    let seconds = Duration::from_secs(i64::from_be_bytes(time).max(0).unsigned_abs());
+    file.set_modified(UNIX_EPOCH.checked_add(seconds).unwrap_or(UNIX_EPOCH))?;
+    Ok((hasher.finish() == *hash).then_some(*bytes))
+}

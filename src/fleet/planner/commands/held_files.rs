@@ -1,0 +1,127 @@
+//! Gives a version that comes back its own files (pure).
+//!
+//! Containers follow the original of a read-only path, which has the files of the version that they leave. So the
+//! restored service gets a template without that original, and all hosts mount what was deployed with it. A path
+//! that is the same in both versions keeps its original: a renewed certificate must still arrive.
+
+use std::collections::BTreeMap;
+
+use model::api::Change;
+use model::template::{Delivery, DeliveryKind, Template};
+use model::{Project, Service};
+use record::{Raw, Record as _};
+
+use super::change::{Given, blob_id};
+
+/// Corrects the services that a rollback has restored, or that a failed update would. `before` is the project before
+/// the command, and `blobs` are those that the command brings.
+pub(super) fn hold(
+    (before, project): (Option<&Project>, &mut Project),
+    change: &Change,
+    blobs: &mut BTreeMap<String, Raw>,
+    given: &Given<'_>,
+) {
+    let mut new = Vec::new();
+    let read =
+        |id: &str| Template::decode(&blobs.get(id).cloned().or_else(|| (given.blob)(id))?.0).ok();
+    for (name, service) in &mut project.services {
+        let (restored, left) = match change {
+            Change::Up(deployment) if deployment.services.contains_key(name) => {
+                let Some(previous) = service.previous.as_deref_mut() else { continue };
+                // Another template would run a migration again.
+                if before.is_some_and(|project| project.is_job(name)) {
+                    continue;
+                }
+                (previous, read(&service.template))
+            }
+            Change::Rollback(_) if service.started == project.revision => {
+                let left = before.and_then(|project| project.services.get(name));
+                (service, left.and_then(|left| read(&left.template)))
+            }
+            _ => continue,
+        };
+        let Some(mut template) = read(&restored.template) else { continue };
+        if hold_service(restored, &mut template, &left.unwrap_or_default()) {
+            let raw = Raw::of(&template);
+            restored.template = blob_id(&project.salt, &raw);
+            new.push((restored.template.clone(), raw));
+        }
+    }
+    blobs.extend(new);
+}
+
+/// Returns whether the template has changed.
+fn hold_service(service: &mut Service, template: &mut Template, left: &Template) -> bool {
+    let mut has_changed = false;
+    for delivery in template.deliveries.iter_mut().filter(|delivery| delivery.original.is_some()) {
+        let is_same = |other: &Delivery| {
+            other.original.is_some()
+                && (&other.name, &other.tree) == (&delivery.name, &delivery.tree)
+                && other.entries == delivery.entries
+        };
+        if delivery.kind == DeliveryKind::Writable {
+            // Earlier releases let such a file travel. Its data is at home by now.
+            if !service.is_global && left.deliveries.iter().all(|other| other.name != delivery.name)
+            {
+                service.placement.home.get_or_insert_with(|| format!("mounts {}", delivery.name));
+            }
+        } else if !left.deliveries.iter().any(is_same) {
+            (delivery.original, has_changed) = (None, true);
+            service.held_files.insert(delivery.name.clone());
+        }
+    }
+    has_changed
+}
+
+#[cfg(test)]
+mod tests {
+    use model::State;
+    use model::api::{Definition, Deployment};
+    use model::template::Original;
+
+    use super::*;
+    use crate::commands::apply;
+
+    /// A service whose `./conf` has this content, and whose `./certs` never changes.
+    fn up(conf: &str) -> Change {
+        let delivery = |name: &str, tree: &str| Delivery {
+            name: name.to_owned(),
+            tree: Some(tree.to_owned()),
+            original: Some(Original::default()),
+            ..Delivery::default()
+        };
+        let deliveries = vec![delivery("./conf", conf), delivery("./certs", "same")];
+        let template = Template { deliveries, ..Template::default() };
+        let services =
+            [("web".to_owned(), Definition { template, ..Definition::default() })].into();
+        Change::Up(Box::new(Deployment { services, ..Deployment::default() }))
+    }
+
+    #[test]
+    fn a_restored_version_follows_only_the_paths_that_are_the_same_in_both() {
+        let (mut state, mut blobs) = (State::default(), BTreeMap::new());
+        let mut run = |change: Change| {
+            let blob = |id: &str| blobs.get(id).cloned();
+            let given = Given { first: Project::default(), now: 0, blob: &blob };
+            let changed = apply(&state, "p", &change, &given).unwrap();
+            blobs.extend(changed.blobs);
+            state.projects.insert("p".to_owned(), changed.project);
+            let web = &state.projects["p"].services["web"];
+            let shown = |service: &Service| {
+                let all = Template::decode(&blobs[&service.template].0).unwrap().deliveries;
+                let follows = all.iter().map(|delivery| delivery.original.is_some());
+                (
+                    all[0].tree.clone().unwrap(),
+                    follows.collect::<Vec<_>>(),
+                    service.held_files.len(),
+                )
+            };
+            (shown(web), web.previous.as_deref().map(shown))
+        };
+        let (live, held) = (|conf: &str| (conf.to_owned(), vec![true, true], 0), vec![false, true]);
+        run(up("one"));
+        assert_eq!(run(up("two")).0, live("two"));
+        assert_eq!(run(Change::Rollback(None)).0, ("one".to_owned(), held.clone(), 1));
+        assert_eq!(run(up("one")), (live("one"), Some(("one".to_owned(), held, 1))));
+    }
+}

@@ -1,0 +1,208 @@
+//! The paths of a project: what can be written exists once, and what is read-only follows its source.
+
+use tokio::time::Instant;
+
+use super::fleet::{NO_RESOLVER, Project, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
+use crate::harness::{setting, skip};
+
+/// `./site` is too large for a template, and the others are part of it.
+const SITE: &str = "
+services:
+  web:
+    image: box:1
+    command: [sh, -c, '! grep -q bad /app.conf && cp /app.conf /started && exec httpd -f']
+    stop_signal: KILL
+    volumes: ['./app.conf:/app.conf:ro', './certs:/certs:ro', './site:/site:ro']
+    deploy: {replicas: 3, update_config: {monitor: 1s}}
+";
+const NOTES: &str = "
+services:
+  app: {image: 'box:1', command: sleep 1000, stop_signal: KILL, volumes: ['./db:/db']}
+";
+/// A global service gets a writable file as all services of earlier releases did.
+const ON_H2: &str =
+    "deploy: {mode: global, placement: {constraints: [node.hostname==h2]}}, volumes:";
+
+#[test]
+fn data_stays_at_home_and_read_only_paths_follow_their_source() {
+    let engines = [Engine::V28, Engine::V28, Engine::V28, Engine::Absent];
+    let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
+    let [h1, h2, h3, laptop] = hosts.all();
+    let all = [h1, h2, h3];
+    start_cluster(&all, 3);
+    let site =
+        Project { prelude: "export XDG_CACHE_HOME=/run/cache", ..Project::new(h1, "site", SITE) };
+    follow_edits(&site, &all);
+    roll_back(&site, &all);
+    bring_home(&Project::new(h1, "notes", NOTES), h2);
+    if h1.try_run(&format!("test -d {SSHD}")).succeeded() {
+        set_up_ssh(h1, laptop, &hosts.folder().join("key").display().to_string());
+        deploy_from_laptop(laptop, h1);
+    } else {
+        skip("files from a laptop", "there is no sshd yet: run 'tests/hosts/engines get'");
+    }
+    if let Some(files) = setting("PORTOLAN_FILES") {
+        measure(&all, files.parse().unwrap());
+    }
+
+    // A new copy gets the latest state, and not what was deployed, although the original is gone.
+    site.shell("echo last | tee certs/site.pem >site/index.html");
+    wait_for_copies(&all, "/certs/site.pem /site/index.html", "last last");
+    h1.power_off();
+    wait_for_copies(&[h2, h3], "/certs/site.pem /site/index.html", "last last");
+    site.on(h2).shell("compose down");
+    for host in [h2, h3] {
+        let files = host.file("agent/compose/delivered-trees/site");
+        wait_until("the host deletes the files", seconds(20), || files.exists(), |exists| !exists);
+    }
+}
+
+/// What each running copy of `web` reads in these files.
+fn copies(hosts: &[&Host], files: &str) -> Vec<String> {
+    let line = format!(
+        "for id in $(docker ps -q --filter label=com.docker.compose.project=site); do
+             docker exec $id cat {files} 2>&1 | xargs || true
+         done"
+    );
+    let of = |host: &&Host| host.run(&line).stdout.lines().map(str::to_owned).collect::<Vec<_>>();
+    hosts.iter().flat_map(of).collect()
+}
+
+#[track_caller]
+fn wait_for_copies(hosts: &[&Host], files: &str, expected: &str) {
+    let what = format!("three copies read {expected:?}");
+    wait_until(&what, seconds(40), || copies(hosts, files), |found| *found == [expected; 3]);
+}
+
+fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
+    site.shell(
+        "mkdir certs site; echo one | tee app.conf certs/site.pem >site/index.html
+         head -c 3M /dev/urandom >site/photo.jpg; compose up -d --wait",
+    );
+    let mut places = site.field("web", "Host");
+    places.sort();
+    assert_eq!(places, ["h1", "h2", "h3"]);
+    assert_eq!(copies(hosts, "/started /certs/site.pem /site/index.html"), ["one one one"; 3]);
+
+    // No command of ours is involved, as in the cron job that renews a certificate.
+    site.shell("echo renewed >new; mv new certs/site.pem; echo added >site/news.html");
+    wait_for_copies(hosts, "/certs/site.pem /site/news.html", "renewed added");
+    // These commands don't wait for the next look at the files.
+    site.shell("echo edited >app.conf; compose restart web");
+    wait_for_copies(hosts, "/started", "edited");
+    let read = site.shell(
+        "for n in 1 2 3; do echo $n >site/news.html; compose exec -T --index $n web cat /site/news.html; done",
+    );
+    assert_eq!(read.stdout, "1\n2\n3");
+    let again = site.shell("compose up -d --wait");
+    assert!(again.contains("./site: sent 1 kB to h1"), "{again:?}");
+}
+
+fn roll_back(site: &Project<'_>, hosts: &[&Host]) {
+    let (files, expected) = ("/started /app.conf /site/index.html", "edited edited one");
+    let back = site
+        .shell("echo two | tee app.conf >site/index.html; compose up -d --wait; compose rollback");
+    assert!(back.contains("web has ./app.conf, ./site of the restored version"), "{back:?}");
+    wait_for_copies(hosts, files, expected);
+    assert_eq!(site.shell("cat app.conf site/index.html").stdout, "two\ntwo");
+    site.shell("echo still >certs/site.pem");
+    wait_for_copies(hosts, &format!("{files} /certs/site.pem"), &format!("{expected} still"));
+
+    site.shell("compose up -d --wait");
+    site.fails(
+        "echo bad >app.conf; compose up -d --wait",
+        &["web has ./app.conf of the restored version"],
+    );
+    wait_for_copies(hosts, files, "two two two");
+    assert_eq!(site.shell("cat app.conf").stdout, "bad");
+}
+
+fn bring_home(notes: &Project<'_>, h2: &Host) {
+    notes.write("compose.yaml", &NOTES.replace("volumes:", ON_H2));
+    notes.shell(
+        "echo first >db; compose up -d --wait; compose exec -T app sh -c 'echo second >>/db'",
+    );
+    assert_eq!(notes.shell("cat db").stdout, "first");
+    notes.write("compose.yaml", NOTES);
+    let copy = h2.file("agent/compose/delivered-writable").display().to_string();
+    notes.fails("echo other >db; compose up -d", &["h1:/srv/notes/db", &format!("h2:{copy}")]);
+    let home = notes.shell("echo first >db; compose up -d --wait");
+    assert!(home.contains("app has changed it on h2") && home.contains("add :ro"), "{home:?}");
+    assert_eq!(notes.field("app", "Host"), ["h1"]);
+    let rows = notes.shell(
+        "compose exec -T app sh -c 'echo third >>/db'; compose down; compose up -d --wait
+         compose exec -T app cat /db | cmp - db; xargs <db",
+    );
+    assert_eq!(rows.stdout, "first second third");
+}
+
+fn deploy_from_laptop(laptop: &Host, home: &Host) {
+    let prelude = format!(
+        "export HOME=/run/home XDG_CACHE_HOME= PORTOLAN_HOST=ssh://root@{}",
+        home.address()
+    );
+    let yaml = NOTES.replace("'./db:/db'", "'./db:/db', './large:/large:ro'");
+    let blog = Project { prelude: &prelude, ..Project::new(laptop, "blog", &yaml) };
+    let place = home.file("agent/compose/delivered-data/blog/project/db");
+    let first = blog.shell(
+        "mkdir db; echo first >db/rows; head -c 2M /dev/urandom >large; compose up -d --wait
+         compose exec -T app cat /large | cmp - large
+         compose exec -T app sh -c 'echo second >>/db/rows'; compose down",
+    );
+    assert!(first.contains(&format!("lives at h1:{}", place.display())), "{first:?}");
+    let second =
+        blog.shell("echo other >db/rows; compose up -d --wait; compose exec -T app cat /db/rows");
+    assert!(second.stdout == "first\nsecond" && second.contains("not sent again"), "{second:?}");
+
+    // A project that has begun on the home host keeps its data there.
+    let notes = Project { prelude: &prelude, ..Project::new(laptop, "notes", NOTES) };
+    let rows =
+        notes.shell("echo other >db; compose up -d --wait; compose exec -T app cat /db | xargs");
+    assert!(rows.stdout == "first second third" && rows.contains("h1:/srv/notes/db"), "{rows:?}");
+}
+
+/// Times a folder with so many files of 10 kB on its way to two more hosts, beside `tar | nc`.
+fn measure(hosts: &[&Host], files: u32) {
+    let yaml = "services: {web: {image: 'box:1', command: sleep 1000, stop_signal: KILL, scale: 3, volumes: ['./site:/site:ro']}}";
+    let project = |name| Project {
+        prelude: "export XDG_CACHE_HOME=/run/cache",
+        ..Project::new(hosts[0], name, yaml)
+    };
+    let (large, empty) = (project("large"), project("empty"));
+    large.shell(&format!(
+        "for n in $(seq 100); do mkdir -p site/$n; head -c {files}00 /dev/urandom | split -b 10000 - site/$n/; done
+         sync; sleep 3"
+    ));
+    empty.shell("mkdir site; touch site/one");
+    let time = |what: &str, project: &Project<'_>, line: &str| {
+        let began = Instant::now();
+        let output = project.shell(line);
+        let sent = output.stderr.lines().find(|line| line.contains("kB")).unwrap_or_default();
+        println!("{what}: {:.2} s {sent}", began.elapsed().as_secs_f64());
+    };
+    std::thread::scope(|scope| {
+        for host in &hosts[1..] {
+            scope.spawn(|| {
+                host.run("mkdir /srv/tar; nc -dl 9000 | (tar -xC /srv/tar; sync -f /srv/tar)")
+            });
+            host.wait_for_success("ss -ltn | grep :9000", seconds(10));
+        }
+        let send = |host: &&Host| format!("tar -c site | nc -N {} 9000 &\n", host.address());
+        time(
+            "tar | nc, and sync",
+            &large,
+            &(hosts[1..].iter().map(send).collect::<String>() + "wait"),
+        );
+    });
+    for what in ["the first up", "an unchanged up"] {
+        time(&format!("{what} with one file"), &empty, "compose up -d");
+        time(&format!("{what} with {files} files"), &large, "compose up -d");
+        large.shell("sync; sleep 3");
+    }
+    time("an up after an edit", &large, "echo edited >site/1/aa; compose up -d");
+    for project in [large, empty] {
+        project.shell("compose down");
+    }
+}
