@@ -217,7 +217,8 @@ fn host_network() -> Option<[u64; 2]> {
     transferred(folder, |name| has(name, "device")).or_else(|| {
         // The host is a container itself. Its widest route leads to the other hosts.
         let routes = procfs::net::route().ok()?;
-        let widest = routes.iter().min_by_key(|route| {
+        // The routes that hold the places of the cluster's networks have no device.
+        let widest = routes.iter().filter(|route| route.iface != "*").min_by_key(|route| {
             (!route.mask.is_unspecified() && has(&route.iface, "bridge"), route.mask)
         })?;
         transferred(folder, |name| name == widest.iface)
