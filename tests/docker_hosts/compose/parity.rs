@@ -19,7 +19,7 @@ volumes: {volume: {}}
 const FIRST_FILES: &str = "
     mkdir conf site data; echo V=0 >.env; echo first | tee app.conf conf/kept db >site/kept
     head -c 1100K /dev/zero >site/large";
-/// Prints each file below the current folder with its mode and its checksum.
+/// Prints each file below the current folder with its checksum, and then the executable ones.
 const LISTING: &str = "find . -type f | sort | xargs -r cksum; find . -type f -perm -100 | sort";
 
 enum Step {
@@ -59,9 +59,11 @@ fn choose(random: &mut Rng, number: usize) -> Step {
 
 /// What each running container sees in its mounts, and what the owner sees in the project's folder.
 fn observe(project: &Project<'_>, hosts: &[&Host]) -> Vec<String> {
+    // A look through `/proc` shows a container's mounts, and costs far less than `docker exec`.
     let line = format!(
-        r#"docker ps --format '{{{{.ID}}}} {{{{.Label "com.docker.compose.service"}}}}' | while read -r id service; do
-               echo $service: $(docker exec $id sh -c 'echo V=$V; cd /m; {LISTING}' 2>&1)
+        r#"docker ps -q | xargs -r docker inspect -f '{{{{.State.Pid}}}} {{{{index .Config.Labels "com.docker.compose.service"}}}}' |
+           while read -r pid service; do
+               echo $service: $(grep -z ^V= /proc/$pid/environ | tr -d '\0') $(cd /proc/$pid/root/m && {{ {LISTING}; }})
            done"#
     );
     let of =
@@ -111,6 +113,12 @@ fn random_steps_have_the_results_of_docker_compose() {
                 })
             }
         };
+        // Two observations that have failed in the same way would be equal too.
+        let mut copies = expected.iter().filter(|line| line.starts_with("web: V="));
+        assert!(
+            number > 0 || copies.any(|line| line.contains("1126400 ./site/large")),
+            "{expected:?}"
+        );
         let what = format!("the fleet shows {expected:#?}");
         wait_until(&what, seconds(30), || observe(&ours, &fleet), |seen| *seen == expected);
     }

@@ -121,14 +121,14 @@ fn files_travel_with_their_modes_and_secrets_stay_out_of_debug_output() {
 }
 
 #[test]
-fn what_exceeds_a_template_stays_at_home() {
+fn what_exceeds_a_template_travels_as_a_tree() {
     let folder = Folder::new();
     for name in ["x", "y", "z"] {
         folder.write(name, &name.repeat(1_000_000));
     }
-    let template = folder.template("volumes: ['./x:/x', './y:/y', './z:/z']", "");
-    assert_eq!(template.deliveries.len(), 2);
-    assert!(template.request["HostConfig"]["Binds"][0].as_str().unwrap().ends_with("/z:/z:rw"));
+    let template = folder.template("volumes: ['./x:/x:ro', './y:/y:ro', './z:/z:ro']", "");
+    let forms = template.deliveries.iter().map(|file| (file.entries.len(), file.tree.is_some()));
+    assert_eq!(forms.collect::<Vec<_>>(), [(1, false), (1, false), (0, true)]);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn placeholders_count_only_in_files_for_swarm() {
 #[test]
 fn the_container_of_run_is_no_copy_of_its_service() {
     let folder = Folder::new();
-    let mut project = folder.load("restart: always, scale: 2, volumes: ['./app.conf:/c']", "");
+    let mut project = folder.load("restart: always, scale: 2, volumes: ['./app.conf:/c:ro']", "");
     let mut once = project.services["a"].clone();
     once.container_name = "p-a-run-0123".to_owned();
     project.services.insert("once".to_owned(), once);
@@ -151,7 +151,7 @@ fn the_container_of_run_is_no_copy_of_its_service() {
         crate::translate::project::translate(&project, &context).unwrap().deployment.services;
     assert_eq!(
         services["a"].template,
-        folder.template("restart: always, volumes: ['./app.conf:/c']", "")
+        folder.template("restart: always, volumes: ['./app.conf:/c:ro']", "")
     );
     let (service, template) = (&services["once"].service, &services["once"].template);
     assert_eq!((service.replicas, service.restart), (1, Restart::Never));
