@@ -37,7 +37,7 @@ mod uninterpolated;
 
 pub use error::Error;
 pub use keys::{Key, keys};
-pub use load::{load, project_name};
+pub use load::{load, load_outline, project_name};
 pub use model::*;
 pub use options::Options;
 pub use print::{PrintError, to_yaml};

@@ -15,6 +15,18 @@ pub fn load(options: &Options) -> Result<Project, Error> {
     load_from(&Disk, options)
 }
 
+/// Loads a project without reading `env_file` and `label_file`, for a command that creates no container. A
+/// deployment may delete a file with secrets after `up`, and must still be able to stop.
+///
+/// # Errors
+///
+/// Those of [`load`].
+pub fn load_outline(options: &Options) -> Result<Project, Error> {
+    let mut project = outline(options, &mut Context::new(&Disk, &options.current_dir))?;
+    project.drop_unused();
+    Ok(project)
+}
+
 /// Returns the project's name. It needs no Compose file if `-p` or a variable gives the name, and
 /// otherwise only one that is valid YAML.
 ///
@@ -35,6 +47,17 @@ pub fn project_name(options: &Options) -> Result<String, Error> {
 
 pub(crate) fn load_from(files: &dyn Files, options: &Options) -> Result<Project, Error> {
     let context = &mut Context::new(files, &options.current_dir);
+    let mut project = outline(options, context)?;
+    for service in project.services.values_mut() {
+        complete::read_variables(service, &project.environment, context)?;
+    }
+    project.environment.append(&mut context.included_variables);
+    project.drop_unused();
+    project.warnings = std::mem::take(&mut context.warnings);
+    Ok(project)
+}
+
+fn outline(options: &Options, context: &mut Context<'_>) -> Result<Project, Error> {
     let (name, location, root) = merge_files(options, context)?;
     if location.variable("COMPOSE_COMPATIBILITY").is_some_and(is_true) {
         let message =
@@ -52,12 +75,6 @@ pub(crate) fn load_from(files: &dyn Files, options: &Options) -> Result<Project,
     complete::add_implied(&mut project, context)?;
     complete::select_profiles(&mut project, &options.services);
     check::check(&project)?;
-    for service in project.services.values_mut() {
-        complete::read_variables(service, &project.environment, context)?;
-    }
-    project.environment.append(&mut context.included_variables);
-    project.drop_unused();
-    project.warnings = std::mem::take(&mut context.warnings);
     Ok(project)
 }
 

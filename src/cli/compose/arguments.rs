@@ -70,7 +70,9 @@ fn rewrite_flag(command: &Command, word: String) -> (Option<String>, bool) {
     let (name, value) =
         body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
     let is_long = word.starts_with("--");
-    let long = command.get_arguments().find(|arg| arg.get_long() == Some(name));
+    let long = command.get_arguments().find(|arg| {
+        arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
+    });
     if let Some(arg) = long.filter(|arg| is_long || is_shared(arg) || name == "help") {
         return match (arg.get_action(), value) {
             (ArgAction::SetTrue, Some("false")) => (None, false),
@@ -109,6 +111,7 @@ mod tests {
                 "--no-ansi --parallel 1 build --parallel web",
                 "--no-ansi --parallel 1 build --parallel web",
             ),
+            ("run --volumes a:/b --rm web ls", "run --volumes a:/b --rm web -- ls"),
             ("--compatibility --version", "--compatibility version"),
             ("logs --follow=false --timestamps=true web -n 3", "logs --timestamps web -n 3"),
         ] {

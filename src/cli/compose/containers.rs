@@ -4,6 +4,7 @@ use anyhow::{Result, anyhow, bail};
 use model::Phase;
 use model::api::{ContainerView, ProjectView};
 
+use super::invocation::Invocation;
 use crate::cli::columns::printable;
 
 /// Fails unless the project has all of these services.
@@ -15,6 +16,24 @@ pub(super) fn check_services(view: &ProjectView, services: &[String]) -> Result<
     let known = all.iter().filter(|(_, service)| service.one_off_of.is_none());
     let known: Vec<_> = known.map(|(name, _)| name.as_str()).collect();
     bail!("no such service: {unknown}; the project {} has: {}", view.name, known.join(", "))
+}
+
+/// The same, but accepts a service of the files that has no containers, as after `rm`.
+pub(super) fn check_known(
+    invocation: &Invocation,
+    view: &ProjectView,
+    services: &[String],
+) -> Result<()> {
+    check_services(view, services).or_else(|error| {
+        let Ok((_, Some(files))) = invocation.load_if_present() else { return Err(error) };
+        let others = services.iter().filter(|name| !is_in_files(&files, name));
+        check_services(view, &others.cloned().collect::<Vec<_>>())
+    })
+}
+
+/// Whether the files have a service, in any profile.
+pub(super) fn is_in_files(files: &compose::Project, service: &str) -> bool {
+    files.services.contains_key(service) || files.disabled_services.contains_key(service)
 }
 
 /// Which containers of a project a command works on.

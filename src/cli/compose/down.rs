@@ -6,9 +6,9 @@ use anyhow::Result;
 use compose::Project;
 use deploy::images::{Context, Removal};
 use deploy::{ChangeRequest, FleetSnapshot};
-use model::api::{Change, ProjectView};
+use model::api::{Change, FleetView, ProjectView};
 
-use super::containers::{check_services, not_deployed};
+use super::containers::check_known;
 use super::images::Quiet;
 use super::invocation::Invocation;
 use super::lifecycle::Grace;
@@ -52,7 +52,14 @@ impl Down {
     ) -> Result<u8> {
         // A broken file must not keep a project alive, unless it says which data to delete.
         let (name, files) = match invocation.load_if_present() {
-            Err(_) if !self.volumes => (invocation.project_name()?, None),
+            Err(error) if !self.volumes => {
+                let name = invocation.project_name()?;
+                if self.services.is_empty() && !invocation.is_only_named() {
+                    let text = format!("the services of all profiles go, because of {error:#}");
+                    invocation.warn(text, console)?;
+                }
+                (name, None)
+            }
             loaded => loaded?,
         };
         let fleet = invocation.fleet()?;
@@ -61,28 +68,12 @@ impl Down {
             Steps { invocation, fleet: &fleet, project: &name, timeout: self.grace.timeout };
         let own_volumes = files.as_ref().filter(|_| self.volumes).map(own_volumes);
         let files = files.filter(|_| !invocation.is_only_named());
-        let staying = before.stored.as_ref().zip(files.as_ref()).map(inactive_services);
+        let stored = before.stored.as_ref().filter(|view| !view.project.is_ending);
         let code = if !self.services.is_empty() {
-            check_services(
-                before.stored.as_ref().ok_or_else(|| not_deployed(&name))?,
-                &self.services,
-            )?;
-            let services = self.services.iter().cloned().collect();
-            let change = Change::Remove { services, volumes: self.volumes };
-            let request = ChangeRequest::new(&name, change, invocation.manner(steps.timeout));
-            carry_out(request, invocation, &fleet, console).await?.map_or(DONE, |end| end.code)
-        } else if let Some(staying) = staying.filter(|services| !services.is_empty()) {
-            let stored = before.stored.iter().flat_map(|view| view.project.services.keys());
-            let active = stored.filter(|name| !staying.contains(*name)).cloned().collect();
-            steps.remove(active, self.volumes, console).await?;
-            for volume in own_volumes.iter().flatten() {
-                steps.delete_volume(&before.hosts, volume, console).await?;
-            }
-            let names = Vec::from_iter(staying).join(", ");
-            let text = format!(
-                "the services of inactive profiles stay: {names}. \"--profile '*' down\" removes them"
-            );
-            invocation.warn(text, console).map(|()| DONE)?
+            self.remove_named(&steps, before.stored.as_ref(), console).await?
+        } else if let Some((view, files)) = stored.zip(files.as_ref()) {
+            let scope = Scope::new(&view.project, files);
+            Box::pin(self.remove_scope(&steps, &before.hosts, scope, console)).await?
         } else {
             self.remove_project(&steps, own_volumes, console).await?
         };
@@ -97,6 +88,59 @@ impl Down {
             before.work_on_images(&Quiet::of(invocation, false).printer(console), work).await?;
         }
         Ok(code)
+    }
+
+    async fn remove_named(
+        &self,
+        steps: &Steps<'_>,
+        stored: Option<&ProjectView>,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let Steps { invocation, fleet, project, timeout } = *steps;
+        let empty = ProjectView { name: project.to_owned(), ..ProjectView::default() };
+        check_known(invocation, stored.unwrap_or(&empty), &self.services)?;
+        let services = self.services.iter().cloned().collect();
+        let change = Change::Remove { services, volumes: self.volumes };
+        let request = ChangeRequest::new(project, change, invocation.manner(timeout));
+        Ok(carry_out(request, invocation, fleet, console).await?.map_or(DONE, |end| end.code))
+    }
+
+    /// Removes all but the services of inactive profiles. Orphans keep their data, as in Docker Compose, because
+    /// a forgotten `-f` is enough to make a database one.
+    async fn remove_scope(
+        &self,
+        steps: &Steps<'_>,
+        hosts: &FleetView,
+        scope: Scope,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let Scope { mut active, inactive, orphans, mut volumes, shared_with_orphans } = scope;
+        if self.volumes {
+            for volume in shared_with_orphans.iter().filter(|_| !self.remove_orphans) {
+                volumes.remove(volume);
+                let text = format!(
+                    "the volume {volume} stays, because a service that the files don't have has used it. \
+                     Another \"down -v\" deletes it"
+                );
+                steps.invocation.warn(text, console)?;
+            }
+            steps.remove(orphans, false, console).await?;
+        } else {
+            active.extend(orphans);
+        }
+        let volumes = self.volumes.then_some(volumes);
+        if inactive.is_empty() {
+            return self.remove_project(steps, volumes, console).await;
+        }
+        steps.remove(active, self.volumes, console).await?;
+        for volume in volumes.iter().flatten() {
+            steps.delete_volume(hosts, volume, console).await?;
+        }
+        let names = Vec::from_iter(inactive).join(", ");
+        let text = format!(
+            "the services of inactive profiles stay: {names}. \"--profile '*' down\" removes them"
+        );
+        steps.invocation.warn(text, console).map(|()| DONE)
     }
 
     /// `only` has the named volumes that may be deleted, if the files say that.
@@ -152,8 +196,33 @@ fn own_volumes(files: &Project) -> BTreeSet<String> {
     own.map(|volume| volume.name.clone()).collect()
 }
 
-/// The deployed services whose profiles are not active.
-fn inactive_services((view, files): (&ProjectView, &Project)) -> BTreeSet<String> {
-    let stored = view.project.services.keys().filter(|_| !view.project.is_ending);
-    stored.filter(|name| files.disabled_services.contains_key(*name)).cloned().collect()
+/// The deployed services, by what the files say of them.
+#[derive(Default)]
+struct Scope {
+    /// Those of `run` are among these.
+    active: BTreeSet<String>,
+    inactive: BTreeSet<String>,
+    /// The services that the files don't have.
+    orphans: BTreeSet<String>,
+    /// The named volumes of the active services, except for external ones.
+    volumes: BTreeSet<String>,
+    /// Those of them that an orphan mounts too.
+    shared_with_orphans: BTreeSet<String>,
+}
+
+impl Scope {
+    fn new(stored: &model::Project, files: &Project) -> Self {
+        let mut scope = Self { volumes: own_volumes(files), ..Self::default() };
+        for (name, service) in &stored.services {
+            if files.services.contains_key(name) || service.one_off_of.is_some() {
+                scope.active.insert(name.clone());
+            } else if files.disabled_services.contains_key(name) {
+                scope.inactive.insert(name.clone());
+            } else {
+                scope.orphans.insert(name.clone());
+                scope.shared_with_orphans.extend(&service.placement.volumes & &scope.volumes);
+            }
+        }
+        scope
+    }
 }

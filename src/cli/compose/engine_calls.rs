@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt as _};
 use model::api::{ContainerView, ProjectView};
 use tokio::time::timeout;
 
-use super::containers::{Selection, engine_error, host_is_down};
+use super::containers::{Selection, engine_error, host_is_down, is_in_files};
 use super::invocation::Invocation;
 use crate::cli::console::Console;
 
@@ -41,10 +41,8 @@ impl Named {
         let (_, files) = invocation.load_unless_named()?;
         let mut named = Self::in_project(invocation, services).await?;
         let is_known = |name: &String| {
-            let has_it = |files: &compose::Project| {
-                files.services.contains_key(name) || files.disabled_services.contains_key(name)
-            };
-            named.view.project.services.contains_key(name) || files.as_ref().is_none_or(has_it)
+            named.view.project.services.contains_key(name)
+                || files.as_ref().is_none_or(|files| is_in_files(files, name))
         };
         if let Some(unknown) = services.iter().find(|name| !is_known(name)) {
             bail!("no such service: {unknown}");

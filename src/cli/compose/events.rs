@@ -15,7 +15,7 @@ use model::Entry;
 use model::api::ProjectView;
 use tokio::time::sleep;
 
-use super::containers::{Selection, check_services, engine_error};
+use super::containers::{Selection, check_known, engine_error};
 use super::invocation::Invocation;
 use super::logs::RETRY_PAUSE;
 use super::moment;
@@ -71,7 +71,7 @@ impl Events {
         let (began, mut since) = (moment::now(), self.since);
         let mut view = watch.fleet.project(&watch.project).await?;
         match &view {
-            Some(view) => check_services(view, &self.services)?,
+            Some(view) => check_known(invocation, view, &self.services)?,
             None => watch.warn(&format!("the project {} is not deployed yet", watch.project))?,
         }
         let (mut readers, mut code) = (FuturesUnordered::new(), DONE);

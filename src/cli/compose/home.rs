@@ -135,11 +135,14 @@ impl Moving<'_> {
                 Some(source) => Some(source.look(path).await?),
                 None => None,
             };
-            let (users, is_free) = (users.join(", "), there == Found::Nothing);
+            let (users, is_free) =
+                (users.join(", "), matches!(there, Found::Nothing | Found::EmptyFolder));
             match (here, from) {
                 (Some(Found::Nothing), _) => {}
+                (Some(Found::EmptyFolder), _) if !used.is_written => {}
+                // An empty folder has an owner too, and its service may fill it while it stops.
                 (Some(here), _) if is_free && used.is_written => {
-                    plan.copies.push((path.clone(), here == Found::Folder));
+                    plan.copies.push((path.clone(), here != Found::File));
                     plan.users.extend(used.users.clone());
                 }
                 _ if is_free => plan.doubts.push(format!(

@@ -29,8 +29,8 @@ const HEAD_BYTES: usize = 128 << 10;
 /// What a host has at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// The path is missing, or is an empty folder.
     Nothing,
+    EmptyFolder,
     File,
     Folder,
 }
@@ -65,7 +65,7 @@ impl HostPaths {
     }
 
     pub(super) async fn look(&self, path: &str) -> Result<Found> {
-        let id = match self.mount(path, false).await {
+        let id = match self.mount(path, MOUNT, false).await {
             Ok(id) => id,
             // This is how an Engine refuses a missing source.
             Err(DockerResponseServerError { status_code: 400, message })
@@ -95,7 +95,8 @@ impl HostPaths {
 
     /// Copies a file or a folder to the same path of another host, with its owners, modes and times.
     pub(super) async fn copy(&self, path: &str, is_folder: bool, to: &Self) -> Result<()> {
-        // A mounted file can't be created or replaced, so its folder is mounted.
+        // A mounted file can't be created or replaced, so the target mounts its folder. The source mounts the
+        // file itself, because that may be a symbolic link.
         let (mounted, packed, unpacked) =
             match Path::new(path).parent().zip(Path::new(path).file_name()) {
                 Some((folder, name)) if !is_folder => {
@@ -103,9 +104,9 @@ impl HostPaths {
                 }
                 _ => (path.to_owned(), MOUNT.to_owned(), "/"),
             };
-        let source = self.mount(&mounted, false).await.map_err(engine_error)?;
+        let source = self.mount(path, &packed, false).await.map_err(engine_error)?;
         let copied = async {
-            let target = to.mount(&mounted, true).await.map_err(engine_error)?;
+            let target = to.mount(&mounted, MOUNT, true).await.map_err(engine_error)?;
             let options = DownloadFromContainerOptions { path: packed };
             let archive = self.engine.download_from_container(&source, Some(options));
             let body = bollard::body_try_stream(archive.map_err(std::io::Error::other));
@@ -119,12 +120,17 @@ impl HostPaths {
         copied.and(self.remove(&source).await)
     }
 
-    /// Creates a container with a path at [`MOUNT`], and returns its id. A path that it `writes` is created.
-    async fn mount(&self, path: &str, writes: bool) -> Result<String, bollard::errors::Error> {
+    /// Creates a container with a path at `target`, and returns its id. A path that it `writes` is created.
+    async fn mount(
+        &self,
+        path: &str,
+        target: &str,
+        writes: bool,
+    ) -> Result<String, bollard::errors::Error> {
         let host = if writes {
-            json!({"NetworkMode": "none", "Binds": [format!("{path}:{MOUNT}")]})
+            json!({"NetworkMode": "none", "Binds": [format!("{path}:{target}")]})
         } else {
-            let mount = json!({"Type": "bind", "Source": path, "Target": MOUNT, "ReadOnly": true});
+            let mount = json!({"Type": "bind", "Source": path, "Target": target, "ReadOnly": true});
             json!({"NetworkMode": "none", "Mounts": [mount]})
         };
         let body = json!({"Image": self.image, "Cmd": ["none"], "HostConfig": host});
@@ -147,6 +153,6 @@ fn classify(head: &[u8]) -> Found {
     match (is_folder, entries.next()) {
         (false, _) => Found::File,
         (true, Some(_)) => Found::Folder,
-        (true, None) => Found::Nothing,
+        (true, None) => Found::EmptyFolder,
     }
 }

@@ -115,9 +115,9 @@ impl Invocation {
         Ok(project)
     }
 
-    /// The project's name, and the project if there is a file. With `-p`, there need not be one.
+    /// The project's name, and its [outline](compose::load_outline) if there is a file. With `-p`, there need not be one.
     pub(super) fn load_if_present(&self) -> Result<(String, Option<Project>)> {
-        match compose::load(&self.options(&[])?) {
+        match compose::load_outline(&self.options(&[])?) {
             Ok(project) => Ok((project.name.clone(), Some(project))),
             Err(compose::Error::NoFile { .. }) => Ok((self.project_name()?, None)),
             Err(error) => Err(error.into()),

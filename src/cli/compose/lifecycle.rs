@@ -6,7 +6,7 @@ use anyhow::Result;
 use deploy::ChangeRequest;
 use model::api::{Change, Definition, Deployment};
 
-use super::containers::not_deployed;
+use super::containers::{is_in_files, not_deployed};
 use super::deployment::{parse_count, wait_seconds};
 use super::invocation::Invocation;
 use super::progress::carry_out;
@@ -155,7 +155,11 @@ async fn send(
     adjust: impl FnOnce(&mut ChangeRequest),
     console: &mut Console<'_>,
 ) -> Result<u8> {
-    let ((name, files), fleet) = (invocation.load_if_present()?, invocation.fleet()?);
+    let (name, files) = match invocation.load_if_present() {
+        Err(_) if invocation.is_only_named() => (invocation.project_name()?, None),
+        loaded => loaded?,
+    };
+    let fleet = invocation.fleet()?;
     let needs_project = matches!(change, Change::Start(_));
     if let Change::Start(services) | Change::Stop(services) | Change::Restart(services) =
         &mut change
@@ -165,18 +169,19 @@ async fn send(
             None if needs_project => return Err(not_deployed(&name)),
             view => view.unwrap_or_default().project.services,
         };
-        // The services of inactive profiles are not among "all".
-        if services.is_empty() {
+        if services.is_empty() && invocation.is_only_named() {
+            // The files of this folder may be those of another project.
+            let lasting = stored.iter().filter(|(_, service)| service.one_off_of.is_none());
+            services.extend(lasting.map(|(name, _)| name.clone()));
+        } else if services.is_empty() {
+            // The services of inactive profiles are not among "all".
             services.extend(files.services.keys().cloned());
         }
         // As in Docker Compose, a service of the files that has no containers is no error.
-        let is_in_files = |service: &String| {
-            files.services.contains_key(service) || files.disabled_services.contains_key(service)
-        };
-        services.retain(|service| stored.contains_key(service) || !is_in_files(service));
+        services.retain(|service| stored.contains_key(service) || !is_in_files(&files, service));
         if services.is_empty() {
-            let text = format_args!("Warning: these services of {name} have no containers");
-            return console.print_error(text).map(|()| DONE);
+            let text = format_args!("these services of {name} have no containers");
+            return invocation.warn(text, console).map(|()| DONE);
         }
     }
     let mut request = ChangeRequest::new(&name, change, invocation.manner(None));

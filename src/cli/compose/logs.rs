@@ -17,7 +17,7 @@ use model::Phase;
 use model::api::{ContainerView, ProjectView};
 use tokio::time::sleep;
 
-use super::containers::{Selection, check_services};
+use super::containers::{Selection, check_known};
 use super::invocation::Invocation;
 use super::log_printer::{Printer, Style};
 use super::log_reader::{Cursor, Range, Reader};
@@ -88,7 +88,7 @@ impl Logs {
         };
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.deployed(&name).await?;
-        check_services(&view, &self.services)?;
+        check_known(invocation, &view, &self.services)?;
         let options = LogOptions {
             selection: Selection { services: self.services, index, has_one_offs: false },
             range: Range { since: self.since, until: self.until, tail },

@@ -8,7 +8,7 @@ use model::{Phase, Trouble, Wanted};
 use regex::Regex;
 use serde_json::{Value, json};
 
-use super::containers::{Selection, check_services, service_of};
+use super::containers::{Selection, check_known, service_of};
 use super::invocation::Invocation;
 use crate::cli::columns::{row, shown, table};
 use crate::cli::console::{Console, DONE};
@@ -91,7 +91,7 @@ impl Ps {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.project(&name).await?;
         if let Some(view) = &view {
-            check_services(view, &self.services)?;
+            check_known(invocation, view, &self.services)?;
         }
         let view = view.unwrap_or_default();
         let selection = self.selection(invocation)?;

@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
+use bollard::query_parameters::ListContainersOptions;
 use deploy::FleetSnapshot;
 use engines::Engines as _;
 use model::api::{Change, Deployment, Manner};
 use model::labels::{COMPOSE_HASH, DECLARED};
 use model::template::NamedVolume;
 
+use super::containers::engine_error;
 use super::deployment::is_yes;
 use super::removal::{Steps, hosts_of_volume};
+use crate::cli::columns::shown;
 use crate::cli::console::Console;
 
 /// The flags of `up` that let it give data up.
@@ -33,7 +36,10 @@ impl Renewal<'_> {
             bail!("A take-over keeps all volumes. Run \"up --renew-anon-volumes\" after it");
         }
         let volumes = self.volumes_to_recreate(deployment, console).await?;
-        let services = self.services_to_remove(deployment, &volumes);
+        let mut services = self.renewed_services(deployment);
+        for name in &volumes {
+            services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
+        }
         if !services.is_empty() || !volumes.is_empty() {
             // Nothing is removed for a deployment that the server would refuse.
             let manner = Manner { is_dry_run: true, timeout: None };
@@ -47,11 +53,7 @@ impl Renewal<'_> {
     }
 
     /// A replacement inherits the volumes of its predecessor, so these services must have none.
-    fn services_to_remove(
-        &self,
-        deployment: &Deployment,
-        volumes: &BTreeSet<String>,
-    ) -> BTreeSet<String> {
+    fn renewed_services(&self, deployment: &Deployment) -> BTreeSet<String> {
         let Some(view) = &self.snapshot.stored else { return BTreeSet::new() };
         let with_data = view.containers.iter().filter(|copy| copy.report.keeps_data.is_some());
         let with_data: BTreeSet<_> = with_data.map(|copy| &copy.instance.service).collect();
@@ -59,10 +61,7 @@ impl Renewal<'_> {
             let is_named = self.anonymous.is_some_and(|all| all.is_empty() || all.contains(name));
             is_named && deployment.recreate.contains(name) && with_data.contains(name)
         };
-        let all = view.project.services.iter().filter(|(name, service)| {
-            is_renewed(*name) || !service.placement.volumes.is_disjoint(volumes)
-        });
-        all.map(|(name, _)| name.clone()).collect()
+        view.project.services.keys().filter(|name| is_renewed(*name)).cloned().collect()
     }
 
     /// The volumes that differ from their definitions, and whose data the user gives up.
@@ -82,8 +81,7 @@ impl Renewal<'_> {
             // As in Docker Compose, `--yes` spares a volume of which nobody knows what its definition was.
             let obeys_flag =
                 [COMPOSE_HASH, DECLARED].iter().any(|key| volume.labels.contains_key(*key));
-            let can_recreate =
-                deployment.take_over.is_none() && self.has_all_users(deployment, name);
+            let can_recreate = deployment.take_over.is_none();
             let asks = !self.is_agreed && !invocation.dry_run && std::io::stdin().is_terminal();
             let question = format!("Warning: {fact}. Create it anew? Its data will be lost.");
             if can_recreate && (self.is_agreed && obeys_flag || asks && is_yes(&question, console)?)
@@ -102,15 +100,44 @@ impl Renewal<'_> {
         Ok(agreed)
     }
 
-    /// Whether the deployment brings back all services that have to be removed with a volume.
-    fn has_all_users(&self, deployment: &Deployment, volume: &String) -> bool {
-        let stored = self.snapshot.stored.iter().flat_map(|view| &view.project.services);
-        let mut users = stored.filter(|(_, service)| service.placement.volumes.contains(volume));
-        users.all(|(name, service)| {
-            deployment.services.contains_key(name)
+    /// The services that have to go with a volume. Fails if the volume would stay in use, or if the deployment
+    /// doesn't bring one of them back. Only the Engines know all users, such as those with `volumes_from`.
+    async fn users_to_remove(
+        &self,
+        deployment: &Deployment,
+        volume: &String,
+    ) -> Result<BTreeSet<String>> {
+        let refusal = format!("The volume {volume} can't be created anew, so nothing was removed");
+        let stored = || self.snapshot.stored.iter();
+        let services = || stored().flat_map(|view| &view.project.services);
+        let copies = || stored().flat_map(|view| &view.containers);
+        let users = services().filter(|(_, service)| service.placement.volumes.contains(volume));
+        let mut users: BTreeSet<_> = users.map(|(name, _)| name.clone()).collect();
+        for host in hosts_of_volume(&self.snapshot.hosts, self.steps.project, volume) {
+            let filters = Some([("volume".to_owned(), vec![volume.clone()])].into());
+            let options = Some(ListContainersOptions { all: true, filters, ..Default::default() });
+            let listed =
+                async { self.steps.fleet.connect(host).await?.list_containers(options).await };
+            for found in
+                listed.await.map_err(|error| engine_error(error).context(refusal.clone()))?
+            {
+                let id = found.id.unwrap_or_default();
+                let Some(copy) = copies().find(|copy| copy.report.id == id) else {
+                    bail!("{refusal}: the container {:.12} on {host} uses it", shown(&id));
+                };
+                users.insert(copy.instance.service.clone());
+            }
+        }
+        for (name, service) in services().filter(|(name, _)| users.contains(*name)) {
+            let mut own = copies().filter(|copy| copy.instance.service == *name);
+            let may_go = deployment.services.contains_key(name)
                 || deployment.orphans.contains(name)
-                || service.one_off_of.is_some()
-        })
+                || service.one_off_of.is_some() && !own.any(|copy| copy.report.phase.is_alive());
+            if !may_go {
+                bail!("{refusal}: {name} uses it, and is no part of this command");
+            }
+        }
+        Ok(users)
     }
 
     /// `None` also if the volume's host doesn't answer, which the deployment itself reports.

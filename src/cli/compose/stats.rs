@@ -10,7 +10,7 @@ use model::{ContainerUse, Phase, Traffic};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::containers::{Selection, check_services};
+use super::containers::{Selection, check_known};
 use super::invocation::Invocation;
 use crate::cli::amounts::{binary, decimal, percent};
 use crate::cli::columns::{shown, table};
@@ -74,7 +74,7 @@ impl Stats {
     ) -> Result<u8> {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let mut view = fleet.deployed(&name).await?;
-        check_services(&view, &self.services)?;
+        check_known(invocation, &view, &self.services)?;
         let selection =
             Selection { services: self.services.clone(), index: None, has_one_offs: true };
         let clears = !self.no_stream && self.format.is_table && invocation.has_colours();

@@ -107,6 +107,47 @@ const STEPS: &[(&str, &str)] = &[
     ("compose --profile '*' down --rmi local; compose ps -aq; docker images -q current-quiet", ""),
 ];
 
+/// A project whose second file is easy to forget.
+const DATA_YAML: &str = "
+x-all: &all {image: 'box:1', command: sleep 1000, stop_signal: KILL, network_mode: none}
+services:
+  app: {<<: *all, volumes: [data:/data], env_file: secret.env}
+  side: {<<: *all, volumes_from: [app]}
+volumes:
+  data: {driver_opts: {type: tmpfs, device: tmpfs, o: 'size=${SIZE:-1m}'}}
+";
+const MORE_YAML: &str = "
+services:
+  db: {image: 'box:1', command: sleep 1000, stop_signal: KILL, network_mode: none, volumes: [data:/data, /own]}
+";
+
+const DATA_STEPS: &[(&str, &str)] = &[
+    (
+        "touch secret.env; compose up -d; until compose volumes -q | grep -q data; do sleep 0.1; done
+         SIZE=2m compose up -d -y; docker volume inspect -f {{.Options.o}} kept_data",
+        "size=2m",
+    ),
+    (
+        "docker create --name other -v kept_data:/data box:1 true >out; compose up -d -y || echo $?
+         docker rm other >out; compose up -d -y",
+        "1",
+    ),
+    ("(cd ../current; compose -p kept stop); compose ps -q", ""),
+    (
+        "rm secret.env; compose rm -f side >out; compose ps -q side; compose logs side; compose down side
+         compose down typo || echo $?; touch secret.env",
+        "1",
+    ),
+    (
+        r#"compose -f compose.yaml -f more.yaml up -d db
+           volumes=$(docker inspect -f '{{range .Mounts}}{{.Name}} {{end}}' kept-db-1)
+           compose down -v; docker volume inspect -f {{.Driver}} $volumes
+           compose down -v --remove-orphans; docker volume ls -q | grep -cE "$(echo $volumes | tr ' ' '|')"
+           compose down app"#,
+        "local\nlocal\n1",
+    ),
+];
+
 const PRELUDE: &str = "cd ../current; export DOCKER_CONFIG=/srv/release/client
     started() { docker inspect -f {{.State.StartedAt}} current-$1-1; }";
 
@@ -123,11 +164,15 @@ fn commands_work_as_with_docker_compose() {
     app.write("Dockerfile", "FROM box:1\nCOPY Dockerfile /\n");
     h1.run(
         r#"cd /srv; ln -s release current; mkdir release/client
-           echo '{"proxies": {"default": {"httpProxy": "http://proxy.test", "noProxy": "db"}}}' >release/client/config.json"#,
+           echo '{"proxies": {"default": {"HTTPProxy": "http://proxy.test", "noProxy": "db"}}}' >release/client/config.json"#,
     );
+    let kept = Project::new(h1, "kept", DATA_YAML);
+    kept.write("more.yaml", MORE_YAML);
     for program in [DOCKER_COMPOSE, "portolan compose"] {
-        for (line, expected) in STEPS {
-            let output = app.shell(&format!("compose() {{ {program} \"$@\"; }}\n{line}"));
+        let steps = STEPS.iter().map(|step| (&app, step));
+        for (project, (line, expected)) in DATA_STEPS.iter().map(|step| (&kept, step)).chain(steps)
+        {
+            let output = project.shell(&format!("compose() {{ {program} \"$@\"; }}\n{line}"));
             assert_eq!(output.stdout, *expected, "{program}: {output:?}");
         }
     }
@@ -136,8 +181,26 @@ fn commands_work_as_with_docker_compose() {
     app.fails("compose up -d db", &["COMPOSE_PROJECT_NAME=release"]);
     app.shell("compose -p release down -v");
 
+    move_paths(h1, h2);
     keep_subnets(h1, h2);
     keep_images(h1, h2);
+}
+
+/// `home` copies a folder that is empty until its service stops, and the file behind a symbolic link.
+fn move_paths(h1: &Host, h2: &Host) {
+    let yaml = r#"services:
+  db:
+    image: box:1
+    network_mode: none
+    command: [sh, -c, 'trap "echo saved >/dump/rows; exit" TERM; touch /up; while sleep 0.1; do :; done']
+    volumes: [./dump:/dump, ./link:/file]"#;
+    let app = Project::new(h1, "moved", yaml);
+    app.shell("mkdir dump; chown 70 dump; echo linked >file; ln -s file link; compose up -d");
+    app.wait_for("compose exec -T db test -e /up", seconds(30));
+    app.shell("compose home h2");
+    let found = h2.run("docker exec moved-db-1 sh -c 'cat /dump/rows /file; stat -c %u /dump'");
+    assert_eq!(found.stdout, "saved\nlinked\n70");
+    app.shell("compose down");
 }
 
 fn keep_subnets(h1: &Host, h2: &Host) {
