@@ -77,6 +77,7 @@ mod tests {
             ("settings/h1", ""),
             ("project/shop", ""),
             ("volume/data", ""),
+            ("home/shop", ""),
             ("lost/h1", ""),
             ("leader", ""),
             ("", ""),

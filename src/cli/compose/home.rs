@@ -64,7 +64,9 @@ impl Home {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
-        let view = fleet.deployed(&name).await?;
+        let Some(view) = fleet.project(&name).await? else {
+            return self.run_after_down(invocation, &fleet, &name, console).await;
+        };
         let Some(to) = &self.host else {
             return console.print(shown(&view.project.home)).map(|()| DONE);
         };
@@ -88,6 +90,40 @@ impl Home {
             confirm(to, console)?;
         }
         Box::pin(moving.carry_out(&plan, console)).await
+    }
+
+    /// A project with writable paths keeps its home host after `down`. Its mounts are unknown then, so nothing moves.
+    async fn run_after_down(
+        &self,
+        invocation: &Invocation,
+        fleet: &Fleet,
+        name: &str,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let view = fleet.hosts().await?;
+        let home = view.data_homes.get(name).ok_or_else(|| not_deployed(name))?;
+        let (from, paths) = (&home.host, home.listed_paths());
+        let Some(to) = &self.host else { return console.print(shown(from)).map(|()| DONE) };
+        let change = Change::Home(to.clone());
+        fleet.change(name, &change, model::api::Manner { is_dry_run: true, timeout: None }).await?;
+        let is_lost = home.is_lost(view.hosts.get(from).map(|view| &view.host));
+        if is_lost || from != to {
+            let fate = if is_lost {
+                format!("has left the fleet with the machine that was {from}")
+            } else {
+                format!("stays on {from}, unless you run \"compose create\" first")
+            };
+            console.print_error(shown(&format!(
+                "The data in {paths} {fate}. The next \"up\" would start with what {to} has."
+            )))?;
+            if !self.yes && !invocation.dry_run {
+                confirm(to, console)?;
+            }
+        }
+        let answer = fleet.change(name, &change, invocation.manner(None)).await?;
+        answer.ok_or_else(|| not_deployed(name))?;
+        let verb = if invocation.dry_run { "would be" } else { "is" };
+        console.print(format_args!("{to} {verb} the home host of {name}.")).map(|()| DONE)
     }
 }
 

@@ -43,6 +43,12 @@ pub enum DeployError {
          do as well"
     )]
     HomeLost { service: String, home: String, server: String },
+    #[error(
+        "The project has had data in {}, but the machine that was {home} has left the fleet. Restore the data \
+         on {server}, and run \"portolan compose home {server}\"; another host will do as well",
+        printable(paths)
+    )]
+    DataHomeLost { paths: String, home: String, server: String },
     #[error("{name} can't be sent to {}: {why}", printable(host))]
     FilesNotSent { name: String, host: String, why: String },
     #[error(

@@ -7,8 +7,8 @@ use base::environment::{all_variables, environment};
 use bollard::Docker;
 use compose::Project;
 use engines::{Engines as _, found};
-use model::Phase;
 use model::api::{Deployment, FleetView, ProjectView};
+use model::{DataHome, Phase};
 
 use crate::error::DeployError;
 use crate::files::Files;
@@ -34,6 +34,8 @@ pub struct FleetSnapshot {
     pub stored: Option<ProjectView>,
     /// The host on which Docker Compose runs a project with this name, if the fleet has none.
     pub former_host: Option<String>,
+    /// Where the project has writable paths, also after `down`.
+    pub data_home: Option<DataHome>,
 }
 
 /// What happens to the containers of Docker Compose if the fleet takes their project over.
@@ -53,7 +55,8 @@ impl FleetSnapshot {
     /// If the server can't be reached.
     pub async fn read(fleet: &Fleet, name: &str) -> Result<Self> {
         let (stored, hosts) = (fleet.project(name).await?, fleet.hosts().await?);
-        Ok(Self { fleet: fleet.clone(), hosts, stored, former_host: None })
+        let data_home = hosts.data_homes.get(name).cloned();
+        Ok(Self { fleet: fleet.clone(), hosts, stored, former_host: None, data_home })
     }
 
     /// The same for a deployment. This also looks for the project among those of Docker Compose.
@@ -170,6 +173,11 @@ impl FleetSnapshot {
     fn check_home(&self, project: &Project, context: &Context) -> Result<()> {
         let (home, server) = (self.home().to_owned(), self.hosts.server.clone());
         let host = self.hosts.hosts.get(&home).map(|view| &view.host);
+        let is_new = self.stored.is_none() && self.former_host.is_none();
+        if let Some(data) = self.data_home.as_ref().filter(|data| is_new && data.is_lost(host)) {
+            let paths = data.listed_paths();
+            return Err(DeployError::DataHomeLost { paths, home, server }.into());
+        }
         if !self.stored.as_ref().is_some_and(|view| view.project.has_lost_home(host)) {
             return Ok(());
         }
@@ -243,7 +251,8 @@ impl FleetSnapshot {
     /// others with the same tags.
     fn home(&self) -> &str {
         let stored = self.stored.as_ref().map(|view| &view.project.home);
-        stored.or(self.former_host.as_ref()).unwrap_or(&self.hosts.server)
+        let with_data = self.data_home.as_ref().map(|home| &home.host);
+        stored.or(self.former_host.as_ref()).or(with_data).unwrap_or(&self.hosts.server)
     }
 }
 

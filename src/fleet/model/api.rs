@@ -100,6 +100,9 @@ pub struct Deployment {
     pub create_only: BTreeSet<String>,
     /// The host on which Docker Compose runs this project, if the user has agreed to take it over.
     pub take_over: Option<String>,
+    /// The folder of the home host in which the writable paths of the project begin, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_folder: Option<String>,
     /// Whether the deployment succeeds only when the containers are healthy (`--wait`).
     pub needs_health: bool,
     /// After how many seconds it fails (`--wait-timeout`).
@@ -302,6 +305,8 @@ pub struct FleetView {
     pub hosts: BTreeMap<String, HostView>,
     /// The host of each named volume that a project has used.
     pub volumes: BTreeMap<String, String>,
+    /// The home host of each project that has had writable paths.
+    pub data_homes: BTreeMap<String, crate::DataHome>,
 }
 
 /// A host that can run containers.

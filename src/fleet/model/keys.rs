@@ -6,6 +6,8 @@ pub const PROJECT: &str = "project/";
 pub const BLOB: &str = "blob/";
 /// The [`KeptImages`](crate::images::KeptImages) of each project.
 pub const IMAGES: &str = "images/";
+/// Each [`DataHome`](crate::DataHome).
+pub const HOME: &str = "home/";
 /// Each [`HostSettings`](crate::HostSettings).
 pub const SETTINGS: &str = "settings/";
 /// Each [`Host`](crate::Host).

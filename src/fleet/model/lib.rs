@@ -46,12 +46,12 @@ pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};
 pub use placeholders::Placeholders;
 pub use problem::{IngressProblem, Problem, date};
 pub use records::{
-    Assignment, Attribute, Autoscale, Basis, Bookmark, Condition, Constraint, Cron, Dependency,
-    Entry, Goal, Healing, Health, History, Host, HostFiles, HostSettings, Image, Instance, JobRun,
-    Journal, Loss, Move, Network, OnFailure, Options, OrderOptions, OwnData, Phase, Placement,
-    Platform, Policy, Port, Presence, Progress, Project, Reach, Report, Resources, Restart,
-    Rollout, RolloutCheck, RolloutStatus, Service, Setback, Spec, Status, Upkeep, Version, Volume,
-    VolumeHost, Wanted,
+    Assignment, Attribute, Autoscale, Basis, Bookmark, Condition, Constraint, Cron, DataHome,
+    Dependency, Entry, Goal, Healing, Health, History, Host, HostFiles, HostSettings, Image,
+    Instance, JobRun, Journal, Loss, Move, Network, OnFailure, Options, OrderOptions, OwnData,
+    Phase, Placement, Platform, Policy, Port, Presence, Progress, Project, Reach, Report,
+    Resources, Restart, Rollout, RolloutCheck, RolloutStatus, Service, Setback, Spec, Status,
+    Upkeep, Version, Volume, VolumeHost, Wanted,
 };
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,

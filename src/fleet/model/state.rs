@@ -8,7 +8,7 @@ use record::{Raw, Record};
 use crate::keys;
 use crate::load::{Demand, Occasion};
 use crate::records::{
-    Assignment, Attribute, Host, HostSettings, Journal, Loss, Options, Progress, Project,
+    Assignment, Attribute, DataHome, Host, HostSettings, Journal, Loss, Options, Progress, Project,
     Resources, Status, VolumeHost,
 };
 use crate::sample::Sample;
@@ -43,6 +43,8 @@ pub struct State {
     pub losses: BTreeMap<String, Loss>,
     /// The hosts of named volumes.
     pub volumes: BTreeMap<String, VolumeHost>,
+    /// The home hosts of the projects with writable paths, also after `down`.
+    pub data_homes: BTreeMap<String, DataHome>,
     /// The moves, restores and backups of volumes.
     pub transfers: crate::volumes::Transfers,
     /// The records of the ingress.
@@ -133,6 +135,7 @@ impl State {
             keys::SETTINGS => (put(&mut self.settings, name, raw), of_host(name.to_owned())),
             keys::LOST => (put(&mut self.losses, name, raw), of_host(name.to_owned())),
             keys::VOLUME => (put(&mut self.volumes, name, raw), Concerns::Nothing),
+            keys::HOME => (put(&mut self.data_homes, name, raw), Concerns::Nothing),
             // A deployment may wait for an entry host.
             keys::SERVED => (true, Concerns::All),
             _ if key == crate::volumes::KEY => (self.transfers.read(raw), Concerns::All),

@@ -25,6 +25,7 @@
 
 mod check;
 pub mod commands;
+mod mounts;
 mod plan;
 mod reasons;
 #[cfg(any(test, feature = "testing"))]

@@ -14,6 +14,10 @@ const CACHE: &str = "
 services:
   cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
 ";
+const NOTES: &str = "
+services:
+  notes: {image: 'box:1', init: true, command: sleep 1000, volumes: ['./data:/data']}
+";
 const DATA: &str = "compose exec -T db sh -c 'cat /folder/sub/row /volume/row /note; stat -c %u:%a /folder /folder/sub' | xargs";
 
 #[test]
@@ -45,9 +49,20 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
     app.fails("compose home h1", &["h1 has its own /srv/app/pgdata", "--yes"]);
 
+    // The old data is still in this folder, and `down` must not bring it back.
+    app.shell("compose exec -T db sh -c 'echo new >/folder/sub/row'; compose down");
+    assert_eq!(app.shell("compose home").stdout, "h2");
+    app.fails("compose home h1", &["/srv/app/pgdata", "stays on h2", "--yes"]);
+    assert!(app.shell("compose up -d").contains("lives at h2:/srv/app/pgdata"));
+    assert_eq!(app.shell(DATA).stdout, "new b c 70:700 70:750");
+    let notes = Project::new(h1, "notes", NOTES);
+    notes.shell("compose create; compose home h2; compose down");
+
     h2.power_off();
     h1.wait_for_success("portolan node rm h2", seconds(60));
     app.fails("compose up -d", &["\"portolan compose home h1\""]);
+    notes.fails("compose up -d", &["/srv/notes/data", "\"portolan compose home h1\""]);
+    notes.shell("compose home --yes h1; compose up -d");
     app.shell("mv pgdata saved");
     app.fails("compose home h1", &["/srv/app/pgdata is missing", "Volume app_data: it is missing"]);
     assert_eq!(running(&[h1], "db").len(), 0);

@@ -12,9 +12,11 @@ use model::api::{
 };
 use model::ingress::CLAIMS;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
-use model::{Options, Project, State, Summary, keys};
+use model::{DataHome, Options, Project, State, Summary, keys};
 use overlay::Directory;
-use planner::commands::{Changed, Given, apply, is_name, kept_images, rollback_effects};
+use planner::commands::{
+    Changed, Given, apply, data_home, is_name, kept_images, move_data_home, rollback_effects,
+};
 use planner::dry_run;
 use planner::transfers::relocation;
 
@@ -151,11 +153,20 @@ impl Admin {
             if let Some(key) = state.unreadable.first() {
                 return refuse(format!("a newer version wrote {key}; upgrade this server"));
             }
+            if let (Change::Home(host), None, Some(home)) =
+                (change, state.projects.get(name), state.data_homes.get(name))
+            {
+                let home = move_data_home(&state, home, host)?;
+                if is_dry_run || self.write_data_home(name, &home, &records).await? {
+                    return Ok(Accepted::default());
+                }
+                continue;
+            }
             let (mut changed, relocation) = {
                 let blob = |id: &str| {
                     Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone())
                 };
-                let (first, now) = (self.first_record(&state, change), time::wall_seconds());
+                let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
                 let given = Given { first, now, blob: &blob };
                 let changed = apply(&state, name, change, &given)?;
                 let moves = matches!(change, Change::Home(_));
@@ -204,19 +215,22 @@ impl Admin {
                 accepted.decisions.extend(dry_run(&mut state, name, accepted.revision));
                 return Ok(accepted);
             }
-            if self.write(name, &changed, &records).await? {
+            if self.write(name, (change, &changed), &Snapshot { records, state }).await? {
                 return Ok(accepted);
             }
         }
         refuse(format!("others change project {name} at the same time; try again"))
     }
 
-    fn first_record(&self, state: &State, change: &Change) -> Project {
+    fn first_record(&self, state: &State, name: &str, change: &Change) -> Project {
         let taken_over =
             if let Change::Up(deployment) = change { deployment.take_over.clone() } else { None };
-        let home = taken_over.unwrap_or_else(|| self.name.clone());
+        let with_data = state.data_homes.get(name).filter(|_| taken_over.is_none());
+        let home = with_data.map(|home| home.host.clone()).or(taken_over);
+        let home = home.unwrap_or_else(|| self.name.clone());
+        let present = state.hosts.get(&home).map(|record| &record.id);
         Project {
-            home_id: state.hosts.get(&home).map(|record| record.id.clone()),
+            home_id: with_data.map(|home| &home.id).or(present).cloned(),
             home,
             salt: format!("{:016x}{:016x}", time::random(), time::random()),
             ..Project::default()
@@ -264,12 +278,26 @@ impl Admin {
         Ok(new)
     }
 
+    /// Stores the home host of a project that is not deployed. Returns whether the store was still as it was read.
+    async fn write_data_home(
+        &self,
+        name: &str,
+        home: &DataHome,
+        read: &BTreeMap<String, Stored<Raw>>,
+    ) -> Result<bool> {
+        let (all, key) = (store::records::<Raw>(&self.client, ""), format!("{}{name}", keys::HOME));
+        let record = Raw(home.encode(read.get(&key).map(|stored| &stored.value.0)));
+        let is_absent = all.expect(&format!("{}{name}", keys::PROJECT), None);
+        let save = all.save(&key, read.get(&key), &record);
+        Ok(self.client.transact([is_absent, save]).await?.is_applied())
+    }
+
     /// Returns whether the store was still as it was read.
     async fn write(
         &self,
         name: &str,
-        changed: &Changed,
-        read: &BTreeMap<String, Stored<Raw>>,
+        (change, changed): (&Change, &Changed),
+        Snapshot { records: read, state }: &Snapshot,
     ) -> Result<bool> {
         let (all, key) =
             (store::records::<Raw>(&self.client, ""), format!("{}{name}", keys::PROJECT));
@@ -295,11 +323,18 @@ impl Admin {
         }
         // Hosts remove images by this record, so it must never be older than the project.
         let stored = |id: &str| Some(&read.get(&format!("{}{name}/{id}", keys::BLOB))?.value);
-        let kept = kept_images(&changed.project, |id| changed.blobs.get(id).or(stored(id)));
-        let kept = Raw::of(&kept);
+        let blob = |id: &str| changed.blobs.get(id).or(stored(id));
+        let kept = Raw::of(&kept_images(&changed.project, blob));
         conditions.push(all.set(&format!("{}{name}", keys::IMAGES), &kept));
         conditions.push(all.save(&key, read.get(&key), &record));
-        batch.add_together(conditions, record.0.len() + kept.0.len());
+        let mut bytes = record.0.len() + kept.0.len();
+        if let Some(home) = data_home(state, (name, &changed.project), change, blob) {
+            let key = format!("{}{name}", keys::HOME);
+            let home = Raw(home.encode(read.get(&key).map(|stored| &stored.value.0)));
+            conditions.push(all.save(&key, read.get(&key), &home));
+            bytes += home.0.len();
+        }
+        batch.add_together(conditions, bytes);
         for part in batch.parts {
             if !self.client.transact(part).await?.is_applied() {
                 return Ok(false);

@@ -103,5 +103,10 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
         (name.clone(), view)
     });
     let volumes = state.volumes.iter().map(|(name, record)| (name.clone(), record.host.clone()));
-    FleetView { server: server.to_owned(), hosts: hosts.collect(), volumes: volumes.collect() }
+    FleetView {
+        server: server.to_owned(),
+        hosts: hosts.collect(),
+        volumes: volumes.collect(),
+        data_homes: state.data_homes.clone(),
+    }
 }

@@ -23,7 +23,9 @@ impl Files<'_> {
     /// Asks the home host where it has these paths, by their names.
     pub(super) async fn locate(&self, paths: &BTreeMap<String, DataPath>) -> Result<Place> {
         let stored = self.snapshot.stored.as_ref().map(|view| &view.project);
-        let earlier = stored.and_then(|project| Path::new(project.config_files.first()?).parent());
+        let known = self.snapshot.data_home.as_ref().and_then(|home| home.folder.as_ref());
+        let beside_file = || Path::new(stored?.config_files.first()?).parent();
+        let earlier = known.map(Path::new).or_else(beside_file);
         let services = stored.iter().flat_map(|project| project.services.values());
         // Earlier releases have stored only this sentence.
         let mut reasons = services.filter_map(|service| service.placement.home.as_ref());

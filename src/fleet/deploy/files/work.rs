@@ -46,8 +46,10 @@ impl Files<'_> {
         if !first.data.is_empty() && self.can_locate() {
             context.place = Some(self.locate(&first.data).await?);
         }
-        let translated = translate(self.project, &context)?;
+        let mut translated = translate(self.project, &context)?;
         if let Some(place) = &context.place {
+            let folder = (!translated.data.is_empty()).then(|| place.path("."));
+            translated.deployment.data_folder = folder.map(|path| path.display().to_string());
             self.fill(place, &translated.data).await?;
             // This is the last step, because it stops services.
             self.bring_home((place, &translated.data), context.may_replace).await?;

@@ -5,6 +5,7 @@
 //! | `project/PROJECT` | [`Project`] | an administrator; the leader ends or undoes updates, and stores outcomes | |
 //! | `blob/PROJECT/ID` | a template, credentials, or a version's services | an administrator | hosts that know the id |
 //! | `images/PROJECT` | [`KeptImages`](crate::images::KeptImages) | an administrator, together with the project | all hosts |
+//! | `home/PROJECT` | [`DataHome`] | an administrator, together with the project | |
 //! | `settings/HOST` | [`HostSettings`] | an administrator | |
 //! | `options/fleet` | [`Options`] | an administrator | |
 //! | `host/HOST` | [`Host`] | the host | the host |
@@ -22,6 +23,7 @@
 //! | `alert/` | see `controller::alerts` | | |
 
 mod assignment;
+mod data_home;
 mod host;
 mod instance;
 mod placement;
@@ -31,6 +33,7 @@ mod update;
 mod upkeep;
 
 pub use assignment::{Assignment, Health, Phase, Progress, Report, Status};
+pub use data_home::DataHome;
 pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, OwnData, Placement, Port};

@@ -1,24 +1,81 @@
-//! Gives a project another home host (pure). `transfers` finds the data that has to follow.
+//! Gives a project another home host, and remembers the one with its data (pure). `transfers` finds the data that has
+//! to follow.
 
-use model::{Project, Standing, State};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use model::api::Change;
+use model::template::Template;
+use model::{DataHome, Host, Project, Standing, State};
+use record::{Raw, Record as _};
 
 use super::refusal::{Refusal, refuse};
+use crate::mounts::{mounted_paths, needs_home};
+
+/// Maximum number of paths in a [`DataHome`].
+const PATHS_MAX: usize = 10;
 
 pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<(), Refusal> {
+    let is_new = project.home != host || state.has_lost_home(project);
+    let record = candidate(state, host, is_new)?;
+    if is_new {
+        project.home_since = Some(project.revision);
+    }
+    (project.home, project.home_id) = (host.to_owned(), Some(record.id.clone()));
+    Ok(())
+}
+
+/// Gives a project that is not deployed another home host. Its data doesn't move.
+///
+/// # Errors
+///
+/// If that host can't be a home host.
+pub fn move_data_home(state: &State, home: &DataHome, host: &str) -> Result<DataHome, Refusal> {
+    let id = candidate(state, host, true)?.id.clone();
+    Ok(DataHome { host: host.to_owned(), id, ..home.clone() })
+}
+
+fn candidate<'a>(state: &'a State, host: &str, is_new: bool) -> Result<&'a Host, Refusal> {
     let Some(record) = state.hosts.get(host) else {
         return refuse(format!("there is no host {host:?} with a Docker Engine"));
     };
     if state.standing(host) != Standing::Up {
         return refuse(format!("{host} is down"));
     }
-    if project.home != host || state.has_lost_home(project) {
-        if state.is_drained(host) {
-            return refuse(format!(
-                "{host} is drained; \"portolan node activate {host}\" ends that"
-            ));
-        }
-        project.home_since = Some(project.revision);
+    if is_new && state.is_drained(host) {
+        return refuse(format!("{host} is drained; \"portolan node activate {host}\" ends that"));
     }
-    (project.home, project.home_id) = (host.to_owned(), Some(record.id.clone()));
-    Ok(())
+    Ok(record)
+}
+
+/// Where the writable paths of the project `name` are, when a command has made it `after`. `None` if it has never had any.
+pub fn data_home<'a>(
+    state: &State,
+    (name, after): (&str, &Project),
+    change: &Change,
+    blob: impl Fn(&str) -> Option<&'a Raw>,
+) -> Option<DataHome> {
+    // The command may remove the last service with data from a project of an earlier release.
+    let (before, known) = (state.projects.get(name), state.data_homes.get(name));
+    let services = before.into_iter().chain([after]).flat_map(|project| project.services.values());
+    let templates: BTreeSet<_> =
+        services.filter(|service| needs_home(service)).map(|service| &service.template).collect();
+    let mut paths = BTreeSet::new();
+    for template in templates.into_iter().filter_map(|id| Template::decode(&blob(id)?.0).ok()) {
+        let written = mounted_paths(&template).filter(|(_, is_written)| *is_written);
+        paths.extend(written.map(|(path, _)| path.to_owned()));
+    }
+    if paths.is_empty() {
+        paths.clone_from(&known?.paths);
+    }
+    let sent = if let Change::Up(sent) = change { sent.data_folder.clone() } else { None };
+    // Earlier releases have had such paths only beside the Compose file.
+    let beside_file =
+        || Some(Path::new(before?.config_files.first()?).parent()?.display().to_string());
+    Some(DataHome {
+        host: after.home.clone(),
+        id: after.home_id.clone().or_else(|| Some(state.hosts.get(&after.home)?.id.clone()))?,
+        folder: sent.or_else(|| known?.folder.clone()).or_else(beside_file),
+        paths: paths.into_iter().take(PATHS_MAX).collect(),
+    })
 }

@@ -1,8 +1,7 @@
 //! Turns a command into the project's next record.
 //!
 //! `change` applies and validates the command, and `history` keeps the earlier versions for a rollback. `home` gives a
-//! project another home host. No container
-//! changes here: the next plan follows from the new record.
+//! project another home host. No container changes here: the next plan follows from the new record.
 
 mod change;
 mod held_files;
@@ -13,6 +12,7 @@ mod rollback_effects;
 
 pub use change::{Changed, Given, apply, is_name};
 pub use history::{Edition, edition, kept_images};
+pub use home::{data_home, move_data_home};
 pub use refusal::Refusal;
 pub(crate) use refusal::refuse;
 pub use rollback_effects::rollback_effects;

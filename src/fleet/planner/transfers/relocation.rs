@@ -3,31 +3,18 @@
 //! The command line copies the paths before the change, and moves the volumes after it, because a volume can
 //! move only to a host on which its users may run.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use model::api::{HomePath, Relocation};
 use model::template::Template;
 use model::volumes::{Intent, Kind, VolumeChange};
 use model::{Project, Service, Standing, State};
 use record::Record as _;
-use serde_json::Value;
 
 use super::command::apply;
 use crate::commands::{Given, Refusal, refuse};
+use crate::mounts::{folder_of, mounted_paths, needs_home};
 use crate::plan::companions;
-
-/// Paths that each host has for itself.
-const OF_SYSTEM: [&str; 8] = [
-    "/proc",
-    "/sys",
-    "/dev",
-    "/run",
-    "/var/run",
-    "/etc/localtime",
-    "/etc/timezone",
-    "/usr/share/zoneinfo",
-];
 
 /// What it means for its data if the stored project `name` becomes `after`.
 ///
@@ -68,10 +55,6 @@ pub fn relocation(
     Ok(relocation)
 }
 
-fn needs_home(service: &Service) -> bool {
-    service.placement.home.is_some() && !service.is_global
-}
-
 /// Refuses a service with data on the former home host that nothing can move.
 fn check_service(
     state: &State,
@@ -98,35 +81,6 @@ fn check_service(
         )),
         None => Ok(()),
     }
-}
-
-/// The folder to which a volume with these options is bound.
-fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
-    let is_bound = options.get("o").is_some_and(|flags| flags.contains("bind"));
-    options.get("device").map(String::as_str).filter(|_| is_bound)
-}
-
-/// The paths of its host that a container mounts, each with whether it may write there.
-fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
-    let list = |key| {
-        let list = template.request.get("HostConfig").and_then(|host| host.get(key)?.as_array());
-        list.into_iter().flatten()
-    };
-    let short = list("Binds").filter_map(Value::as_str).filter_map(|bind| {
-        let mut parts = bind.split(':');
-        let (source, options) = (parts.next()?, parts.nth(1).unwrap_or_default());
-        Some((source, !options.split(',').any(|option| option == "ro")))
-    });
-    let long = list("Mounts").filter(|mount| mount["Type"] == "bind");
-    let long =
-        long.filter_map(|mount| Some((mount["Source"].as_str()?, mount["ReadOnly"] != true)));
-    let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
-    let is_data = |path: &str| {
-        path.starts_with('/')
-            && Path::new(path).extension().is_none_or(|end| end != "sock")
-            && !OF_SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
-    };
-    short.chain(long).chain(bound.map(|path| (path, true))).filter(move |(path, _)| is_data(path))
 }
 
 /// Adds the volumes that are on the former home host, and those of the services that need the new one.

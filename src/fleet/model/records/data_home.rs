@@ -1,0 +1,34 @@
+//! Where a project has written to paths of its home host.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::host::Host;
+
+/// The home host of a project with writable paths. `down` deletes none of them, so this record outlives the project,
+/// and the next `up` returns to the data through whichever server it comes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataHome {
+    /// The host's name.
+    pub host: String,
+    /// Its node id.
+    pub id: String,
+    /// The folder of that host in which paths such as `./data` begin.
+    pub folder: Option<String>,
+    /// Some of the paths, for messages.
+    pub paths: BTreeSet<String>,
+}
+
+impl DataHome {
+    /// Whether the machine has left the fleet. `host` is the one that has its name now.
+    pub fn is_lost(&self, host: Option<&Host>) -> bool {
+        host.is_none_or(|host| host.id != self.id)
+    }
+
+    /// The paths as a part of a sentence.
+    pub fn listed_paths(&self) -> String {
+        Vec::from_iter(self.paths.clone()).join(", ")
+    }
+}

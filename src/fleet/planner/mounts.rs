@@ -1,0 +1,53 @@
+//! Finds the paths of the home host that a service mounts (pure).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use model::Service;
+use model::template::Template;
+use serde_json::Value;
+
+/// Paths that each host has for itself.
+const OF_SYSTEM: [&str; 8] = [
+    "/proc",
+    "/sys",
+    "/dev",
+    "/run",
+    "/var/run",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/usr/share/zoneinfo",
+];
+
+pub(crate) fn needs_home(service: &Service) -> bool {
+    service.placement.home.is_some() && !service.is_global
+}
+
+/// The folder to which a volume with these options is bound.
+pub(crate) fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
+    let is_bound = options.get("o").is_some_and(|flags| flags.contains("bind"));
+    options.get("device").map(String::as_str).filter(|_| is_bound)
+}
+
+/// The paths of its host that a container mounts, each with whether it may write there.
+pub(crate) fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
+    let list = |key| {
+        let list = template.request.get("HostConfig").and_then(|host| host.get(key)?.as_array());
+        list.into_iter().flatten()
+    };
+    let short = list("Binds").filter_map(Value::as_str).filter_map(|bind| {
+        let mut parts = bind.split(':');
+        let (source, options) = (parts.next()?, parts.nth(1).unwrap_or_default());
+        Some((source, !options.split(',').any(|option| option == "ro")))
+    });
+    let long = list("Mounts").filter(|mount| mount["Type"] == "bind");
+    let long =
+        long.filter_map(|mount| Some((mount["Source"].as_str()?, mount["ReadOnly"] != true)));
+    let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
+    let is_data = |path: &str| {
+        path.starts_with('/')
+            && Path::new(path).extension().is_none_or(|end| end != "sock")
+            && !OF_SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
+    };
+    short.chain(long).chain(bound.map(|path| (path, true))).filter(move |(path, _)| is_data(path))
+}
