@@ -188,8 +188,10 @@ impl Observed {
         let report = &self.container.report;
         let before =
             before.filter(|earlier| earlier.container.report.started_at == report.started_at);
-        // The Engine starts such a container before it answers requests, unless a user has stopped it.
-        let was_stopped_by_hand = self.restarts_unless_stopped && !self.has_error;
+        // The Engine starts such a container before it answers requests, unless a user has stopped it. It takes any
+        // signal for a stop, but 255 shows that the container has run until the power was cut.
+        let was_stopped_by_hand =
+            self.restarts_unless_stopped && !self.has_error && report.exit_code != 255;
         if report.phase != Phase::Exited || self.was_out_of_memory || was_stopped_by_hand {
             return false;
         } else if let Some(seen) =
@@ -302,11 +304,13 @@ mod tests {
     #[test]
     fn a_reboot_does_not_undo_a_stop_by_hand() {
         let reboot = Some(Outage { boot: NOON, engine_start: Some(NOON + 9) });
-        for (error, expected) in [("", false), ("the network's driver doesn't answer", true)] {
+        for (code, error, expected) in
+            [(137, "", false), (137, "the network's driver doesn't answer", true), (255, "", true)]
+        {
             let found = json!({ "HostConfig": { "RestartPolicy": { "Name": "unless-stopped" } },
-                "State": { "Status": "exited", "ExitCode": 137, "Error": error } });
+                "State": { "Status": "exited", "ExitCode": code, "Error": error } });
             let seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON);
-            assert_eq!(seen.was_interrupted(None, reboot), expected, "{error}");
+            assert_eq!(seen.was_interrupted(None, reboot), expected, "{code} {error}");
         }
     }
 
