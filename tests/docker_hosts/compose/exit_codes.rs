@@ -147,7 +147,7 @@ fn route_to_a_closed_port(app: &Project<'_>) {
     ));
     let refused =
         ["http://shop.test doesn't answer: routed-web-1 on h", "doesn't listen on port 8080"];
-    app.fails("PORT=8080 compose up -d --wait --wait-timeout 2", &refused);
+    app.fails("PORT=8080 compose up -d --wait", &refused);
     app.host.wait_for_text("portolan ingress ls", refused[1], seconds(60));
     app.fails("portolan status", &[&format!("CRITICAL  {}", refused[0])]);
 }
