@@ -181,6 +181,9 @@ impl Moving<'_> {
                     plan.copies.push((path.clone(), here != Found::File));
                     plan.users.extend(used.users.clone());
                 }
+                (Some(here), _) if is_free && used.travels => {
+                    plan.copies.push((path.clone(), here != Found::File));
+                }
                 _ if is_free => plan.doubts.push(format!(
                     "{path} is missing or empty on {to}, so {users} would start without its content."
                 )),

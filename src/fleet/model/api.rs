@@ -160,6 +160,8 @@ pub struct HomePath {
     pub users: BTreeSet<String>,
     /// Whether one of them may write to it.
     pub is_written: bool,
+    /// Whether it is the original of a read-only path that travels. The next `up` on the new host reads it there.
+    pub travels: bool,
 }
 
 /// One thing that the planner has decided.

@@ -7,7 +7,7 @@ const APP: &str = "
 x-base: &base {image: 'box:1', init: true, command: sleep 1000}
 services:
   db: {<<: *base, volumes: ['./pgdata:/folder', 'data:/volume', '/srv/app/note:/note']}
-  web: *base
+  web: {<<: *base, volumes: ['./site:/site:ro']}
 volumes: {data: {}}
 ";
 const CACHE: &str = "
@@ -35,7 +35,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
 
     let app = Project::new(h1, "app", APP);
     app.shell(
-        "touch note; compose up -d
+        "touch note; mkdir site; echo page >site/index; compose up -d
          docker exec $(compose ps -q db) sh -c 'mkdir -m 750 /folder/sub; echo a >/folder/sub/row
              echo b >/volume/row; echo c >/note; chown -R 70 /folder; chmod 700 /folder'",
     );
@@ -46,6 +46,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
 
     app.shell("compose home h2");
     assert_eq!(app.field("", "Host"), ["h2", "h2"]);
+    assert_eq!(h2.run("cat /srv/app/site/index").stdout, "page");
     assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
     app.fails("compose home h1", &["h1 has its own /srv/app/pgdata", "--yes"]);
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use model::api::{HomePath, Relocation};
-use model::template::Template;
+use model::template::{DeliveryKind, Template};
 use model::volumes::{Intent, Kind, VolumeChange};
 use model::{Project, Service, Standing, State};
 use record::Record as _;
@@ -49,10 +49,28 @@ pub fn relocation(
             entry.is_written |= is_written;
         }
     }
+    if relocation.from.is_some() || is_lost {
+        add_originals(after, given, &mut relocation);
+    }
     let mut state = state.clone();
     state.projects.insert(name.to_owned(), after.clone());
     add_volumes(&state, after, &before.home, &mut relocation)?;
     Ok(relocation)
+}
+
+/// Adds the read-only paths that travel. Without them, an `up` on the new home host would mount empty folders.
+fn add_originals(project: &Project, given: &Given<'_>, relocation: &mut Relocation) {
+    for (user, service) in &project.services {
+        let template =
+            (given.blob)(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
+        let deliveries = template.into_iter().flat_map(|template| template.deliveries);
+        let read_only = deliveries.filter(|delivery| delivery.kind == DeliveryKind::ReadOnly);
+        for original in read_only.filter_map(|delivery| delivery.original) {
+            let entry = relocation.paths.entry(original.path).or_default();
+            entry.users.insert(user.clone());
+            entry.travels = true;
+        }
+    }
 }
 
 /// Refuses a service with data on the former home host that nothing can move.
