@@ -12,7 +12,7 @@ use model::api::{
 };
 use model::ingress::CLAIMS;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
-use model::{DataHome, Options, Project, State, Summary, keys};
+use model::{DataHome, Options, Project, Service, State, Summary, keys};
 use overlay::Directory;
 use planner::commands::{
     Changed, Given, apply, data_home, is_name, kept_images, move_data_home, rollback_effects,
@@ -179,14 +179,8 @@ impl Admin {
             let mut accepted =
                 Accepted { revision: changed.project.revision, relocation, ..Accepted::default() };
             if let Change::Up(deployment) = change {
-                let sent = changed
-                    .project
-                    .services
-                    .iter()
-                    .filter(|(sent_name, _)| deployment.services.contains_key(*sent_name));
-                accepted.templates = sent
-                    .map(|(sent_name, service)| (sent_name.clone(), service.template.clone()))
-                    .collect();
+                accepted.templates =
+                    templates(&changed.project, |name, _| deployment.services.contains_key(name));
                 accepted.decisions =
                     self.review_networks(&state, name, &mut changed.project).await?;
                 // The networks of Docker Compose have the same names, so the leader creates ours later.
@@ -199,16 +193,8 @@ impl Admin {
             }
             if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
                 accepted.decisions = rollback_effects(name, before, &changed.project);
-                let restored = changed
-                    .project
-                    .services
-                    .iter()
-                    .filter(|(_, service)| service.started == accepted.revision);
-                accepted.templates = restored
-                    .map(|(restored_name, service)| {
-                        (restored_name.clone(), service.template.clone())
-                    })
-                    .collect();
+                accepted.templates =
+                    templates(&changed.project, |_, service| service.started == accepted.revision);
             }
             if is_dry_run {
                 state.projects.insert(name.to_owned(), changed.project);
@@ -411,6 +397,15 @@ impl Admin {
         }
         refuse(format!("others change host {name} at the same time; try again"))
     }
+}
+
+/// The ids of the templates of some services, by their names.
+fn templates(
+    project: &Project,
+    is_meant: impl Fn(&str, &Service) -> bool,
+) -> BTreeMap<String, String> {
+    let meant = project.services.iter().filter(|(name, service)| is_meant(name, service));
+    meant.map(|(name, service)| (name.clone(), service.template.clone())).collect()
 }
 
 /// If a command has made a version, notes in it what has changed.
