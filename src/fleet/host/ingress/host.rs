@@ -33,6 +33,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a failure lasts before the host reports it.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The same for a Caddy that was just started. A busy host needs a while until it answers in all its networks.
+const START_PATIENCE: Duration = Duration::from_secs(30);
 /// How long requests may still use a route that is replaced or removed.
 const LINGER: Duration = Duration::from_millis(500);
 /// The pauses between pulls that fail. Registries limit the number of requests.
@@ -94,8 +96,11 @@ impl EntryHost {
                 None => keeper.retire().await,
             };
             failing_since = result.is_err().then(|| failing_since.unwrap_or_else(time::now));
-            let failing_for = failing_since.map(|since| since.elapsed());
-            if let (Err(problem), true) = (result, failing_for > Some(PATIENCE)) {
+            // The time that an earlier problem has lasted, such as a missing image, doesn't count for a new Caddy.
+            keeper.started = keeper.started.filter(|_| result.is_err());
+            let patience = if keeper.started.is_some() { START_PATIENCE } else { PATIENCE };
+            let failing_for = keeper.started.or(failing_since).map(|since| since.elapsed());
+            if let (Err(problem), true) = (result, failing_for > Some(patience)) {
                 let problem: String = problem.to_string().chars().take(ERROR_CHARS_MAX).collect();
                 if last_problem.is_new(&problem) {
                     tracing::warn!("this entry host {problem}");
@@ -152,6 +157,8 @@ struct Keeper<'a> {
     host: &'a EntryHost,
     /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
     has_run: bool,
+    /// When Caddy was first started, if no pass has succeeded since then.
+    started: Option<Instant>,
     /// The report that the store may have.
     reported: Option<Served>,
     pulls: JoinSet<Result<(), String>>,
@@ -162,8 +169,8 @@ struct Keeper<'a> {
 
 impl<'a> Keeper<'a> {
     fn new(host: &'a EntryHost) -> Self {
-        let (pulls, pulled) = Default::default();
-        Self { host, has_run: false, reported: None, pulls, pulled, pull_at: time::now() }
+        let (started, reported, pulls, pulled) = Default::default();
+        Self { host, has_run: false, started, reported, pulls, pulled, pull_at: time::now() }
     }
 
     fn connect(&mut self) -> Result<Container<'a>, Problem> {
@@ -212,6 +219,7 @@ impl<'a> Keeper<'a> {
                 container.leave(&network).await?;
             }
             container.start().await?;
+            self.started.get_or_insert_with(time::now);
         }
         for network in networks.difference(&current.networks) {
             outcome = outcome.and(container.join(network).await);

@@ -92,7 +92,7 @@ impl Expectation {
             let patience = match state {
                 EntryState::Starting => Patience::Pull,
                 EntryState::LacksImage => Patience::Remedy,
-                EntryState::Failing => Patience::Host,
+                EntryState::Failing => Patience::EntryHost,
             };
             (Obstacle::RouteUnserved { url: url.clone(), why: why.clone() }, patience)
         });
