@@ -45,9 +45,11 @@ impl Host {
         assert!(agent.process.is_none(), "the agent of {} is running", self.name);
         let pid_file = self.file("agent.pid");
         fs::write(&pid_file, "").expect("the file can be emptied");
+        // Linux shares the processors among sessions first. Without one of its own, as systemd gives it,
+        // the agent would share its time with the commands of all tests.
         let line = format!(
-            "echo $$ >'{}'; exec {program} agent -docker -node={} -client=127.0.0.1 -bind={} \
-             -data-dir='{}' {options}",
+            "echo $$ >'{}'; exec setsid {program} agent -docker -node={} -client=127.0.0.1 \
+             -bind={} -data-dir='{}' {options}",
             pid_file.display(),
             self.name,
             self.address(),
