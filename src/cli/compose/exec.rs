@@ -52,8 +52,12 @@ impl Exec {
         let view = fleet.deployed(&name).await?;
         let ContainerView { host, report, .. } = self.choose(&view)?;
         // The command may be the reload after an edit of a moment ago. The home host mounts the originals.
-        if *host != view.project.home {
-            fleet.refresh_files(&name, host).await?;
+        // A failure doesn't refuse the command, which may also be the user's way to find the cause.
+        if *host != view.project.home
+            && let Err(error) = fleet.refresh_files(&name, host).await
+        {
+            invocation
+                .warn(format_args!("the container may have older files: {error:#}"), console)?;
         }
         let engine = fleet.connect(host).await.map_err(engine_error)?;
         let exec =

@@ -140,12 +140,12 @@ fn confirm(to: &str, console: &mut Console<'_>) -> Result<()> {
 }
 
 impl Moving<'_> {
-    /// Reaches the paths of a host, with the image of a service that mounts one of them.
+    /// Reaches the paths of a host, if possible with the image of a service that mounts one of them.
     async fn paths_of(&self, host: &str) -> Result<HostPaths> {
         let mut users = self.relocation.paths.values().flat_map(|path| &path.users);
         let service = users.find_map(|name| self.view.project.services.get(name));
-        let image = &service.context("The project has changed; try again")?.image;
-        let paths = HostPaths::open(self.fleet, host, image).await;
+        let service = service.or_else(|| self.view.project.services.values().next());
+        let paths = HostPaths::open(self.fleet, host, service.map(|own| &own.image)).await;
         paths.with_context(|| format!("Error looking at the paths of {host}"))
     }
 
@@ -171,8 +171,15 @@ impl Moving<'_> {
                 Some(source) => Some(source.look(path).await?),
                 None => None,
             };
-            let (users, is_free) =
-                (users.join(", "), matches!(there, Found::Nothing | Found::EmptyFolder));
+            let users = if users.is_empty() { "a later \"up\"".into() } else { users.join(", ") };
+            let is_free = matches!(there, Found::Nothing | Found::EmptyFolder);
+            if let Some(mark) = target.marks(path).await?.first().filter(|_| !is_free) {
+                bail!(
+                    "An earlier copy of {path} to {to} was interrupted, so it may be incomplete. Delete \
+                     it there, and try again. If you have made it complete, run \"docker rm {mark:.12}\" \
+                     there instead"
+                );
+            }
             match (here, from) {
                 (Some(Found::Nothing), _) => {}
                 (Some(Found::EmptyFolder), _) if !used.is_written => {}
@@ -188,7 +195,7 @@ impl Moving<'_> {
                     "{path} is missing or empty on {to}, so {users} would start without its content."
                 )),
                 (_, Some(from)) if used.is_written => plan.doubts.push(format!(
-                    "{to} has its own {path}. {users} would get that, and not the data on {from}."
+                    "{to} has its own {path}, so {users} would get that, and not the data on {from}."
                 )),
                 _ => {}
             }

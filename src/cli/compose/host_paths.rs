@@ -1,7 +1,8 @@
 //! Looks at paths of a host, and copies them to another one, through the hosts' Engines.
 //!
 //! An Engine reads and writes the mounts of a container as archives, also if that has never run. So each access
-//! creates a container with the path as its mount, and removes it again.
+//! creates a container with the path as its mount, and removes it again. The container through which a copy
+//! arrives stays until the copy is complete. So it marks a path whose copy was interrupted.
 
 use std::path::Path;
 
@@ -10,13 +11,13 @@ use bollard::Docker;
 use bollard::errors::Error::DockerResponseServerError;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{
-    CreateContainerOptions, DownloadFromContainerOptions, ListImagesOptions,
+    CreateContainerOptions, DownloadFromContainerOptions, ListContainersOptions, ListImagesOptions,
     RemoveContainerOptions, UploadToContainerOptions,
 };
 use deploy::Fleet;
 use engines::{Engines as _, images};
 use futures::{StreamExt as _, TryStreamExt as _};
-use model::Image;
+use model::{Image, labels};
 use serde_json::json;
 
 use super::containers::engine_error;
@@ -44,17 +45,20 @@ pub(super) struct HostPaths {
 
 impl HostPaths {
     /// Connects to a host, and brings it this image.
-    pub(super) async fn open(fleet: &Fleet, host: &str, image: &Image) -> Result<Self> {
+    pub(super) async fn open(fleet: &Fleet, host: &str, image: Option<&Image>) -> Result<Self> {
         let (engine, hosts) = (fleet.connect(host).await?, fleet.hosts().await?.hosts);
         let up: Vec<_> =
             hosts.into_iter().filter(|(_, own)| own.is_up).map(|(name, _)| name).collect();
-        let mut wanted = image.clone();
-        if !up.contains(&wanted.source) {
-            wanted.source.clear();
-        }
-        let delivered = images::deliver(fleet, &wanted, host, &up).await;
-        if let Some(image) = images::find(&engine, image).await? {
-            return Ok(Self { engine, image });
+        let mut delivered = Ok(0);
+        if let Some(image) = image {
+            let mut wanted = image.clone();
+            if !up.contains(&wanted.source) {
+                wanted.source.clear();
+            }
+            delivered = images::deliver(fleet, &wanted, host, &up).await;
+            if let Some(image) = images::find(&engine, image).await? {
+                return Ok(Self { engine, image });
+            }
         }
         // The image may be lost with the old home host. No container is started, so any other will do.
         let Some(other) = engine.list_images(None::<ListImagesOptions>).await?.pop() else {
@@ -65,7 +69,7 @@ impl HostPaths {
     }
 
     pub(super) async fn look(&self, path: &str) -> Result<Found> {
-        let id = match self.mount(path, MOUNT, false).await {
+        let id = match self.mount(path, MOUNT, None).await {
             Ok(id) => id,
             // This is how an Engine refuses a missing source.
             Err(DockerResponseServerError { status_code: 400, message })
@@ -104,36 +108,54 @@ impl HostPaths {
                 }
                 _ => (path.to_owned(), MOUNT.to_owned(), "/"),
             };
-        let source = self.mount(path, &packed, false).await.map_err(engine_error)?;
+        let source = self.mount(path, &packed, None).await.map_err(engine_error)?;
         let copied = async {
-            let target = to.mount(&mounted, MOUNT, true).await.map_err(engine_error)?;
+            let target = to.mount(&mounted, MOUNT, Some(path)).await.map_err(engine_error)?;
             let options = DownloadFromContainerOptions { path: packed };
             let archive = self.engine.download_from_container(&source, Some(options));
             let body = bollard::body_try_stream(archive.map_err(std::io::Error::other));
             let options =
                 UploadToContainerOptions { path: unpacked.to_owned(), ..Default::default() };
             let sent = to.engine.upload_to_container(&target, Some(options), body).await;
-            to.remove(&target).await?;
-            sent.map_err(engine_error)
+            sent.map_err(engine_error)?;
+            for mark in to.marks(path).await? {
+                to.remove(&mark).await?;
+            }
+            anyhow::Ok(())
         };
         let copied = Box::pin(copied).await;
         copied.and(self.remove(&source).await)
     }
 
-    /// Creates a container with a path at `target`, and returns its id. A path that it `writes` is created.
+    /// The ids of the containers that copies of a path have left on this host.
+    pub(super) async fn marks(&self, path: &str) -> Result<Vec<String>> {
+        let filter = ("label".to_owned(), vec![format!("{}={path}", labels::ARRIVING_PATH)]);
+        let options = ListContainersOptions {
+            all: true,
+            filters: Some([filter].into()),
+            ..Default::default()
+        };
+        let all = self.engine.list_containers(Some(options)).await.map_err(engine_error)?;
+        Ok(all.into_iter().filter_map(|container| container.id).collect())
+    }
+
+    /// Creates a container with a path at `target`, and returns its id. If something is `arriving` through it, the
+    /// path is created.
     async fn mount(
         &self,
         path: &str,
         target: &str,
-        writes: bool,
+        arriving: Option<&str>,
     ) -> Result<String, bollard::errors::Error> {
-        let host = if writes {
+        let host = if arriving.is_some() {
             json!({"NetworkMode": "none", "Binds": [format!("{path}:{target}")]})
         } else {
             let mount = json!({"Type": "bind", "Source": path, "Target": target, "ReadOnly": true});
             json!({"NetworkMode": "none", "Mounts": [mount]})
         };
-        let body = json!({"Image": self.image, "Cmd": ["none"], "HostConfig": host});
+        let marks = arriving.map(|path| json!({labels::ARRIVING_PATH: path}));
+        let body =
+            json!({"Image": self.image, "Cmd": ["none"], "Labels": marks, "HostConfig": host});
         let body: ContainerCreateBody = serde_json::from_value(body)?;
         Ok(self.engine.create_container(None::<CreateContainerOptions>, body).await?.id)
     }

@@ -52,7 +52,7 @@ pub enum DeployError {
     #[error("{name} can't be sent to {}: {why}", printable(host))]
     FilesNotSent { name: String, host: String, why: String },
     #[error(
-        "The project's data is on its home host {}, which can't be asked: {why}",
+        "The project's data is on its home host {}, and can't be reached: {why}",
         printable(host)
     )]
     DataUnreachable { host: String, why: String },

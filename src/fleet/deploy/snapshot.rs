@@ -147,7 +147,7 @@ impl FleetSnapshot {
             context.credentials.extend(resolved.credentials.map(|login| (name.clone(), login)));
             context.images.insert(name, resolved.image);
         }
-        let mut translated = Box::pin(files.send_all(&first, context)).await?;
+        let mut translated = Box::pin(files.send_all(first, context)).await?;
         self.add_former_subnets(&mut translated.deployment).await?;
         for warning in &translated.warnings {
             notify(Notice::Warning(warning));

@@ -156,9 +156,9 @@ pub struct Relocation {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HomePath {
-    /// The services.
+    /// The services. There is none if only a service that the project no longer has mounts it.
     pub users: BTreeSet<String>,
-    /// Whether one of them may write to it.
+    /// Whether one of them may write to it, or an earlier one has.
     pub is_written: bool,
     /// Whether it is the original of a read-only path that travels. The next `up` on the new host reads it there.
     pub travels: bool,

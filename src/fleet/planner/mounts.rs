@@ -31,23 +31,43 @@ pub(crate) fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
 
 /// The paths of its host that a container mounts, each with whether it may write there.
 pub(crate) fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
+    let binds = binds(template).map(|bind| (bind.source, bind.is_writable));
+    let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
+    let is_data = |path: &str| {
+        Path::new(path).extension().is_none_or(|end| end != "sock")
+            && !OF_SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
+    };
+    let all = binds.chain(bound.map(|path| (path, true)));
+    all.filter(move |(path, _)| path.starts_with('/') && is_data(path))
+}
+
+/// The path of its host that a container has at `target`.
+pub(crate) fn source_of<'a>(template: &'a Template, target: &str) -> Option<&'a str> {
+    let found = binds(template).find(|bind| bind.target == target && bind.source.starts_with('/'));
+    found.map(|bind| bind.source)
+}
+
+/// A mount of a path, or in the short form also of a volume.
+struct Bind<'a> {
+    source: &'a str,
+    target: &'a str,
+    is_writable: bool,
+}
+
+fn binds(template: &Template) -> impl Iterator<Item = Bind<'_>> {
     let list = |key| {
         let list = template.request.get("HostConfig").and_then(|host| host.get(key)?.as_array());
         list.into_iter().flatten()
     };
     let short = list("Binds").filter_map(Value::as_str).filter_map(|bind| {
         let mut parts = bind.split(':');
-        let (source, options) = (parts.next()?, parts.nth(1).unwrap_or_default());
-        Some((source, !options.split(',').any(|option| option == "ro")))
+        let (source, target) = (parts.next()?, parts.next().unwrap_or_default());
+        let is_writable = !parts.next().unwrap_or_default().split(',').any(|option| option == "ro");
+        Some(Bind { source, target, is_writable })
     });
     let long = list("Mounts").filter(|mount| mount["Type"] == "bind");
-    let long =
-        long.filter_map(|mount| Some((mount["Source"].as_str()?, mount["ReadOnly"] != true)));
-    let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
-    let is_data = |path: &str| {
-        path.starts_with('/')
-            && Path::new(path).extension().is_none_or(|end| end != "sock")
-            && !OF_SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
-    };
-    short.chain(long).chain(bound.map(|path| (path, true))).filter(move |(path, _)| is_data(path))
+    short.chain(long.filter_map(|mount| {
+        let (source, target) = (mount["Source"].as_str()?, mount["Target"].as_str()?);
+        Some(Bind { source, target, is_writable: mount["ReadOnly"] != true })
+    }))
 }

@@ -96,6 +96,11 @@ fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
         "for n in 1 2 3; do echo $n >site/news.html; compose exec -T --index $n web cat /site/news.html; done",
     );
     assert_eq!(read.stdout, "1\n2\n3");
+    // A path that can't be sent any more doesn't lock the user out.
+    let warned = site.shell(
+        "mkfifo site/pipe; for n in 1 2 3; do compose exec -T --index $n web true; done; rm site/pipe",
+    );
+    assert!(warned.contains("the container may have older files"), "{warned:?}");
     let again = site.shell("compose up -d --wait");
     assert!(again.contains("./site: sent 1 kB to h1"), "{again:?}");
 }
@@ -143,11 +148,11 @@ fn deploy_from_laptop(laptop: &Host, home: &Host) {
         "export HOME=/run/home XDG_CACHE_HOME= PORTOLAN_HOST=ssh://root@{}",
         home.address()
     );
-    let yaml = NOTES.replace("'./db:/db'", "'./db:/db', './large:/large:ro'");
+    let yaml = NOTES.replace("'./db:/db'", "'./db:/db', './conf:/conf', './large:/large:ro'");
     let blog = Project { prelude: &prelude, ..Project::new(laptop, "blog", &yaml) };
     let place = home.file("agent/compose/delivered-data/blog/project/db");
     let first = blog.shell(
-        "mkdir db; echo first >db/rows; head -c 2M /dev/urandom >large; compose up -d --wait
+        "mkdir db; echo first | tee conf >db/rows; head -c 2M /dev/urandom >large; compose up -d --wait
          compose exec -T app cat /large | cmp - large
          compose exec -T app sh -c 'echo second >>/db/rows'; compose down",
     );
@@ -155,6 +160,13 @@ fn deploy_from_laptop(laptop: &Host, home: &Host) {
     let second =
         blog.shell("echo other >db/rows; compose up -d --wait; compose exec -T app cat /db/rows");
     assert!(second.stdout == "first\nsecond" && second.contains("not sent again"), "{second:?}");
+
+    // With `:ro`, only what no container has changed comes from the laptop again.
+    blog.write("compose.yaml", &yaml.replace(":/db'", ":/db:ro'").replace(":/conf'", ":/conf:ro'"));
+    let third = blog
+        .shell("echo edited >conf; compose up -d --wait; compose exec -T app cat /db/rows /conf");
+    assert_eq!(third.stdout, "first\nsecond\nedited");
+    assert!(third.contains("./db: containers have written it, so it lives at h1:"), "{third:?}");
 
     // A project that has begun on the home host keeps its data there.
     let notes = Project { prelude: &prelude, ..Project::new(laptop, "notes", NOTES) };

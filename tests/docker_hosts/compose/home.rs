@@ -8,6 +8,7 @@ x-base: &base {image: 'box:1', init: true, command: sleep 1000}
 services:
   db: {<<: *base, volumes: ['./pgdata:/folder', 'data:/volume', '/srv/app/note:/note']}
   web: {<<: *base, volumes: ['./site:/site:ro']}
+  tool: {<<: *base, profiles: [rare], volumes: ['./reports:/reports']}
 volumes: {data: {}}
 ";
 const CACHE: &str = "
@@ -44,9 +45,18 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     app.shell("portolan volume rm -yes -host h2 app_data");
     app.wait_for("compose home --dry-run h2 | grep 'app_data would move'", seconds(30));
 
+    // The data of a service that is not deployed moves too, but not the half of it that an earlier try has left.
+    app.shell("compose run --rm -T tool sh -c 'echo report >/reports/first'");
+    h2.run(
+        "mkdir -p /srv/app/reports; touch /srv/app/reports/first
+         docker create -l portolan.arriving-path=/srv/app/reports box:1",
+    );
+    app.fails("compose home --yes h2", &["copy of /srv/app/reports to h2 was interrupted"]);
+    h2.run("rm -r /srv/app/reports");
     app.shell("compose home h2");
+    assert_eq!(h2.run("docker ps -aq -f label=portolan.arriving-path").stdout, "");
     assert_eq!(app.field("", "Host"), ["h2", "h2"]);
-    assert_eq!(h2.run("cat /srv/app/site/index").stdout, "page");
+    assert_eq!(h2.run("cd /srv/app; cat site/index reports/first").stdout, "page\nreport");
     assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
     app.fails("compose home h1", &["h1 has its own /srv/app/pgdata", "--yes"]);
 

@@ -1,12 +1,13 @@
 //! Brings the copies of a project up to date at once, for a command that counts on an edit of a moment ago.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::Raw;
 use engines::files::Remote;
 use futures::future::try_join_all;
 use model::api::Change;
-use model::keys;
+use model::{Service, keys};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -20,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 const TRANSFERS_MAX: usize = 16;
 
 impl Admin {
-    /// Calls [`Self::refresh_files`] if a command starts containers that exist, or more of them.
+    /// Does what [`Self::refresh_files`] does for the services of a command that starts their containers, or more.
     ///
     /// # Errors
     ///
@@ -30,12 +31,16 @@ impl Admin {
         project: &str,
         change: &Change,
     ) -> Result<(), AdminError> {
-        match change {
-            Change::Start(_) | Change::Restart(_) | Change::Scale(_) => {
-                self.refresh_files(project, None).await
-            }
-            _ => Ok(()),
-        }
+        let services = match change {
+            Change::Start(services) | Change::Restart(services) => services.clone(),
+            Change::Scale(counts) => counts.keys().cloned().collect(),
+            _ => return Ok(()),
+        };
+        let is_meant = |_: &str, name: &str, service: &Service| {
+            let may_follow = service.depends_on.values().any(|dependency| dependency.restarts);
+            services.is_empty() || services.contains(name) || may_follow
+        };
+        self.refresh(project, is_meant).await
     }
 
     /// Makes the copies of a project's files equal to their originals, on one host or on all that are up.
@@ -44,20 +49,41 @@ impl Admin {
     ///
     /// If the store can't be reached, or a copy stays behind.
     pub async fn refresh_files(&self, project: &str, host: Option<&str>) -> Result<(), AdminError> {
+        self.refresh(project, |own, _, _| host.is_none_or(|host| host == own)).await
+    }
+
+    /// `is_meant` chooses the containers, by their host, and by their service with its name.
+    async fn refresh(
+        &self,
+        project: &str,
+        is_meant: impl Fn(&str, &str, &Service) -> bool,
+    ) -> Result<(), AdminError> {
         let Some(engines) = self.engines.as_deref() else { return Ok(()) };
         let (state, records) = self.project_records(project).await?;
         let blob = |id: &str| -> Option<&Raw> {
             Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
         };
         let all = needs(&state, project, &mut Templates::default(), blob);
-        let is_mounted = |followed: &Followed| followed.is_reachable && !followed.copies.is_empty();
+        let services = state.projects.get(project).map(|record| &record.services);
+        let mut meant = BTreeSet::new();
+        for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
+            let own = assignment.instances.iter().filter(|(_, copy)| {
+                let service = services.and_then(|all| all.get(&copy.service));
+                service.is_some_and(|service| is_meant(host, &copy.service, service))
+            });
+            meant.extend(own.map(|(name, _)| (host, name)));
+        }
+        let is_mounted = &|host: &String, followed: &Followed| {
+            let mut copies = followed.copies.iter();
+            followed.is_reachable && copies.any(|copy| meant.contains(&(host, &copy.instance)))
+        };
         let (turns, mut work) = (&Semaphore::new(TRANSFERS_MAX), Vec::new());
-        for (name, needs) in all.iter().filter(|(name, _)| host.is_none_or(|host| host == *name)) {
+        for (name, needs) in &all {
             work.push(async move {
                 let to = Remote { engines, project, host: name };
                 let supplier = Supplier { to, sources: &needs.sources, turns };
                 for (key, followed) in
-                    needs.followed.iter().filter(|(_, followed)| is_mounted(followed))
+                    needs.followed.iter().filter(|(_, followed)| is_mounted(name, followed))
                 {
                     supplier.latest(key, followed).await.map_err(|error| error.to_string())?;
                 }

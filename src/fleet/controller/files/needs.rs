@@ -110,12 +110,13 @@ pub(super) fn needs<'a>(
     ids.extend(instances().map(|(_, (_, instance))| instance.spec.template.as_str()));
     templates.update(&ids, blob);
 
+    let lost = state.has_lost_home(project).then_some(project.home.as_str());
     let mut all = BTreeMap::<String, Needs>::new();
     for (host, (container, instance)) in instances() {
         for part in templates.parts(&instance.spec.template) {
             let (instance, incarnation) = (container.clone(), instance.incarnation.clone());
             let copy = CopyName { instance, incarnation, index: part.index };
-            all.entry(host.clone()).or_default().add(state, host, part, Some(copy));
+            all.entry(host.clone()).or_default().add((state, lost), host, part, Some(copy));
         }
     }
     let movable = project.services.values().filter(|service| service.placement.home.is_none());
@@ -127,7 +128,7 @@ pub(super) fn needs<'a>(
             needs.add_tree(part, false);
         }
         for part in &movable {
-            needs.add(state, host, part, None);
+            needs.add((state, lost), host, part, None);
         }
     }
     all.retain(|host, needs| takes_files(state, host) && *needs != Needs::default());
@@ -161,18 +162,63 @@ impl Needs {
         }
     }
 
-    fn add(&mut self, state: &State, host: &str, part: &Part, copy: Option<CopyName>) {
-        let elsewhere = part.original.as_ref().filter(|original| original.host != host);
+    /// `lost` is the name of a home host that has left the fleet. Another machine with that name has no originals.
+    fn add(
+        &mut self,
+        (state, lost): (&State, Option<&str>),
+        host: &str,
+        part: &Part,
+        copy: Option<CopyName>,
+    ) {
+        let is_lost = |original: &Original| lost == Some(original.host.as_str());
+        let elsewhere =
+            part.original.as_ref().filter(|original| original.host != host || is_lost(original));
         let mounts_original = part.original.is_some() && elsewhere.is_none();
         self.add_tree(part, copy.is_some() && !mounts_original);
         if let Some(original) = elsewhere {
             let followed = self.followed.entry(part.key.clone()).or_insert_with(|| Followed {
                 name: part.name.clone(),
                 original: original.clone(),
-                is_reachable: takes_files(state, &original.host),
+                is_reachable: takes_files(state, &original.host) && !is_lost(original),
                 copies: Vec::new(),
             });
             followed.copies.extend(copy);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::HostFiles;
+    use model::api::Change;
+    use model::template::Delivery;
+    use planner::testing::Fleet;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_new_machine_with_the_name_of_the_home_host_gets_the_files_and_gives_none() {
+        let mut fleet = Fleet::new(2);
+        let Change::Up(mut deployment) = Fleet::deployment(&json!({"web": {"replicas": 2}})) else {
+            unreachable!()
+        };
+        let original = Some(Original { host: "h1".to_owned(), path: "/srv/certs".to_owned() });
+        let template = &mut deployment.services.get_mut("web").unwrap().template;
+        template.deliveries.push(Delivery { original, ..Delivery::default() });
+        fleet.change(&Change::Up(deployment));
+        for host in fleet.state.hosts.values_mut() {
+            host.files = Some(HostFiles::default());
+        }
+        let followers = |fleet: &Fleet| {
+            let all = needs(&fleet.state, "p", &mut Templates::default(), |id| fleet.blobs.get(id));
+            let of_host = |(host, needs): (String, Needs)| {
+                Some((host, needs.followed.into_values().next()?.is_reachable))
+            };
+            all.into_iter().filter_map(of_host).collect::<Vec<_>>()
+        };
+        assert_eq!(followers(&fleet), [("h2".to_owned(), true)]);
+        fleet.state.hosts.get_mut("h1").unwrap().id = "new".to_owned();
+        assert_eq!(followers(&fleet), [("h1".to_owned(), false), ("h2".to_owned(), false)]);
     }
 }

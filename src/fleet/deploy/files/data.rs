@@ -1,10 +1,12 @@
 //! The one place of a project's writable paths.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
 use engines::files::{Destination, Place, Request, Search};
+use model::DataHome;
+use serde::de::DeserializeOwned;
 
 use super::work::Files;
 use crate::error::DeployError;
@@ -20,8 +22,48 @@ impl Files<'_> {
         home.is_some_and(|view| view.host.files.is_some()) && !is_foreign
     }
 
+    /// Those of these read-only paths that containers have written on the home host, in another folder than this one.
+    /// `:ro` takes a right away, and must not give a service other content.
+    pub(super) async fn written(&self, names: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+        let mut written = BTreeSet::new();
+        let Some(DataHome { folder: Some(folder), paths, .. }) = &self.snapshot.data_home else {
+            return Ok(written);
+        };
+        let folder = Path::new(folder);
+        if !self.can_locate() || self.is_on_home && folder == self.project.working_dir {
+            return Ok(written);
+        }
+        // A mount of `/` or `/srv` says nothing about the project's paths.
+        let own = paths.iter().map(Path::new);
+        let own: Vec<_> = own.filter(|path| *path == folder || !folder.starts_with(path)).collect();
+        // The record doesn't say which kind of place the folder is.
+        let above = folder.parent().unwrap_or(folder).to_owned();
+        let places = [Place::Project(folder.to_owned()), Place::Agent(above)];
+        for name in names {
+            let mut possible = places.iter().map(|place| place.path(name));
+            let path = possible.find(|path| own.iter().any(|outer| path.starts_with(outer)));
+            if let Some(path) = path
+                && self.ask_home::<bool>(Request::IsWritten(path.display().to_string())).await?
+            {
+                written.insert(name.clone());
+            }
+        }
+        Ok(written)
+    }
+
+    async fn ask_home<T: DeserializeOwned>(&self, request: Request) -> Result<T, DeployError> {
+        self.on(self.home).ask(request).await.map_err(|why| DeployError::DataUnreachable {
+            host: self.home.to_owned(),
+            why: why.to_string(),
+        })
+    }
+
     /// Asks the home host where it has these paths, by their names.
-    pub(super) async fn locate(&self, paths: &BTreeMap<String, DataPath>) -> Result<Place> {
+    pub(super) async fn locate(
+        &self,
+        paths: &BTreeMap<String, DataPath>,
+        is_one_off: bool,
+    ) -> Result<Place> {
         let stored = self.snapshot.stored.as_ref().map(|view| &view.project);
         let known = self.snapshot.data_home.as_ref().and_then(|home| home.folder.as_ref());
         let beside_file = || Path::new(stored?.config_files.first()?).parent();
@@ -34,14 +76,11 @@ impl Files<'_> {
             earlier: earlier.map(Path::to_owned),
             names: paths.keys().cloned().collect(),
             must_exist: reasons.any(|why| why.starts_with("mounts .")),
+            keeps_folder: is_one_off,
             is_dry_run: self.is_dry_run,
         };
-        let host = self.home.to_owned();
-        let place: Option<Place> =
-            self.on(self.home).ask(Request::Locate(search)).await.map_err(|why| {
-                DeployError::DataUnreachable { host: host.clone(), why: why.to_string() }
-            })?;
-        Ok(place.ok_or(DeployError::DataNotFound { host })?)
+        let place: Option<Place> = self.ask_home(Request::Locate(search)).await?;
+        Ok(place.ok_or_else(|| DeployError::DataNotFound { host: self.home.to_owned() })?)
     }
 
     /// Sends each path whose place is elsewhere and still empty, and says where it is. A folder comes before its content.
@@ -49,6 +88,7 @@ impl Files<'_> {
         &self,
         place: &Place,
         paths: &BTreeMap<String, DataPath>,
+        written: &BTreeSet<String>,
     ) -> Result<()> {
         if self.is_on_home && *place == self.own_place() {
             return Ok(());
@@ -66,10 +106,18 @@ impl Files<'_> {
                         why,
                     },
                 )?;
+                self.ask_home::<()>(Request::NoteSent(path.clone())).await?;
             }
             let rest =
                 if is_here && !is_empty { ". What this folder has is not sent again" } else { "" };
-            let text = format!("containers may write it, so it lives at {home}:{path}{rest}");
+            let text = if written.contains(name) {
+                format!(
+                    "containers have written it, so it lives at {home}:{path}. To send what this folder \
+                     has, move that away"
+                )
+            } else {
+                format!("containers may write it, so it lives at {home}:{path}{rest}")
+            };
             (self.notify)(Notice::Path { name, text: &text });
         }
         Ok(())

@@ -37,20 +37,24 @@ impl Files<'_> {
     /// Does the work that the `first` translation has listed, and returns the final one.
     pub(crate) async fn send_all(
         &self,
-        first: &Translated,
+        mut first: Translated,
         mut context: Context,
     ) -> Result<Translated> {
+        context.written = self.written(&first.travelling).await?;
+        if !context.written.is_empty() {
+            first = translate(self.project, &context)?;
+        }
         if context.trees.is_some() {
             context.trees = Some(self.send_trees(&first.large).await?);
         }
         if !first.data.is_empty() && self.can_locate() {
-            context.place = Some(self.locate(&first.data).await?);
+            context.place = Some(self.locate(&first.data, context.one_off.is_some()).await?);
         }
         let mut translated = translate(self.project, &context)?;
         if let Some(place) = &context.place {
             let folder = (!translated.data.is_empty()).then(|| place.path("."));
             translated.deployment.data_folder = folder.map(|path| path.display().to_string());
-            self.fill(place, &translated.data).await?;
+            self.fill(place, &translated.data, &context.written).await?;
             // This is the last step, because it stops services.
             self.bring_home((place, &translated.data), context.may_replace).await?;
         }

@@ -111,6 +111,8 @@ impl Draft<'_> {
             return Err(Stays::Written(format!("it is shared with {other}, and written to")));
         } else if !mount.read_only && (!is_for_each_host || has_host_options) {
             return Err(Stays::Written(format!("it is writable ({READ_ONLY_HINT})")));
+        } else if mount.read_only && context.written.contains(name) {
+            return Err(Stays::Written("containers have written it".to_owned()));
         } else if matches!(Path::new(source).try_exists(), Ok(false)) {
             return Err(Stays::Empty("it doesn't exist, so it is a place for data"));
         } else if has_host_options {
@@ -122,6 +124,7 @@ impl Draft<'_> {
         if Path::new(source).is_dir() && entries.len() == 1 && context.is_folder_on_home {
             return Err(Stays::Empty("it is an empty folder, so it is a place for data"));
         }
+        self.whole.travelling.extend(mount.read_only.then(|| name.to_owned()));
         self.template.deliveries.push(Delivery {
             name: name.to_owned(),
             target: mount.target.clone(),

@@ -25,6 +25,8 @@ pub struct Context {
     /// For each path that is too large for a template: the id of its tree, or why it can't travel. `None` if the
     /// fleet can't send trees.
     pub trees: Option<BTreeMap<String, Result<String, String>>>,
+    /// The read-only paths, by their names, that containers have written at that place. They stay data.
+    pub written: BTreeSet<String>,
     /// The services that the fleet keeps on the home host already, so that the user has been told why.
     pub kept_home: BTreeSet<String>,
     /// Whether the deployment replaces the containers of services that have changed.
@@ -53,6 +55,8 @@ pub struct Translated {
     pub warnings: Vec<String>,
     /// The paths that need an entry in [`Context::trees`], each with its name for the user.
     pub large: BTreeMap<String, String>,
+    /// The names of the read-only paths that travel.
+    pub travelling: BTreeSet<String>,
     /// The paths that containers write, by their names for the user.
     pub data: BTreeMap<String, DataPath>,
 }

@@ -50,6 +50,10 @@ pub enum Request {
     Locate(Search),
     /// The answer says whether this path is missing or empty.
     IsEmpty(String),
+    /// The host remembers that this path has just got its content from the user's machine.
+    NoteSent(String),
+    /// The answer says whether this path has other content than that.
+    IsWritten(String),
     /// The answer is the hash of this file, or none if it is missing.
     Hash(String),
     /// The answer is the [`ChangedFile`] in this folder of writable deliveries, if there is one.
@@ -131,7 +135,7 @@ pub enum Arrival {
 }
 
 /// The arguments of [`Request::Locate`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Search {
     /// The project's folder, if the command runs on this host.
     pub own: Option<PathBuf>,
@@ -141,6 +145,8 @@ pub struct Search {
     pub names: Vec<String>,
     /// Whether containers have had data on this host, so that a new place would be wrong.
     pub must_exist: bool,
+    /// Whether the folder of an earlier `up` stays the one that other machines get, as with `run`.
+    pub keeps_folder: bool,
     /// Whether the host stores nothing.
     pub is_dry_run: bool,
 }

@@ -127,6 +127,15 @@ fn write_copy(
     delivery: &Delivery,
     is_starting: bool,
 ) -> io::Result<()> {
+    let is_new = delivery.kind == DeliveryKind::Writable && !path.exists();
+    if let Some(aside) = keeper.brought_home(path).filter(|_| is_new) {
+        return Err(io::Error::other(format!(
+            "{} was brought to the home host, and \"compose up\" starts the service there; to start \
+             here with the deployed content, delete {}",
+            delivery.name,
+            aside.display()
+        )));
+    }
     match is_sent(delivery).then(|| keeper.provide(project, delivery, path)) {
         Some(Ok(true)) => Ok(()),
         // The leader reports a copy that stays behind. That is no reason to keep its container down.

@@ -30,8 +30,7 @@ impl Writer<'_> {
         match &self.tree.nodes[0] {
             node @ Node { kind: Kind::File { hash, .. }, .. } if found.is_file() => {
                 if hash_of_file(path)? != *hash {
-                    self.copy(node, path)?;
-                    sync(path)?;
+                    self.overwrite(node, path)?;
                 }
                 set_owner_and_mode(&File::open(path)?, node)
             }
@@ -50,6 +49,17 @@ impl Writer<'_> {
                 self.prune(path)
             }
             _ => Err(io::Error::other("a file can't take the place of a folder, or the reverse")),
+        }
+    }
+
+    /// A program that runs can't be written. It is replaced, and its container gets the new one at its next start.
+    fn overwrite(&self, node: &Node, path: &Path) -> io::Result<()> {
+        match self.copy(node, path) {
+            Err(error) if error.kind() == ErrorKind::ExecutableFileBusy => {
+                fs::rename(self.write_beside(path)?, path)?;
+                sync(path.parent().unwrap_or(path))
+            }
+            copied => copied.and_then(|()| sync(path)),
         }
     }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `delivered-data/PROJECT/` | the data of a project that was deployed from another machine |
 //! | `delivered-origins/PROJECT` | the project's folder on this host, in which `up` last ran |
+//! | `delivered-sent/HASH` | the id of the tree that another machine has put at the path with this hash |
 //! | `delivered-brought-home/NAME/file` | a writable file of an earlier release, as it was brought to the home host |
 //!
 //! Nothing here is ever deleted, just as `docker compose down -v` deletes nothing in a project's folder.
@@ -13,10 +14,13 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use engines::files::{ChangedFile, Place, Search};
+use engines::files::{ChangedFile, Place, Scanner, Search, hash};
 
 use super::copy::{hash_of_file, present, remove_all};
 use super::store::{read, write};
+
+const SENT: &str = "delivered-sent";
+const BROUGHT_HOME: &str = "delivered-brought-home";
 
 /// Finds the one place of a project's data, from whichever machine the command comes.
 pub(super) fn locate(root: &Path, project: &str, search: &Search) -> io::Result<Option<Place>> {
@@ -32,18 +36,50 @@ pub(super) fn locate(root: &Path, project: &str, search: &Search) -> io::Result<
     let known = read(&origin)?.map(PathBuf::from);
     let folder = search.own.clone().or_else(|| known.clone().filter(|folder| folder.exists()));
     let folder = folder.or_else(|| search.earlier.clone().filter(has_data));
-    let create = |folder: &Path| DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    if let (None, Some(missing)) = (&folder, &known) {
+        return Err(io::Error::other(format!(
+            "its folder {} is missing. Bring that back, or run the command there in its new folder. To \
+             start with the files of this machine instead, delete {} there",
+            missing.display(),
+            origin.display()
+        )));
+    }
     match &folder {
         None if search.must_exist => return Ok(None),
         _ if search.is_dry_run => {}
         None => create(&own)?,
-        Some(_) if folder == known => {}
+        Some(_) if folder == known || known.is_some() && search.keeps_folder => {}
         Some(folder) => {
             create(&root.join("delivered-origins"))?;
             write(&origin, &folder.to_string_lossy())?;
         }
     }
     Ok(Some(folder.map_or(Place::Agent(own), Place::Project)))
+}
+
+fn create(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Remembers what another machine has just put at a path.
+pub(super) fn note_sent(root: &Path, path: &str) -> io::Result<()> {
+    let Some(id) = tree_id(path) else { return Ok(()) };
+    create(&root.join(SENT))?;
+    write(&root.join(SENT).join(hash(path.as_bytes())), &id)
+}
+
+/// Whether a path has other content than another machine has put there.
+pub(super) fn is_written(root: &Path, path: &str) -> io::Result<bool> {
+    Ok(match read(&root.join(SENT).join(hash(path.as_bytes())))? {
+        _ if is_empty(Path::new(path))? => false,
+        Some(sent) => tree_id(path) != Some(sent),
+        None => true,
+    })
+}
+
+/// `None` if the path has become something that could not have been sent.
+fn tree_id(path: &str) -> Option<String> {
+    Some(Scanner::default().scan(Path::new(path)).ok()??.id.clone())
 }
 
 /// Whether a path is missing, or is a file or a folder without content.
@@ -67,12 +103,16 @@ pub(super) fn changed(folder: &Path) -> io::Result<Option<ChangedFile>> {
 
 /// Moves a folder of writable deliveries to where no container gets it.
 pub(super) fn set_aside(root: &Path, folder: &Path) -> io::Result<()> {
-    let aside = root.join("delivered-brought-home");
-    DirBuilder::new().recursive(true).mode(0o700).create(&aside)?;
-    let to = aside.join(folder.file_name().unwrap_or_default());
+    create(&root.join(BROUGHT_HOME))?;
+    let to = aside(root, folder);
     if folder.try_exists()? {
         remove_all(&to)?;
         fs::rename(folder, to)?;
     }
     Ok(())
+}
+
+/// Where [`set_aside`] puts a folder.
+pub(super) fn aside(root: &Path, folder: &Path) -> PathBuf {
+    root.join(BROUGHT_HOME).join(folder.file_name().unwrap_or_default())
 }

@@ -129,6 +129,11 @@ impl FileKeeper {
         project.writer(&tree, false).write(path).map(|()| true)
     }
 
+    /// Where the writable copy at `path` is kept, if its content was brought to the home host.
+    pub(crate) fn brought_home(&self, path: &Path) -> Option<PathBuf> {
+        Some(data::aside(self.root(), path.parent()?)).filter(|folder| folder.exists())
+    }
+
     /// Answers one request.
     pub(crate) async fn serve(
         &self,
@@ -180,6 +185,8 @@ impl FileKeeper {
                 json!(data::locate(self.root(), &project.name, search)?)
             }
             Request::IsEmpty(path) => json!(data::is_empty(Path::new(path))?),
+            Request::NoteSent(path) => json!(data::note_sent(self.root(), path)?),
+            Request::IsWritten(path) => json!(data::is_written(self.root(), path)?),
             Request::Hash(path) => json!(present(hash_of_file(Path::new(path)))?),
             Request::Changed(name) => json!(data::changed(&writable(name)?)?),
             Request::SetAside(name) => json!(data::set_aside(self.root(), &writable(name)?)?),

@@ -1,6 +1,6 @@
 //! The receiver's side of a transfer. [`engines::files`] has the protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead as _, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,8 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use engines::files::{Arrival, Channel, Hasher, Kind, Node, Page, Reply, Tree};
 use model::limits::TREE_NODES_MAX;
 
-use super::copy::set_owner_and_mode;
-use super::store::{Contents, Store};
+use super::copy::{hash_of_file, set_owner_and_mode};
+use super::store::{Contents, Store, names};
 
 /// Up to this many files are synced one by one. That doesn't wait for what other programs have written.
 const FEW_FILES: usize = 64;
@@ -18,6 +18,9 @@ const FEW_FILES: usize = 64;
 const LIST_BYTES_MAX: usize = TREE_NODES_MAX * 1024;
 
 /// Gets what the store lacks of the tree with these pages, and commits it.
+///
+/// If a file has changed meanwhile, the others stay for the next attempt. That is short then, so a file that changes
+/// often doesn't keep a large folder from arriving.
 pub(super) fn receive(
     store: &Store,
     hashes: &[String],
@@ -26,7 +29,7 @@ pub(super) fn receive(
     let present = store.contents()?;
     let mut written = Vec::new();
     let result = receive_parts(store, &present, hashes, channel, &mut written);
-    if !matches!(result, Ok(Arrival::Complete { .. })) {
+    if result.is_err() {
         // A full disk gets its room back. What can't be deleted now goes with the next old tree.
         for path in written {
             drop(std::fs::remove_file(path));
@@ -54,15 +57,28 @@ fn receive_parts(
     let lacking: BTreeMap<_, _> =
         objects.filter(|(name, _)| !present.objects.contains(name)).collect();
     // In the order of the paths, the sender's disk reads fastest.
-    let lacking: BTreeMap<_, _> = lacking.into_iter().map(|(name, at)| (at, name)).collect();
+    let mut lacking: BTreeMap<_, _> = lacking.into_iter().map(|(name, at)| (at, name)).collect();
+    written.extend(lacking.values().map(|name| store.objects().join(name)));
+    let mut left_over = &names(&store.objects())? - &present.objects;
+    lacking.retain(|at, name| {
+        !(left_over.remove(name) && adopt(&tree.nodes[*at], &store.objects().join(name)))
+    });
+    remove(&store.objects(), &left_over)?;
     channel.send(&Reply::Wants(lacking.keys().copied().collect()))?;
+    let mut changed = None;
     for (at, name) in lacking {
         let (node, path) = (&tree.nodes[at], store.objects().join(name));
-        written.push(path.clone());
-        match receive_file(node, &path, channel)? {
-            Some(count) => bytes += count,
-            None => return Ok(Arrival::Changed(node.path.clone())),
+        if let Some(count) = receive_file(node, &path, channel)? {
+            bytes += count;
+        } else {
+            std::fs::remove_file(path)?;
+            changed.get_or_insert(node);
         }
+    }
+    if let Some(node) = changed {
+        let pages = store.0.join("pages");
+        remove(&pages, &(&names(&pages)? - &present.pages))?;
+        return Ok(Arrival::Changed(node.path.clone()));
     }
     if written.len() > FEW_FILES {
         rustix::fs::syncfs(File::open(&store.0)?)?;
@@ -74,6 +90,17 @@ fn receive_parts(
     written.clear();
     store.commit(&tree)?;
     Ok(Arrival::Complete { bytes })
+}
+
+/// Whether a file that an earlier attempt has left can serve as the object of a node.
+fn adopt(node: &Node, path: &Path) -> bool {
+    let Kind::File { hash, .. } = &node.kind else { return false };
+    hash_of_file(path).is_ok_and(|found| found == *hash)
+        && File::open(path).and_then(|file| set_owner_and_mode(&file, node)).is_ok()
+}
+
+fn remove(folder: &Path, names: &BTreeSet<String>) -> io::Result<()> {
+    names.iter().try_for_each(|name| std::fs::remove_file(folder.join(name)))
 }
 
 fn receive_tree(

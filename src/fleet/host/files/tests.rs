@@ -140,19 +140,32 @@ async fn a_mounted_file_is_changed_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_mounted_program_is_replaced_while_it_runs() {
+    let fleet = Fleet::new();
+    fs::copy("/bin/sleep", fleet.path("sleep")).unwrap();
+    fleet.follow("sleep").await;
+    let mut command = tokio::process::Command::new(fleet.copy());
+    let _running = command.arg0("sleep").arg("600").kill_on_drop(true).spawn().unwrap();
+    fleet.write("sleep", "the next version");
+    fleet.follow("sleep").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_tree_is_stored_whole_or_not_at_all_and_stays_until_the_leader_has_named_it() {
     let fleet = Fleet::new();
     let (home, keeper) = (fleet.on("h1"), &fleet.keepers["h1"]);
     fleet.write("site/a", "one");
     fleet.write("site/b", "before");
+    fleet.write("site/c", [1; 100_000]);
     let outdated = fleet.offer("site");
     fleet.write("site/b", "after");
     assert_eq!(home.upload(outdated, Destination::Store).await, Ok(Arrival::Changed("b".into())));
-    assert_eq!(fs::read_dir(fleet.path("h1/delivered-trees/p/objects")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(fleet.path("h1/delivered-trees/p/trees")).unwrap().count(), 0);
 
     let offer = fleet.offer("site");
     let tree = offer.tree.id.clone();
-    home.upload(offer, Destination::Store).await.unwrap();
+    let again = home.upload(offer, Destination::Store).await;
+    assert!(matches!(again, Ok(Arrival::Complete { bytes: ..10_000 })), "{again:?}");
     let keep = |trees: &[&String]| {
         let trees = trees.iter().map(|id| (*id).clone()).collect();
         home.ask::<bool>(Request::Keep { trees, keys: [].into() })
@@ -170,7 +183,7 @@ async fn data_has_one_place_and_is_never_overwritten() {
     let fleet = Fleet::new();
     let locate = async |host, own: Option<&str>, must_exist| {
         let (own, names) = (own.map(|name| fleet.path(name)), vec!["./data".to_owned()]);
-        let search = Search { own, earlier: None, names, must_exist, is_dry_run: false };
+        let search = Search { own, names, must_exist, ..Search::default() };
         fleet.on(host).ask::<Option<Place>>(Request::Locate(search)).await.unwrap()
     };
     assert_eq!(locate("h1", None, true).await, None, "the data of a reinstalled host is gone");
@@ -197,4 +210,21 @@ async fn data_has_one_place_and_is_never_overwritten() {
         ["a", "b"].map(|name| fs::read_to_string(data.join(name)).unwrap()),
         ["written", "same"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_laptop_gets_no_new_place_while_the_folder_with_the_data_is_missing() {
+    let fleet = Fleet::new();
+    let locate = async |own: Option<&str>, keeps_folder| {
+        let own = own.map(|name| fleet.path(name));
+        let search = Search { own, keeps_folder, ..Search::default() };
+        fleet.on("h1").ask::<Option<Place>>(Request::Locate(search)).await
+    };
+    let own = Ok(Some(Place::Project(fleet.path("site"))));
+    assert_eq!(locate(Some("site"), false).await, own);
+    locate(Some("checkout"), true).await.unwrap();
+    fs::rename(fleet.path("site"), fleet.path("away")).unwrap();
+    assert!(locate(None, false).await.unwrap_err().to_string().contains("site is missing"));
+    fs::rename(fleet.path("away"), fleet.path("site")).unwrap();
+    assert_eq!(locate(None, false).await, own);
 }

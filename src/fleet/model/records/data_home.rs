@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::host::Host;
 
+/// Maximum number of paths that a sentence names.
+const LISTED_MAX: usize = 10;
+
 /// The home host of a project with writable paths. `down` deletes none of them, so this record outlives the project,
 /// and the next `up` returns to the data through whichever server it comes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +20,7 @@ pub struct DataHome {
     pub id: String,
     /// The folder of that host in which paths such as `./data` begin.
     pub folder: Option<String>,
-    /// Some of the paths, for messages.
+    /// The paths that its services have written, also services that it no longer has.
     pub paths: BTreeSet<String>,
 }
 
@@ -29,6 +32,10 @@ impl DataHome {
 
     /// The paths as a part of a sentence.
     pub fn listed_paths(&self) -> String {
-        Vec::from_iter(self.paths.clone()).join(", ")
+        let listed = Vec::from_iter(self.paths.iter().take(LISTED_MAX).cloned()).join(", ");
+        match self.paths.len().saturating_sub(LISTED_MAX) {
+            0 => listed,
+            rest => format!("{listed} and {rest} more"),
+        }
     }
 }

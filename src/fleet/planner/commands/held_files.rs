@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 
 use model::api::Change;
-use model::template::{Delivery, DeliveryKind, Template};
+use model::template::{Delivery, DeliveryKind, Original, Template};
 use model::{Project, Service};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
+use crate::mounts::source_of;
 
 /// Corrects the services that a rollback has restored, or that a failed update would. `before` is the project before
 /// the command, and `blobs` are those that the command brings.
@@ -41,7 +42,7 @@ pub(super) fn hold(
             _ => continue,
         };
         let Some(mut template) = read(&restored.template) else { continue };
-        if hold_service(restored, &mut template, &left.unwrap_or_default()) {
+        if hold_service(restored, &mut template, (&left.unwrap_or_default(), &project.home)) {
             let raw = Raw::of(&template);
             restored.template = blob_id(&project.salt, &raw);
             new.push((restored.template.clone(), raw));
@@ -51,9 +52,13 @@ pub(super) fn hold(
 }
 
 /// Returns whether the template has changed.
-fn hold_service(service: &mut Service, template: &mut Template, left: &Template) -> bool {
+fn hold_service(
+    service: &mut Service,
+    template: &mut Template,
+    (left, home): (&Template, &str),
+) -> bool {
     let mut has_changed = false;
-    for delivery in template.deliveries.iter_mut().filter(|delivery| delivery.original.is_some()) {
+    for delivery in &mut template.deliveries {
         let is_same = |other: &Delivery| {
             other.original.is_some()
                 && (&other.name, &other.tree) == (&delivery.name, &delivery.tree)
@@ -61,11 +66,18 @@ fn hold_service(service: &mut Service, template: &mut Template, left: &Template)
         };
         if delivery.kind == DeliveryKind::Writable {
             // Earlier releases let such a file travel. Its data is at home by now.
-            if !service.is_global && left.deliveries.iter().all(|other| other.name != delivery.name)
+            if service.is_global || left.deliveries.iter().any(|other| other.name == delivery.name)
             {
+                continue;
+            }
+            if let Some(path) = source_of(left, &delivery.target) {
+                let data = Some(Original { host: home.to_owned(), path: path.to_owned() });
+                has_changed |= std::mem::replace(&mut delivery.original, data) != delivery.original;
+            }
+            if delivery.original.is_some() {
                 service.placement.home.get_or_insert_with(|| format!("mounts {}", delivery.name));
             }
-        } else if !left.deliveries.iter().any(is_same) {
+        } else if delivery.original.is_some() && !left.deliveries.iter().any(is_same) {
             (delivery.original, has_changed) = (None, true);
             service.held_files.insert(delivery.name.clone());
         }
@@ -77,7 +89,6 @@ fn hold_service(service: &mut Service, template: &mut Template, left: &Template)
 mod tests {
     use model::State;
     use model::api::{Definition, Deployment};
-    use model::template::Original;
 
     use super::*;
     use crate::commands::apply;
@@ -95,6 +106,20 @@ mod tests {
         let services =
             [("web".to_owned(), Definition { template, ..Definition::default() })].into();
         Change::Up(Box::new(Deployment { services, ..Deployment::default() }))
+    }
+
+    #[test]
+    fn a_file_that_was_sent_from_a_laptop_is_restored_as_the_data_at_home() {
+        let (name, target) = ("./db".to_owned(), "/db".to_owned());
+        let sent = Delivery { name, target, kind: DeliveryKind::Writable, ..Delivery::default() };
+        let mut template = Template { deliveries: vec![sent], ..Template::default() };
+        let (mut service, mut left) = (Service::default(), Template::default());
+        let mounts = serde_json::json!({"Binds": ["/etc/x:/x:ro", "/place/db:/db:rw"]});
+        left.request.insert("HostConfig".to_owned(), mounts);
+        assert!(hold_service(&mut service, &mut template, (&left, "h1")));
+        let data = Original { host: "h1".to_owned(), path: "/place/db".to_owned() };
+        assert_eq!(template.deliveries[0].original, Some(data));
+        assert_eq!(service.placement.home.as_deref(), Some("mounts ./db"));
     }
 
     #[test]

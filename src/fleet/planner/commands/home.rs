@@ -12,8 +12,8 @@ use record::{Raw, Record as _};
 use super::refusal::{Refusal, refuse};
 use crate::mounts::{mounted_paths, needs_home};
 
-/// Maximum number of paths in a [`DataHome`].
-const PATHS_MAX: usize = 10;
+/// Maximum number of paths in a [`DataHome`]. Those of the present services come first.
+const PATHS_MAX: usize = 200;
 
 pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<(), Refusal> {
     let is_new = project.home != host || state.has_lost_home(project);
@@ -65,8 +65,11 @@ pub fn data_home<'a>(
         let written = mounted_paths(&template).filter(|(_, is_written)| *is_written);
         paths.extend(written.map(|(path, _)| path.to_owned()));
     }
+    // A service that is removed leaves its data behind, and may come back.
+    let former = known.into_iter().flat_map(|home| home.paths.difference(&paths));
+    let paths: BTreeSet<_> = paths.iter().chain(former).take(PATHS_MAX).cloned().collect();
     if paths.is_empty() {
-        paths.clone_from(&known?.paths);
+        return None;
     }
     let sent = if let Change::Up(sent) = change { sent.data_folder.clone() } else { None };
     // Earlier releases have had such paths only beside the Compose file.
@@ -76,6 +79,6 @@ pub fn data_home<'a>(
         host: after.home.clone(),
         id: after.home_id.clone().or_else(|| Some(state.hosts.get(&after.home)?.id.clone()))?,
         folder: sent.or_else(|| known?.folder.clone()).or_else(beside_file),
-        paths: paths.into_iter().take(PATHS_MAX).collect(),
+        paths,
     })
 }

@@ -51,6 +51,10 @@ pub fn relocation(
     }
     if relocation.from.is_some() || is_lost {
         add_originals(after, given, &mut relocation);
+        // A service that is not deployed now would start without its data at the next `up`.
+        for path in state.data_homes.get(name).into_iter().flat_map(|home| &home.paths) {
+            relocation.paths.entry(path.clone()).or_default().is_written = true;
+        }
     }
     let mut state = state.clone();
     state.projects.insert(name.to_owned(), after.clone());
