@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::fleet::{NO_RESOLVER, Project, start_cluster_with};
+use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 
 const YAML: &str = "
@@ -36,7 +36,7 @@ fn use_is_shown_and_disks_are_kept_free() {
     let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
     let [h1, h2] = hosts.all();
     let registry = h1.start_registry();
-    start_cluster_with(&[h1, h2], 1, r#"docker { remove_images_after = "6s" }"#);
+    start_cluster(&[h1, h2], 1);
     let app = Project::new(h1, "app", YAML);
     app.shell("compose up -d");
     let prelude = format!("export DOCKER_CONFIG=$PWD/../login REGISTRY={registry}");
@@ -44,9 +44,14 @@ fn use_is_shown_and_disks_are_kept_free() {
     let [pushed_out, kept, tagged, used] = deploy_versions(&old, h2);
     let has =
         |host: &Host, id: &str| host.try_run(&format!("docker image inspect {id}")).succeeded();
-    // The new agent has to know which images were brought.
-    h2.stop_agent();
-    h2.restart_agent();
+    // The new agents have to know which images were brought. So short a time would have broken a slow `up`.
+    for host in [h2, h1] {
+        let setting = r#"docker { remove_images_after = "6s" }"#;
+        std::fs::write(host.file("config/images.hcl"), setting).unwrap();
+        host.stop_agent();
+        host.restart_agent();
+    }
+    wait_for_cluster(h1, 2, 1);
 
     let log = |name| format!("docker inspect -f '{{{{.HostConfig.LogConfig.Config}}}}' {name}");
     assert_eq!(h2.run(&log("app-busy-1")).stdout, "map[max-file:5 max-size:20m]");
@@ -68,7 +73,8 @@ fn use_is_shown_and_disks_are_kept_free() {
     }
     assert!(has(h2, &tagged) && has(h2, &used));
     h1.wait_for_success("[ $(docker images -aq | wc -l) = 1 ]", seconds(20));
-    assert!(!h1.run("curl -sf 127.0.0.1:8500/metrics").contains("portolan_service_"));
+    let has_series = || h1.run("curl -sf 127.0.0.1:8500/metrics").contains("portolan_service_");
+    wait_until("the metrics of the services end", seconds(10), has_series, |has| !has);
 }
 
 /// Deploys twelve versions, and returns the built images of the first, the third, the second and the last.
@@ -101,15 +107,16 @@ fn assert_figures_are_those_of_docker(app: &Project<'_>, host: &Host) {
         let of_docker = host.run("docker stats --no-stream --format json app-busy-1").json();
         [app.shell("compose stats --no-stream --format json busy").json(), of_docker]
     };
-    let [ours, _] = wait_until("the figures agree", seconds(40), both, |[ours, theirs]| {
+    wait_until("the figures agree", seconds(40), both, |[ours, theirs]| {
         let is_near = |name, by| (number(ours, name) - number(theirs, name)).abs() < by;
         let limit = |row: &Value| row["MemUsage"].as_str()?.split(' ').nth(2).map(str::to_owned);
         ["ID", "Name", "NetIO", "BlockIO", "PIDs"].iter().all(|name| ours[name] == theirs[name])
             && limit(ours) == limit(theirs)
             && is_near("MemPerc", 1.0)
             && is_near("CPUPerc", 3.0)
+            && number(ours, "MemPerc") > 30.0
+            && number(ours, "CPUPerc") > 5.0
     });
-    assert!(number(&ours, "MemPerc") > 30.0 && number(&ours, "CPUPerc") > 5.0, "{ours}");
     let table = app.shell("compose stats --no-stream").stdout;
     let ends: Vec<_> = table.lines().filter_map(|line| line.split(' ').next_back()).collect();
     assert_eq!(ends, ["HOST", "h2", "h1"], "{table}");
@@ -129,7 +136,8 @@ fn assert_samples_are_not_written(server: &Host) {
     };
     let at = || read("compose/use")["samples"]["h2"]["at"].as_u64();
     let growth = || {
-        let (index, began) = (read("compose/project/app")["index"].clone(), at().unwrap());
+        let began = wait_until("a sample is there", seconds(20), at, Option::is_some).unwrap();
+        let index = read("compose/project/app")["index"].clone();
         wait_until("two more samples arrive", seconds(20), at, |at| *at > Some(began + 3000));
         [index, read("compose/project/app")["index"].clone()]
     };
