@@ -14,7 +14,7 @@ services:
     image: box:1
     command: [sh, -c, '! grep -q bad /app.conf && cp /app.conf /started && exec httpd -f']
     stop_signal: KILL
-    volumes: ['./app.conf:/app.conf:ro', './certs:/certs:ro', './site:/site:ro']
+    volumes: ['./app.conf:/app.conf:ro', './certs:/certs:ro', './site:/site:ro', './live:/site/mode:ro']
     deploy: {replicas: 3, update_config: {monitor: 1s}}
 ";
 const NOTES: &str = "
@@ -78,7 +78,7 @@ fn wait_for_copies(hosts: &[&Host], files: &str, expected: &str) {
 
 fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
     site.shell(
-        "mkdir certs site; echo one | tee app.conf certs/site.pem >site/index.html
+        "mkdir certs site; echo live >live; echo test >site/mode; echo one | tee app.conf certs/site.pem >site/index.html
          head -c 3M /dev/urandom >site/photo.jpg; compose up -d --wait",
     );
     let mut places = site.field("web", "Host");
@@ -87,8 +87,11 @@ fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
     assert_eq!(copies(hosts, "/started /certs/site.pem /site/index.html"), ["one one one"; 3]);
 
     // No command of ours is involved, as in the cron job that renews a certificate.
-    site.shell("echo renewed >new; mv new certs/site.pem; echo added >site/news.html");
-    wait_for_copies(hosts, "/certs/site.pem /site/news.html", "renewed added");
+    site.shell(
+        "echo renewed >new; mv new certs/site.pem; echo added | tee site/mode >site/news.html",
+    );
+    // The edit of a file under another mount must not remove that mount.
+    wait_for_copies(hosts, "/certs/site.pem /site/news.html /site/mode", "renewed added live");
     // These commands don't wait for the next look at the files.
     site.shell("echo edited >app.conf; compose restart web");
     wait_for_copies(hosts, "/started", "edited");

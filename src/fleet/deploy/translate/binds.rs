@@ -163,14 +163,25 @@ impl Draft<'_> {
     fn sharer(&self, mount: &Mount) -> Option<&str> {
         let path = Path::new(&mount.source);
         let is_shared = |other: &Mount| {
-            other.r#type == MountType::Bind
-                && !std::ptr::eq(other, mount)
-                && (other.relative || self.is_in_project(&other.source))
+            let overlaps = |own: &String| path.starts_with(own) || Path::new(own).starts_with(path);
+            !std::ptr::eq(other, mount)
                 && !(other.read_only && mount.read_only)
-                && (path.starts_with(&other.source) || Path::new(&other.source).starts_with(path))
+                && self.project_path(other).is_some_and(overlaps)
         };
         let mut all = self.others().into_iter().chain([(self.name, self.service)]);
         all.find(|(_, service)| service.volumes.iter().any(is_shared)).map(|(name, _)| name)
+    }
+
+    /// The path of the project that a mount shows, directly or through a volume that is bound to it.
+    fn project_path<'a>(&'a self, mount: &'a Mount) -> Option<&'a String> {
+        let path = match mount.r#type {
+            MountType::Bind => &mount.source,
+            MountType::Volume => {
+                self.project.volumes.get(&mount.source)?.driver_opts.get("device")?
+            }
+            _ => return None,
+        };
+        (mount.relative || self.is_in_project(path)).then_some(path)
     }
 
     pub(super) fn is_in_project(&self, path: &str) -> bool {

@@ -1,10 +1,12 @@
 //! Gives a container the files of its template: the original on the home host, and else a copy.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::time;
+use bollard::models::MountPoint;
 use engines::files::delivery_key;
 use model::template::{Delivery, DeliveryKind, Template};
 use tokio::time::sleep;
@@ -13,7 +15,7 @@ use super::engine::Result;
 use super::files::Folders;
 use super::runtime::Docker;
 use super::{files, request};
-use crate::files::{FileKeeper, Readiness};
+use crate::files::{FileKeeper, Readiness, note_covered};
 use crate::runtime::RuntimeError;
 
 /// How long a new container waits for the latest state of an original, before it gets what was deployed. A leader of
@@ -75,6 +77,26 @@ impl Docker {
             })
         })
         .await
+    }
+
+    /// Notes for each copy which of its paths lie under other mounts of the container, before that starts.
+    pub(super) async fn note_nested(&self, folders: &Folders, mounts: &[MountPoint]) -> Result {
+        let targets = mounts.iter().filter_map(|mount| mount.destination.as_deref().map(Path::new));
+        let nested = |mount: &MountPoint| {
+            let (copy, outer) =
+                (PathBuf::from(mount.source.as_ref()?), mount.destination.as_ref()?);
+            let inner =
+                targets.clone().filter_map(|target| target.strip_prefix(outer).ok()?.to_str());
+            let inner: BTreeSet<_> =
+                inner.filter(|path| !path.is_empty()).map(str::to_owned).collect();
+            (folders.has_copy(&copy) && !inner.is_empty()).then_some((copy, inner))
+        };
+        let all: Vec<_> = mounts.iter().filter_map(nested).collect();
+        if all.is_empty() {
+            return Ok(());
+        }
+        let note = move || all.iter().try_for_each(|(copy, inner)| note_covered(copy, inner));
+        self.on_disk("write the container's files", note).await
     }
 
     /// Waits until the host has what the copies among `sources` need, so that a container doesn't start on old files.

@@ -52,6 +52,11 @@ impl Folders {
         self.secrets.exists()
     }
 
+    /// Whether this is the path of one of its read-only copies.
+    pub(super) fn has_copy(&self, path: &Path) -> bool {
+        path.parent() == Some(&self.files)
+    }
+
     pub(super) fn hooks(&self) -> PathBuf {
         self.files.join("pre_stop.json")
     }

@@ -300,8 +300,9 @@ impl Runtime for Docker {
         let container = Observed::new(&found, time::wall_seconds()).container;
         let sources = found.mounts.iter().flatten().filter_map(|mount| mount.source.as_ref());
         let mounted: Vec<_> = sources.map(PathBuf::from).collect();
-        self.deliver(&self.folders(&container), &container.project, template, (&mounted, true))
-            .await?;
+        let folders = self.folders(&container);
+        self.deliver(&folders, &container.project, template, (&mounted, true)).await?;
+        self.note_nested(&folders, found.mounts.as_deref().unwrap_or_default()).await?;
         join_networks(&engine, &found, template).await?;
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));

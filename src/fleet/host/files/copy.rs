@@ -1,14 +1,17 @@
 //! Makes a path equal to a tree of the store.
 //!
 //! A container has mounted the top of the path, so that file or folder stays, and is changed in place. Each file
-//! below it is replaced in one step.
+//! below it is replaced in one step, except one over which the container has another mount. Linux would remove that mount.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Seek as _};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use engines::files::{Hasher, Kind, Node, Tree};
+
+use super::store;
 
 /// Writes one tree.
 pub(super) struct Writer<'a> {
@@ -85,14 +88,14 @@ impl Writer<'_> {
 
     /// Adds and replaces what differs below a folder.
     fn fill(&self, root: &Path) -> io::Result<()> {
-        let part = beside(root, "part");
+        let (part, covered) = (beside(root, "part"), covered(root)?);
         for node in &self.tree.nodes[1..] {
             let path = root.join(&node.path);
             let Some(found) = present(fs::symlink_metadata(&path))? else {
                 self.create(node, &path)?;
                 continue;
             };
-            if self.is_same(node, &path, &found)? {
+            if covered.contains(&node.path) || self.is_same(node, &path, &found)? {
                 continue;
             }
             remove_all(&part)?;
@@ -158,6 +161,16 @@ impl Writer<'_> {
     fn object(&self, node: &Node) -> PathBuf {
         self.objects.join(node.object().unwrap_or_default())
     }
+}
+
+/// Remembers the paths in a copy over which its container has other mounts.
+pub(crate) fn note_covered(copy: &Path, paths: &BTreeSet<String>) -> io::Result<()> {
+    store::write(&beside(copy, "covered"), &serde_json::to_string(paths)?)
+}
+
+fn covered(copy: &Path) -> io::Result<BTreeSet<String>> {
+    let text = store::read(&beside(copy, "covered"))?;
+    Ok(text.map(|text| serde_json::from_str(&text)).transpose()?.unwrap_or_default())
 }
 
 /// A name in the same folder that no user has chosen.

@@ -43,6 +43,19 @@ fn check(cases: &[(&str, &str, &str)]) {
 }
 
 #[test]
+fn a_folder_that_is_written_through_a_bound_volume_is_data() {
+    let (folder, reads) = (Folder::new(), "volumes: ['./conf:/c:ro']");
+    let device = folder.load(reads, "").working_dir.join("conf").display().to_string();
+    for (access, expected) in [("rw", "home: mounts ./conf"), ("ro", "ReadOnly ./conf")] {
+        let rest = format!(
+            "  b: {{image: box, volumes: ['vol:/v:{access}']}}
+volumes: {{vol: {{driver_opts: {{type: none, o: bind, device: '{device}'}}}}}}"
+        );
+        assert_eq!(ties(&folder.translate(reads, &rest, &at_home()).unwrap()), expected);
+    }
+}
+
+#[test]
 #[rustfmt::skip]
 fn configuration_travels_and_data_stays() {
     let reads = "volumes: ['./conf:/c:ro']";
