@@ -57,6 +57,14 @@ pub(crate) struct Check {
     pub(crate) service_name: String,
 }
 
+impl Check {
+    /// Whether it only shows the balancer's choice among the copies of a service. Each update and each move passes
+    /// copies over, and the scheduler reports those that fail.
+    pub(crate) fn is_of_balancer(&self) -> bool {
+        self.name == "Ready" && self.id.ends_with(":ready")
+    }
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Agent {

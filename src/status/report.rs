@@ -87,7 +87,8 @@ impl Report {
         let catalog = async {
             let services: BTreeMap<String, Vec<String>> =
                 api.json("catalog/services", stale).await?;
-            let checks = api.json("health/state/any", FAILING).await?;
+            let mut checks: Vec<Check> = api.json("health/state/any", FAILING).await?;
+            checks.retain(|check| !check.is_of_balancer());
             anyhow::Ok((services.len(), checks, api.json("catalog/nodes", stale).await?))
         };
         let catalog = catalog.await;

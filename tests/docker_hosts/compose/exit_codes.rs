@@ -122,6 +122,8 @@ fn start_slowly(app: &Project<'_>, host: &Host) {
     std::thread::scope(|scope| {
         scope.spawn(|| app.shell("HELD=yes compose up -d"));
         listed("slow", 2, 1);
+        let status = app.try_shell("portolan status");
+        assert!(!status.contains("service slow"), "an update is no problem: {status:?}");
         host.run("docker exec $(docker ps -ql -f label=com.docker.compose.service=slow) touch /go");
     });
     listed("slow", 1, 1);
