@@ -134,7 +134,7 @@ fn confirm(to: &str, console: &mut Console<'_>) -> Result<()> {
         std::io::stdin().read_line(&mut answer)?;
     }
     if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-        bail!("Nothing has changed. Put the data on {to} and try again, or agree with --yes");
+        bail!("Nothing has changed. If {to} has the data that counts, agree with --yes");
     }
     Ok(())
 }
@@ -193,6 +193,9 @@ impl Moving<'_> {
                 }
                 _ if is_free => plan.doubts.push(format!(
                     "{path} is missing or empty on {to}, so {users} would start without its content."
+                )),
+                (None, Some(from)) if used.is_written => plan.doubts.push(format!(
+                    "{users} would get the {path} of {to}. {from} is down, and may have newer data."
                 )),
                 (_, Some(from)) if used.is_written => plan.doubts.push(format!(
                     "{to} has its own {path}, so {users} would get that, and not the data on {from}."

@@ -58,6 +58,11 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     assert_eq!(app.field("", "Host"), ["h2", "h2"]);
     assert_eq!(h2.run("cd /srv/app; cat site/index reports/first").stdout, "page\nreport");
     assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
+    // The old host may be cleared at once, and a rollback doesn't lead back to it.
+    let page = "compose exec -T web cat /site/index";
+    h2.run("echo moved >/srv/app/site/index");
+    assert_eq!(app.shell(&format!("echo stale >site/index; {page}")).stdout, "moved");
+    assert_eq!(app.shell(&format!("compose rollback 1 >&2; {page}")).stdout, "moved");
     app.fails("compose home h1", &["h1 has its own /srv/app/pgdata", "--yes"]);
 
     // The old data is still in this folder, and `down` must not bring it back.

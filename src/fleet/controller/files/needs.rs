@@ -110,13 +110,13 @@ pub(super) fn needs<'a>(
     ids.extend(instances().map(|(_, (_, instance))| instance.spec.template.as_str()));
     templates.update(&ids, blob);
 
-    let lost = state.has_lost_home(project).then_some(project.home.as_str());
+    let home = Some(project.home.as_str()).filter(|_| !state.has_lost_home(project));
     let mut all = BTreeMap::<String, Needs>::new();
     for (host, (container, instance)) in instances() {
         for part in templates.parts(&instance.spec.template) {
             let (instance, incarnation) = (container.clone(), instance.incarnation.clone());
             let copy = CopyName { instance, incarnation, index: part.index };
-            all.entry(host.clone()).or_default().add((state, lost), host, part, Some(copy));
+            all.entry(host.clone()).or_default().add((state, home), host, part, Some(copy));
         }
     }
     let movable = project.services.values().filter(|service| service.placement.home.is_none());
@@ -128,7 +128,7 @@ pub(super) fn needs<'a>(
             needs.add_tree(part, false);
         }
         for part in &movable {
-            needs.add((state, lost), host, part, None);
+            needs.add((state, home), host, part, None);
         }
     }
     all.retain(|host, needs| takes_files(state, host) && *needs != Needs::default());
@@ -162,15 +162,16 @@ impl Needs {
         }
     }
 
-    /// `lost` is the name of a home host that has left the fleet. Another machine with that name has no originals.
+    /// `home` is the home host, unless that has left the fleet. Originals count only there: neither on a former home
+    /// host, nor on another machine with its name.
     fn add(
         &mut self,
-        (state, lost): (&State, Option<&str>),
+        (state, home): (&State, Option<&str>),
         host: &str,
         part: &Part,
         copy: Option<CopyName>,
     ) {
-        let is_lost = |original: &Original| lost == Some(original.host.as_str());
+        let is_lost = |original: &Original| home != Some(original.host.as_str());
         let elsewhere =
             part.original.as_ref().filter(|original| original.host != host || is_lost(original));
         let mounts_original = part.original.is_some() && elsewhere.is_none();

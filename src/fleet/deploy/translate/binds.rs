@@ -164,8 +164,9 @@ impl Draft<'_> {
         let path = Path::new(&mount.source);
         let is_shared = |other: &Mount| {
             let overlaps = |own: &String| path.starts_with(own) || Path::new(own).starts_with(path);
+            let is_written = !other.read_only || !mount.read_only;
             !std::ptr::eq(other, mount)
-                && !(other.read_only && mount.read_only)
+                && is_written
                 && self.project_path(other).is_some_and(overlaps)
         };
         let mut all = self.others().into_iter().chain([(self.name, self.service)]);

@@ -156,7 +156,7 @@ async fn a_tree_is_stored_whole_or_not_at_all_and_stays_until_the_leader_has_nam
     let (home, keeper) = (fleet.on("h1"), &fleet.keepers["h1"]);
     fleet.write("site/a", "one");
     fleet.write("site/b", "before");
-    fleet.write("site/c", [1; 100_000]);
+    fleet.write("site/c", vec![1; 100_000]);
     let outdated = fleet.offer("site");
     fleet.write("site/b", "after");
     assert_eq!(home.upload(outdated, Destination::Store).await, Ok(Arrival::Changed("b".into())));

@@ -32,7 +32,7 @@ impl DataHome {
 
     /// The paths as a part of a sentence.
     pub fn listed_paths(&self) -> String {
-        let listed = Vec::from_iter(self.paths.iter().take(LISTED_MAX).cloned()).join(", ");
+        let listed = self.paths.iter().take(LISTED_MAX).cloned().collect::<Vec<_>>().join(", ");
         match self.paths.len().saturating_sub(LISTED_MAX) {
             0 => listed,
             rest => format!("{listed} and {rest} more"),

@@ -74,7 +74,10 @@ pub fn apply(
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Scale(_) => {
             command(&mut project, change)?;
         }
-        Change::Home(host) => home::set(state, &mut project, host)?,
+        Change::Home(host) => {
+            home::set(state, &mut project, host)?;
+            blobs = home::move_originals(&mut project, &working(state, name), given);
+        }
         Change::Remove { services, volumes } => {
             project.services.retain(|name, _| !services.contains(name));
             project.purged.extend(services.iter().filter(|_| *volumes).cloned());

@@ -77,7 +77,12 @@ fn hold_service(
             if delivery.original.is_some() {
                 service.placement.home.get_or_insert_with(|| format!("mounts {}", delivery.name));
             }
-        } else if delivery.original.is_some() && !left.deliveries.iter().any(is_same) {
+        } else if let Some(same) = left.deliveries.iter().find(|other| is_same(other)) {
+            // The project may have another home host by now.
+            if delivery.original.is_some() && delivery.original != same.original {
+                (delivery.original, has_changed) = (same.original.clone(), true);
+            }
+        } else if delivery.original.is_some() {
             (delivery.original, has_changed) = (None, true);
             service.held_files.insert(delivery.name.clone());
         }

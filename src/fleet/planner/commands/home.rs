@@ -1,14 +1,15 @@
 //! Gives a project another home host, and remembers the one with its data (pure). `transfers` finds the data that has
 //! to follow.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::api::Change;
-use model::template::Template;
-use model::{DataHome, Host, Project, Standing, State};
+use model::template::{DeliveryKind, Template};
+use model::{DataHome, Goal, Host, Project, Standing, State};
 use record::{Raw, Record as _};
 
+use super::change::{Given, blob_id};
 use super::refusal::{Refusal, refuse};
 use crate::mounts::{mounted_paths, needs_home};
 
@@ -23,6 +24,43 @@ pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<()
     }
     (project.home, project.home_id) = (host.to_owned(), Some(record.id.clone()));
     Ok(())
+}
+
+/// Lets the services follow the read-only paths on the project's home host, and returns their new templates. The user may
+/// clear the old host at once. A service that has ended stays as it is, because a new template would run it again.
+pub(super) fn move_originals(
+    project: &mut Project,
+    working: &BTreeSet<&str>,
+    given: &Given<'_>,
+) -> BTreeMap<String, Raw> {
+    let jobs: BTreeSet<_> = project.jobs().into_iter().map(str::to_owned).collect();
+    let mut blobs = BTreeMap::new();
+    for (name, service) in &mut project.services {
+        let lasts = working.contains(name.as_str())
+            || service.goal != Goal::Running
+            || service.cron.is_some();
+        if !lasts || service.one_off_of.is_some() || jobs.contains(name) {
+            continue;
+        }
+        let stored = (given.blob)(&service.template);
+        let Some(mut template) = stored.and_then(|raw| Template::decode(&raw.0).ok()) else {
+            continue;
+        };
+        let read_only =
+            template.deliveries.iter_mut().filter(|own| own.kind == DeliveryKind::ReadOnly);
+        let originals = read_only.filter_map(|delivery| delivery.original.as_mut());
+        let mut has_changed = false;
+        for original in originals.filter(|original| original.host != project.home) {
+            original.host.clone_from(&project.home);
+            has_changed = true;
+        }
+        if has_changed {
+            let raw = Raw::of(&template);
+            service.template = blob_id(&project.salt, &raw);
+            blobs.insert(service.template.clone(), raw);
+        }
+    }
+    blobs
 }
 
 /// Gives a project that is not deployed another home host. Its data doesn't move.

@@ -35,9 +35,9 @@ pub fn relocation(
         if relocation.from.is_none() && !is_lost {
             break;
         }
-        let Some(Ok(template)) =
-            (given.blob)(&service.template).map(|raw| Template::decode(&raw.0))
-        else {
+        // The command may have given it a new template, which has the same mounts.
+        let stored = before.services.get(user).and_then(|own| (given.blob)(&own.template));
+        let Some(Ok(template)) = stored.map(|raw| Template::decode(&raw.0)) else {
             return refuse(format!("the mounts of {user} can't be read; run \"compose up\" first"));
         };
         if let Some(from) = &relocation.from {
@@ -50,7 +50,7 @@ pub fn relocation(
         }
     }
     if relocation.from.is_some() || is_lost {
-        add_originals(after, given, &mut relocation);
+        add_originals(before, given, &mut relocation);
         // A service that is not deployed now would start without its data at the next `up`.
         for path in state.data_homes.get(name).into_iter().flat_map(|home| &home.paths) {
             relocation.paths.entry(path.clone()).or_default().is_written = true;
