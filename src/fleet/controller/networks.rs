@@ -27,13 +27,23 @@ pub(crate) type Preferences = BTreeMap<String, Vec<Ipv4Net>>;
 
 /// Each network prefers the subnet that it had under Docker Compose, and then those of [`DOCKERS_RANGE`], as
 /// far as all hosts are known to have them free.
-pub(crate) fn preferences(networks: &Networks, hosts: &BTreeMap<String, Host>) -> Preferences {
+///
+/// `taken_over` is the host on which Docker Compose has had the networks. An Engine stops listing a network before it
+/// removes the route, so that host's report may still have it.
+pub(crate) fn preferences(
+    networks: &Networks,
+    hosts: &BTreeMap<String, Host>,
+    taken_over: Option<&str>,
+) -> Preferences {
+    let former = || networks.values().filter_map(|network| network.former_subnet);
     let is_free = |subnet: &Ipv4Net| {
-        hosts.values().all(|host| {
-            !host.routes.is_empty() && !host.routes.iter().any(|route| overlap(*route, *subnet))
+        hosts.iter().all(|(name, host)| {
+            let is_gone =
+                |route| taken_over == Some(name.as_str()) && former().any(|own| own == route);
+            !host.routes.is_empty()
+                && host.routes.iter().all(|route| is_gone(*route) || !overlap(*route, *subnet))
         })
     };
-    let former = || networks.values().filter_map(|network| network.former_subnet);
     let usual: Vec<_> = DOCKERS_RANGE
         .into_iter()
         .map(|byte| Ipv4Net::new_assert(Ipv4Addr::new(172, byte, 0, 0), 16))
@@ -108,6 +118,12 @@ pub(crate) async fn create_patiently(
     networks: &Networks,
     preferences: &Preferences,
 ) -> Result<(), String> {
+    // If that host is this one, a route that is still there would cost a network its former subnet.
+    let is_former = |route| networks.values().any(|network| network.former_subnet == Some(route));
+    let until = time::now() + PATIENCE;
+    while overlay::routes().into_keys().any(is_former) && time::now() < until {
+        sleep(PAUSE).await;
+    }
     let until = time::now() + PATIENCE * 3;
     loop {
         match create(directory, host, networks, preferences).await {
@@ -149,6 +165,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_route_of_the_network_that_is_taken_over_does_not_count() {
+        let subnet: Ipv4Net = "172.20.0.0/16".parse().unwrap();
+        let old = Network { former_subnet: Some(subnet), ..Network::default() };
+        let networks = [("old".to_owned(), old)].into();
+        let hosts = [("h1".to_owned(), Host { routes: [subnet].into(), ..Host::default() })].into();
+        let first = |taken_over| preferences(&networks, &hosts, Some(taken_over))["old"][0];
+        assert_eq!(first("h1"), subnet);
+        assert_ne!(first("h2"), subnet);
+    }
+
+    #[test]
     fn a_network_prefers_its_former_subnet_and_then_dockers_range() {
         let network =
             |former: &str| Network { former_subnet: former.parse().ok(), ..Network::default() };
@@ -167,7 +194,7 @@ mod tests {
             };
             let hosts =
                 [("h1".to_owned(), host("10.0.0.0/24")), ("h2".to_owned(), host(route))].into();
-            let all = preferences(&networks, &hosts);
+            let all = preferences(&networks, &hosts, None);
             let first = ["new", "old"].map(|name| all[name].first().map(ToString::to_string));
             assert_eq!(first.each_ref().map(Option::as_deref), expected, "{route}");
         }

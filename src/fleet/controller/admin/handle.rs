@@ -186,7 +186,8 @@ impl Admin {
                 // The networks of Docker Compose have the same names, so the leader creates ours later.
                 let is_due = !is_dry_run && deployment.take_over.is_none();
                 if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
-                    let preferences = networks::preferences(&deployment.networks, &state.hosts);
+                    let preferences =
+                        networks::preferences(&deployment.networks, &state.hosts, None);
                     networks::create(directory, &self.name, &deployment.networks, &preferences)
                         .await?;
                 }

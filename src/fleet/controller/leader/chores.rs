@@ -117,7 +117,8 @@ impl Chores {
                 let work = async move { networks::remove(&directory, &name, &wanted).await };
                 needed.insert(Chore::RemoveNetworks(project.revision), work.boxed());
             } else if !project.is_ending && former.is_some_and(is_free) {
-                let preferences = networks::preferences(&wanted, &state.hosts);
+                let preferences =
+                    networks::preferences(&wanted, &state.hosts, project.taken_over.as_deref());
                 let work = async move {
                     networks::create_patiently(&directory, &home, &wanted, &preferences).await
                 };
