@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use portolan::time::wall_seconds;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
@@ -48,6 +49,8 @@ struct Containers {
     /// The answer to `docker inspect` for each container, by id.
     running: BTreeMap<String, Bytes>,
     subscribers: Vec<mpsc::Sender<Value>>,
+    /// The events so far. An agent asks for the last seconds again, because it lists the containers before it subscribes.
+    past: Vec<Value>,
 }
 
 impl Container {
@@ -111,12 +114,11 @@ impl Engine {
     }
 
     fn send(&self, container: &Container, event: &str) {
-        let event = json!({"Type": "container", "Action": event,
+        let event = json!({"Type": "container", "Action": event, "time": wall_seconds(),
             "Actor": {"ID": container.id(), "Attributes": {"name": container.name}}});
-        self.state
-            .lock()
-            .subscribers
-            .retain(|subscriber| subscriber.try_send(event.clone()).is_ok());
+        let mut state = self.state.lock();
+        state.subscribers.retain(|subscriber| subscriber.try_send(event.clone()).is_ok());
+        state.past.push(event);
     }
 }
 
@@ -132,7 +134,7 @@ async fn answer(State(state): State<Shared>, request: Request) -> Response {
     let parts = request.uri().path().split('/').skip(1);
     let parts: Vec<_> = parts.skip_while(|part| part.starts_with("v1.")).collect();
     match parts.as_slice() {
-        ["events"] => events(&state),
+        ["events"] => events(&state, request.uri().query().unwrap_or_default()),
         ["containers", "json"] => {
             let running = state.lock().running.keys().map(|id| json!({"Id": id})).collect();
             Value::Array(running).to_string().into_response()
@@ -142,12 +144,17 @@ async fn answer(State(state): State<Shared>, request: Request) -> Response {
     }
 }
 
-fn events(state: &Shared) -> Response {
+fn events(state: &Shared, query: &str) -> Response {
+    let since = query.split('&').find_map(|pair| pair.strip_prefix("since=")?.parse::<u64>().ok());
     let (sender, receiver) = mpsc::channel::<Value>(10_000);
-    state.lock().subscribers.push(sender);
+    let mut state = state.lock();
+    state.subscribers.push(sender);
+    let is_wanted = |event: &&Value| since.is_some() && event["time"].as_u64() >= since;
+    let past: Vec<_> = state.past.iter().filter(is_wanted).cloned().collect();
     let lines = futures::stream::unfold(receiver, async |mut receiver| {
         Some((receiver.recv().await?, receiver))
     });
+    let lines = futures::stream::iter(past).chain(lines);
     let lines = lines.map(|event| Ok::<_, Infallible>(Bytes::from(format!("{event}\n"))));
     Response::new(Body::from_stream(lines))
 }
