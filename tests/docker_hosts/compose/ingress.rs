@@ -32,9 +32,11 @@ services:
     command: chroot /caddy caddy run --config /h2c
     x-ingress: {host: shop.test, path: /shop.Orders, port: 82}
 "#;
+/// It repeats the request's body. A server that answers before it has read that resets the stream, and curl fails.
 const H2C: &str = r#"{"admin": {"disabled": true},
     "apps": {"http": {"servers": {"a": {"listen": [":82"], "protocols": ["h1", "h2", "h2c"],
-    "routes": [{"handle": [{"handler": "static_response", "body": "over {http.request.proto}"}]}]}}}}}"#;
+    "routes": [{"handle": [{"handler": "static_response",
+    "body": "{http.request.body}over {http.request.proto}"}]}]}}}}}"#;
 const BLOG: &str = "
 services:
   web:
@@ -151,13 +153,14 @@ impl<'a> Story<'a> {
             "openssl s_client -connect {address}:443 -servername Shop.TEST </dev/null"
         ));
         let curl = &curls[1];
-        let grpc = "-H 'content-type: application/grpc' -d x https://shop.test/shop.Orders/List";
+        let grpc =
+            "-H 'content-type: application/grpc' -d 'sent ' https://shop.test/shop.Orders/List";
         for (request, expected) in [
             ("-w '%{http_version}' https://SHOP.test", "shop\n2"),
             ("-w '%{http_code} %{redirect_url}' http://shop.test/a?b", "308 https://shop.test/a?b"),
             ("-w '%{http_code}' http://other.test", "404"),
             ("https://shop.test/shop.Orders", "over HTTP/1.1"),
-            (grpc, "over HTTP/2.0"),
+            (grpc, "sent over HTTP/2.0"),
         ] {
             assert_eq!(self.shop.shell(&format!("{curl} {request}")).stdout, expected);
         }
