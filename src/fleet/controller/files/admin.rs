@@ -32,7 +32,9 @@ impl Admin {
         change: &Change,
     ) -> Result<(), AdminError> {
         let services = match change {
-            Change::Start(services) | Change::Restart(services) => services.clone(),
+            // `start` also starts dependencies, so it means all services, as an empty list does.
+            Change::Start(_) => BTreeSet::new(),
+            Change::Restart(services) => services.clone(),
             Change::Scale(counts) => counts.keys().cloned().collect(),
             _ => return Ok(()),
         };
