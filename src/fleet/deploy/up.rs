@@ -7,8 +7,9 @@ use compose::Project;
 use model::api::{Change, Deployment, Manner};
 
 use crate::error::DeployError;
+use crate::files::renew_mounts;
 use crate::fleet::Fleet;
-use crate::images::{self, PullPolicy, Rebuild};
+use crate::images::{self, Notice, PullPolicy, Rebuild};
 use crate::pending::{ChangeRequest, Sent};
 use crate::snapshot::{FleetSnapshot, Notify};
 use crate::translate::Context;
@@ -116,6 +117,11 @@ impl<'a> Up<'a> {
         let context = Context { may_replace: !self.options.no_recreate, ..Context::default() };
         let mut deployment = snapshot.prepare(&self.selected, context, &images, notify).await?;
         self.apply_options(&mut deployment);
+        if let Some(view) = &snapshot.stored {
+            for warning in renew_mounts(&view.containers, &mut deployment) {
+                notify(Notice::Warning(&warning));
+            }
+        }
         deployment.orphans = snapshot.orphans(self.files, remove_orphans, notify);
         Ok(ChangeRequest::new(&self.selected.name, Change::Up(Box::new(deployment)), manner))
     }

@@ -31,6 +31,8 @@ pub enum Problem {
     HostDown { project: String, container: String, host: String },
     /// A user has paused a container.
     Paused { project: String, container: String, host: String },
+    /// A read-only path was replaced under the mount of a container.
+    PathReplaced { project: String, container: String, host: String, path: String },
     /// A container can't start, or doesn't work.
     Container {
         project: String,
@@ -95,6 +97,7 @@ impl Problem {
             | Self::Misplaced { project, .. }
             | Self::HostDown { project, .. }
             | Self::Paused { project, .. }
+            | Self::PathReplaced { project, .. }
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
@@ -121,6 +124,7 @@ impl Problem {
 }
 
 impl fmt::Display for Problem {
+    #[expect(clippy::too_many_lines, reason = "it has the sentence of each problem")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoLeader => {
@@ -146,6 +150,11 @@ impl fmt::Display for Problem {
                     "{container} on {host} is paused; \"portolan compose unpause\" continues it"
                 )
             }
+            Self::PathReplaced { container, host, path, .. } => write!(
+                f,
+                "{container} on {host} still has the old {path}, which was replaced; \
+                 \"portolan compose up\" or \"restart\" gives it the new one"
+            ),
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;
                 let cause = if is_cause { ": it runs out of memory" } else { "" };

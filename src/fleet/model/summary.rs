@@ -132,6 +132,7 @@ impl Summary {
         for project in state.assignments.keys() {
             summary.add_containers(state, project, &mut problems);
             problems.extend(refused_routes(state, project));
+            problems.extend(crate::copy_problems::of(state, project));
         }
         problems.extend(crate::volumes::twins(state));
         problems.truncate(PROBLEMS_MAX);

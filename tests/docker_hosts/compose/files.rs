@@ -35,6 +35,7 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
     let site =
         Project { prelude: "export XDG_CACHE_HOME=/run/cache", ..Project::new(h1, "site", SITE) };
     follow_edits(&site, &all);
+    replace_under_mount(&site);
     roll_back(&site, &all);
     bring_home(&Project::new(h1, "notes", NOTES), h2);
     if h1.try_run(&format!("test -d {SSHD}")).succeeded() {
@@ -106,6 +107,19 @@ fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
     assert!(warned.contains("the container may have older files"), "{warned:?}");
     let again = site.shell("compose up -d --wait");
     assert!(again.contains("./site: sent 1 kB to h1"), "{again:?}");
+}
+
+/// The new file has the deployed content, so only its inode shows that the mount is outdated.
+fn replace_under_mount(site: &Project<'_>) {
+    let sentence = "on h1 still has the old ./app.conf";
+    let status = || site.shell("portolan status || true").contains(sentence);
+    assert!(!status());
+    site.shell("cp -p app.conf new; mv new app.conf");
+    wait_until("status names the file", seconds(30), status, |is_named| *is_named);
+    let warned = site.shell("for n in 1 2 3; do compose exec -T --index $n web true; done");
+    assert!(warned.stderr.contains(sentence), "{warned:?}");
+    site.shell("compose up -d --wait");
+    assert!(!status());
 }
 
 fn roll_back(site: &Project<'_>, hosts: &[&Host]) {

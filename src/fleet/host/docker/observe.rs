@@ -9,6 +9,7 @@ use bollard::models::{
 use model::{Health, Phase, Report, labels};
 use serde::{Deserialize, Serialize};
 
+use super::replaced::MountedOriginal;
 use super::serving::Wiring;
 use crate::runtime::Container;
 
@@ -31,6 +32,8 @@ pub(super) struct MountNotes {
     pub(super) unmounted: BTreeMap<String, String>,
     pub(super) writable: Vec<WritableFile>,
     pub(super) has_secrets: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) originals: Vec<MountedOriginal>,
 }
 
 /// A travelling file that the container may change.
@@ -51,6 +54,8 @@ pub(super) struct Observed {
     pub(super) container: Container,
     pub(super) notes: MountNotes,
     pub(super) wiring: Wiring,
+    /// The root folder of its first process, while it has one.
+    pub(super) root: Option<PathBuf>,
     /// When it was last started and when it last ended, in seconds since 1970.
     pub(super) started: u64,
     finished: u64,
@@ -138,6 +143,7 @@ impl Observed {
             container,
             notes,
             wiring: Wiring::of(found),
+            root: state.pid.filter(|pid| *pid > 0).map(|pid| format!("/proc/{pid}/root").into()),
             started: started.unwrap_or(0),
             finished: state.finished_at.as_deref().and_then(seconds).unwrap_or(0),
             was_out_of_memory: state.oom_killed == Some(true),

@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 
 use super::engine::Result;
 use super::observe::{MountNotes, WritableFile};
+use super::replaced::MountedOriginal;
 use crate::runtime::{Creation, RuntimeError};
 
 /// The first version of the API that takes several networks in the request: Engine 25.
@@ -193,6 +194,12 @@ fn add_deliveries(host: &mut HostConfig, template: &Template, sources: &[PathBuf
             notes.writable.push(WritableFile { name, path, hash: hash(bytes) });
         }
         let (source, target) = (path.display().to_string(), delivery.target.clone());
+        if !is_writable
+            && delivery.original.as_ref().is_some_and(|original| original.path == source)
+        {
+            let (name, target) = (delivery.name.clone(), target.clone());
+            notes.originals.push(MountedOriginal { name, source: path.clone(), target });
+        }
         if delivery.selinux.is_empty() {
             // In this form, the Engine doesn't put a folder in the place of a secret that is gone.
             host.mounts.get_or_insert_default().push(Mount {

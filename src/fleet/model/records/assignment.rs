@@ -79,6 +79,9 @@ pub struct Report {
     pub ports: Vec<String>,
     /// Why it has data that only this host has, such as a travelling file that it has changed.
     pub keeps_data: Option<String>,
+    /// A read-only path of the project that was replaced under its mount, so that it still has the old one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_path: Option<String>,
     /// Why the host can't carry out the order. It keeps trying.
     pub error: Option<String>,
     /// Whether the host lacks the image, and can't get it from a registry.
