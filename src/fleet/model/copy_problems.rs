@@ -1,8 +1,13 @@
 //! What is wrong with copies that run and look well to their Engine.
 
+use std::collections::BTreeSet;
+
 use crate::problem::Problem;
 use crate::records::{Instance, Phase, Report, Wanted};
 use crate::state::{Standing, State};
+
+/// How long a copy may take to listen, in seconds. A new copy in an update has the same time.
+const LISTENING_SECONDS_MAX: u64 = 120;
 
 /// A copy that runs as it was ordered, on a host that is up.
 struct RunningCopy<'a> {
@@ -12,10 +17,37 @@ struct RunningCopy<'a> {
     report: &'a Report,
 }
 
+impl RunningCopy<'_> {
+    /// Whether it has had the time to listen, and doesn't. A health check and a route have their own problems.
+    fn is_overdue(&self, now: u64) -> bool {
+        let report = self.report;
+        if report.is_serving
+            || report.health.is_some()
+            || report.closed_route_ports().next().is_some()
+        {
+            return false;
+        }
+        chrono::DateTime::parse_from_rfc3339(&report.started_at)
+            .is_ok_and(|started| now > started.timestamp().unsigned_abs() + LISTENING_SECONDS_MAX)
+    }
+
+    /// Copies of one service with the same template are expected to behave alike.
+    fn version(&self) -> (&str, &str) {
+        (&self.instance.service, &self.instance.spec.template)
+    }
+}
+
 /// The problems of a project's running copies.
 pub(crate) fn of(state: &State, project: &str) -> Vec<Problem> {
     let (copies, mut problems) = (running(state, project), Vec::new());
+    // No copy of a worker serves, so none is expected to.
+    let serving = copies.iter().filter(|copy| copy.report.is_serving);
+    let serving: BTreeSet<_> = serving.map(RunningCopy::version).collect();
     for copy in &copies {
+        if serving.contains(&copy.version()) && copy.is_overdue(state.now) {
+            let (container, host) = (copy.name.to_owned(), copy.host.to_owned());
+            problems.push(Problem::NotListening { project: project.to_owned(), container, host });
+        }
         problems.extend(copy.report.replaced_path.clone().map(|path| Problem::PathReplaced {
             project: project.to_owned(),
             container: copy.name.to_owned(),

@@ -33,6 +33,8 @@ pub enum Problem {
     Paused { project: String, container: String, host: String },
     /// A read-only path was replaced under the mount of a container.
     PathReplaced { project: String, container: String, host: String, path: String },
+    /// A copy has run for long without listening, while other copies of its service serve.
+    NotListening { project: String, container: String, host: String },
     /// A container can't start, or doesn't work.
     Container {
         project: String,
@@ -98,6 +100,7 @@ impl Problem {
             | Self::HostDown { project, .. }
             | Self::Paused { project, .. }
             | Self::PathReplaced { project, .. }
+            | Self::NotListening { project, .. }
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
@@ -154,6 +157,11 @@ impl fmt::Display for Problem {
                 f,
                 "{container} on {host} still has the old {path}, which was replaced; \
                  \"portolan compose up\" or \"restart\" gives it the new one"
+            ),
+            Self::NotListening { container, host, .. } => write!(
+                f,
+                "{container} on {host} doesn't listen, so only the other copies get requests; \
+                 \"portolan compose logs\" may say why"
             ),
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;

@@ -7,6 +7,7 @@ mod home;
 mod jobs;
 mod overruling;
 mod placing;
+mod problems;
 mod rebalancing;
 mod rollbacks;
 mod scaling;

@@ -1,0 +1,29 @@
+//! What `status` names, and what it leaves out.
+
+use model::Summary;
+use serde_json::json;
+
+use crate::testing::Fleet;
+
+#[test]
+fn a_copy_that_never_listens_is_named_only_if_another_one_serves() {
+    for (case, other_serves, age, is_stopping, expected) in [
+        ("it hangs", true, 121, false, true),
+        ("it starts", true, 60, false, false),
+        ("an update stops it", true, 121, true, false),
+        ("both are workers", false, 121, false, false),
+    ] {
+        let mut fleet = Fleet::new(2);
+        fleet.up(&json!({"web": {"replicas": 2}}));
+        fleet.report("p-web-1").is_serving = other_serves;
+        let report = fleet.report("p-web-2");
+        (report.is_serving, report.health) = (false, None);
+        "1970-01-01T00:00:00.5Z".clone_into(&mut report.started_at);
+        if is_stopping {
+            report.order = 0;
+        }
+        fleet.state.now = age;
+        let problems = Summary::of(&fleet.state).problems.concat();
+        assert_eq!(problems.contains("doesn't listen"), expected, "{case}: {problems}");
+    }
+}
