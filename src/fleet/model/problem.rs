@@ -35,6 +35,8 @@ pub enum Problem {
     PathReplaced { project: String, container: String, host: String, path: String },
     /// A copy has run for long without listening, while other copies of its service serve.
     NotListening { project: String, container: String, host: String },
+    /// Services wait for the data on the home host of their project.
+    HomeDown { project: String, host: String },
     /// A container can't start, or doesn't work.
     Container {
         project: String,
@@ -101,6 +103,7 @@ impl Problem {
             | Self::Paused { project, .. }
             | Self::PathReplaced { project, .. }
             | Self::NotListening { project, .. }
+            | Self::HomeDown { project, .. }
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
@@ -162,6 +165,11 @@ impl fmt::Display for Problem {
                 f,
                 "{container} on {host} doesn't listen, so only the other copies get requests; \
                  \"portolan compose logs\" may say why"
+            ),
+            Self::HomeDown { project, host } => write!(
+                f,
+                "{host}, the home host of {project}, is down. If it is gone for good, \
+                 \"portolan compose home HOST\" gives the project another one"
             ),
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::LastDeployment;
 use crate::problem::Problem;
-use crate::records::{Health, Instance, Phase, Progress, Report, Restart, Wanted};
+use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Restart, Service, Wanted};
 use crate::state::{Standing, State};
 use crate::usage::Usage;
 
@@ -106,6 +106,7 @@ impl Summary {
             let hosts = vanished.into_iter().map(str::to_owned).collect();
             problems.push(Problem::HostsVanished { hosts });
         }
+        problems.extend(homes_down(state).take(PROBLEMS_MAX / 4));
         problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
         for (project, progress) in &state.progress {
             summary.unplaced += progress.unplaced_count;
@@ -182,6 +183,24 @@ impl Summary {
             }
         }
     }
+}
+
+/// The projects that need a home host which is down. If that host has left the fleet, the planner names the remedy.
+fn homes_down(state: &State) -> impl Iterator<Item = Problem> {
+    state.projects.iter().filter_map(move |(name, project)| {
+        let home = &project.home;
+        let is_at_home =
+            |volume: &String| state.volumes.get(volume).is_some_and(|record| record.host == *home);
+        let needs_home = |service: &Service| {
+            let placement = &service.placement;
+            service.goal == Goal::Running
+                && !service.is_global
+                && (placement.home.is_some() || placement.volumes.iter().any(is_at_home))
+        };
+        let is_down = matches!(state.standing(home), Standing::Down | Standing::Lost);
+        let waits = is_down && !project.is_ending && project.services.values().any(needs_home);
+        waits.then(|| Problem::HomeDown { project: name.clone(), host: home.clone() })
+    })
 }
 
 fn full_disks(state: &State) -> impl Iterator<Item = Problem> {

@@ -27,3 +27,16 @@ fn a_copy_that_never_listens_is_named_only_if_another_one_serves() {
         assert_eq!(problems.contains("doesn't listen"), expected, "{case}: {problems}");
     }
 }
+
+#[test]
+fn a_project_that_waits_for_its_home_host_gets_the_remedy() {
+    let is_named =
+        |fleet: &Fleet| Summary::of(&fleet.state).problems.concat().contains("compose home HOST");
+    for home in [Some("mounts ./data"), None] {
+        let mut fleet = Fleet::new(3);
+        fleet.up(&json!({"db": {"placement": {"home": home}}}));
+        assert!(!is_named(&fleet));
+        fleet.cut(&["h1"], 600);
+        assert_eq!(is_named(&fleet), home.is_some());
+    }
+}
