@@ -8,7 +8,9 @@ use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Seek as _};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
+use base::time;
 use engines::files::{Hasher, Kind, Node, Tree};
 
 use super::store;
@@ -33,6 +35,7 @@ impl Writer<'_> {
         match &self.tree.nodes[0] {
             node @ Node { kind: Kind::File { hash, .. }, .. } if found.is_file() => {
                 if hash_of_file(path)? != *hash {
+                    self.make_later(node, path, &found)?;
                     self.overwrite(node, path)?;
                 }
                 set_owner_and_mode(&File::open(path)?, node)
@@ -53,6 +56,23 @@ impl Writer<'_> {
             }
             _ => Err(io::Error::other("a file can't take the place of a folder, or the reverse")),
         }
+    }
+
+    /// Gives an object a later time than the file with other content that it replaces. After an undone edit, the
+    /// store still has the object with its first time, and a program that compares times would miss the change.
+    fn make_later(&self, node: &Node, path: &Path, found: &Metadata) -> io::Result<()> {
+        let Kind::File { hash, .. } = &node.kind else { return Ok(()) };
+        if self.is_writable || !found.is_file() {
+            return Ok(());
+        }
+        let object = File::open(self.object(node))?;
+        if object.metadata()?.mtime() > found.mtime() || hash_of_file(path)? == *hash {
+            return Ok(());
+        }
+        // HTTP and many programs compare whole seconds.
+        let seconds =
+            time::wall_seconds().max(found.mtime().saturating_add(1).max(0).unsigned_abs());
+        object.set_modified(UNIX_EPOCH + Duration::from_secs(seconds))
     }
 
     /// A program that runs can't be written. It is replaced, and its container gets the new one at its next start.
@@ -98,6 +118,7 @@ impl Writer<'_> {
             if covered.contains(&node.path) || self.is_same(node, &path, &found)? {
                 continue;
             }
+            self.make_later(node, &path, &found)?;
             remove_all(&part)?;
             self.create(node, &part)?;
             if found.is_dir() || node.kind == Kind::Folder {

@@ -140,6 +140,24 @@ async fn a_mounted_file_is_changed_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_gets_its_earlier_content_back_gets_a_later_time() {
+    for mounted in ["site", "site/page"] {
+        let fleet = Fleet::new();
+        let copy = if mounted == "site" { fleet.copy().join("page") } else { fleet.copy() };
+        // The store keeps the files of a deployed version.
+        fleet.write("site/page", "one");
+        fleet.on("h2").upload(fleet.offer(mounted), Destination::Store).await.unwrap();
+        let mut times = Vec::new();
+        for content in ["one", "edited", "one"] {
+            fleet.write("site/page", content);
+            fleet.follow(mounted).await;
+            times.push(fs::metadata(&copy).unwrap().mtime());
+        }
+        assert!(times[0] < times[1] && times[1] < times[2], "{mounted}: {times:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_mounted_program_is_replaced_while_it_runs() {
     let fleet = Fleet::new();
     fs::copy("/bin/sleep", fleet.path("sleep")).unwrap();
