@@ -97,7 +97,7 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
             if service.is_global { "global".to_owned() } else { service.replicas.to_string() },
         ),
         ("constraints", list(placement.constraints.iter().map(ToString::to_string).collect())),
-        ("volumes", list(placement.volumes.iter().cloned().collect())),
+        ("named volumes", list(placement.volumes.iter().cloned().collect())),
         ("networks", list(reach.networks.keys().cloned().collect())),
         ("depends on", list(service.depends_on.keys().cloned().collect())),
         (
@@ -108,13 +108,20 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
     ];
     let mut all: Settings =
         open.into_iter().map(|(what, value)| (what.to_owned(), (value, true))).collect();
-    let mut hide = |what: String, value: String| drop(all.insert(what, (value, false)));
+    // Several fields may come from one key of the Compose file.
+    let mut hide = |what: String, value: String| {
+        let (text, is_open) = all.entry(what).or_default();
+        text.push_str(&value);
+        *is_open = false;
+    };
     hide("rules for updates".to_owned(), format!("{:?}", (&service.update, &service.rollback)));
     hide("autoscaling and healing".to_owned(), format!("{:?}", service.upkeep));
     hide("reservations".to_owned(), format!("{:?}", placement.reserved));
-    hide("published ports".to_owned(), format!("{:?}", reach.ports));
+    hide("ports".to_owned(), format!("{:?}", reach.ports));
     let template = blob(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
     let Template { request, deliveries, .. } = template.unwrap_or_default();
+    // A mount that becomes a travelling file leaves the request, but the service still has volumes.
+    hide("volumes".to_owned(), String::new());
     for delivery in deliveries {
         hide(
             format!("file {}", delivery.target),
@@ -130,11 +137,75 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
                 }
             }
             ("HostConfig", Value::Object(fields)) => {
-                fields.into_iter().for_each(|(name, value)| hide(name, value.to_string()));
+                for (name, value) in fields {
+                    hide(compose_key(&name), value.to_string());
+                }
             }
-            ("Cmd", value) => hide("command".to_owned(), value.to_string()),
-            (_, value) => hide(name.to_lowercase(), value.to_string()),
+            (_, value) => hide(compose_key(&name), value.to_string()),
         }
     }
     all
+}
+
+/// The key of a Compose file from which a field of the Engine's request comes.
+fn compose_key(field: &str) -> String {
+    let key = match field {
+        "Binds" | "Mounts" => "volumes",
+        "CgroupnsMode" => "cgroup",
+        "Cmd" => "command",
+        "CpuRealtimePeriod" => "cpu_rt_period",
+        "CpuRealtimeRuntime" => "cpu_rt_runtime",
+        "CpusetCpus" => "cpuset",
+        "DeviceRequests" => "devices",
+        "DnsOptions" => "dns_opt",
+        "ExposedPorts" => "expose",
+        "IpcMode" => "ipc",
+        "LogConfig" => "logging",
+        "MaskedPaths" | "ReadonlyPaths" => "security_opt",
+        "Memory" => "mem_limit",
+        "MemoryReservation" => "mem_reservation",
+        "MemorySwap" => "memswap_limit",
+        "MemorySwappiness" => "mem_swappiness",
+        "NanoCpus" => "cpus",
+        "OpenStdin" | "StdinOnce" | "AttachStdin" => "stdin_open",
+        "PidMode" => "pid",
+        "PortBindings" => "ports",
+        "ReadonlyRootfs" => "read_only",
+        "RestartPolicy" => "restart",
+        "StopTimeout" => "stop_grace_period",
+        "UTSMode" => "uts",
+        _ if field.starts_with("Blkio") => "blkio_config",
+        _ => return snake_case(field),
+    };
+    key.to_owned()
+}
+
+fn snake_case(field: &str) -> String {
+    let mut key = String::new();
+    for letter in field.chars() {
+        if letter.is_ascii_uppercase() && !key.is_empty() {
+            key.push('_');
+        }
+        key.push(letter.to_ascii_lowercase());
+    }
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_have_the_names_of_the_compose_file_and_stay_hidden() {
+        let mut template = Template::default();
+        let host = serde_json::json!({"Binds": ["/a:/a"], "Mounts": [{"Target": "/b"}], "Memory": 1, "CapAdd": []});
+        template.request.insert("HostConfig".to_owned(), host);
+        template.request.insert("WorkingDir".to_owned(), Value::Null);
+        let raw = Raw::of(&template);
+        let all = settings(&Service::default(), &|_| Some(&raw));
+        for key in ["volumes", "mem_limit", "cap_add", "working_dir"] {
+            assert!(matches!(all.get(key), Some((_, false))), "{key}: {all:?}");
+        }
+        assert!(all["volumes"].0.contains("/a") && all["volumes"].0.contains("/b"));
+    }
 }
