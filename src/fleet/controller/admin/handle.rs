@@ -15,7 +15,8 @@ use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use model::{DataHome, Options, Project, Service, State, Summary, keys};
 use overlay::Directory;
 use planner::commands::{
-    Changed, Given, apply, data_home, is_name, kept_images, move_data_home, rollback_effects,
+    Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
+    rollback_effects,
 };
 use planner::dry_run;
 use planner::transfers::relocation;
@@ -162,10 +163,9 @@ impl Admin {
                 }
                 continue;
             }
+            let blob =
+                |id: &str| Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone());
             let (mut changed, relocation) = {
-                let blob = |id: &str| {
-                    Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone())
-                };
                 let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
                 let given = Given { first, now, blob: &blob };
                 let changed = apply(&state, name, change, &given)?;
@@ -198,6 +198,7 @@ impl Admin {
                     templates(&changed.project, |_, service| service.started == accepted.revision);
             }
             if is_dry_run {
+                assume_brought_home(&mut state, name, change, blob);
                 state.projects.insert(name.to_owned(), changed.project);
                 accepted.decisions.extend(dry_run(&mut state, name, accepted.revision));
                 return Ok(accepted);

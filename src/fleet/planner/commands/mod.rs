@@ -3,6 +3,7 @@
 //! `change` applies and validates the command, and `history` keeps the earlier versions for a rollback. `home` gives a
 //! project another home host. No container changes here: the next plan follows from the new record.
 
+mod brought_home;
 mod change;
 mod held_files;
 mod history;
@@ -10,6 +11,7 @@ mod home;
 mod refusal;
 mod rollback_effects;
 
+pub use brought_home::assume_brought_home;
 pub use change::{Changed, Given, apply, is_name};
 pub use history::{Edition, edition, kept_images};
 pub use home::{data_home, move_data_home};

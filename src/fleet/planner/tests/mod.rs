@@ -1,6 +1,7 @@
 //! Scenarios of the planner.
 
 mod creating;
+mod dry_runs;
 mod gathering;
 mod healing;
 mod home;
