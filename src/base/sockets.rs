@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::net::IpAddr;
+use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::netlink::{Connection, DUMP, bytes_at, find, request};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+use crate::netlink::{Connection, DUMP, Subsystem, bytes_at, find, request};
 
 // Numbers of the kernel: `linux/sock_diag.h`, `linux/inet_diag.h` and `net/tcp_states.h`.
 const BY_FAMILY: u16 = 20;
@@ -16,10 +19,34 @@ const TCP: u8 = 6;
 const INFO: u8 = 2;
 /// The states `ESTABLISHED`, `FIN_WAIT1`, `CLOSE_WAIT` and `LAST_ACK`, in which there may be data to send.
 const OPEN_STATES: u32 = 1 << 1 | 1 << 4 | 1 << 8 | 1 << 9;
+const LISTEN_STATE: u32 = 1 << 10;
 
 /// The TCP ports on which a network namespace listens, other than on loopback. `folder` describes the
 /// namespace, as `/proc/PID/net` does.
 pub fn tcp_listeners(folder: &Path) -> BTreeSet<u16> {
+    ask_for_listeners(folder).unwrap_or_else(|_error| read_listeners(folder))
+}
+
+/// For each read of the table in `/proc`, the kernel searches the connections of all namespaces. This request doesn't
+/// make it do that, but needs the module `tcp_diag` and the right to enter the namespace.
+fn ask_for_listeners(folder: &Path) -> io::Result<BTreeSet<u16>> {
+    let namespace = File::open(folder.with_file_name("ns/net"))?;
+    let connect = || {
+        move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+        Connection::open(Subsystem::Sockets)
+    };
+    let mut kernel = std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, connect)?;
+        thread.join().unwrap_or_else(|_panic| Err(io::Error::other("a thread has failed")))
+    })?;
+    let ports = list_tcp(&mut kernel, LISTEN_STATE, |answer| {
+        let port = u16::from_be_bytes(bytes_at(answer, 4)?);
+        (!is_loopback(answer, 8)?).then_some(port)
+    })?;
+    Ok(ports.into_iter().collect())
+}
+
+fn read_listeners(folder: &Path) -> BTreeSet<u16> {
     // Listeners come first, and the rest may be long.
     let listeners = |file| sockets(&folder.join(file)).take_while(|(state, _)| state == "0A");
     listeners("tcp").chain(listeners("tcp6")).filter_map(|(_, port)| port).collect()
@@ -34,6 +61,9 @@ pub fn udp_listeners(folder: &Path) -> BTreeSet<u16> {
 /// The number of established TCP connections to those listeners whose ports `counts` accepts, other than
 /// on loopback. `None` if the namespace can't be read.
 pub fn tcp_clients(folder: &Path, counts: impl Fn(u16) -> bool) -> Option<usize> {
+    if ask_for_listeners(folder).is_ok_and(|ports| !ports.into_iter().any(&counts)) {
+        return Some(0);
+    }
     let (mut listeners, mut clients) = (BTreeSet::new(), BTreeMap::<u16, usize>::new());
     for (state, port) in sockets(&folder.join("tcp")).chain(sockets(&folder.join("tcp6"))) {
         match (state.as_str(), port) {
@@ -97,22 +127,35 @@ pub struct TcpConnection {
 ///
 /// If the kernel lacks the module `tcp_diag`.
 pub fn tcp_connections(kernel: &mut Connection) -> io::Result<Vec<TcpConnection>> {
+    list_tcp(kernel, OPEN_STATES, read_connection)
+}
+
+fn list_tcp<T>(
+    kernel: &mut Connection,
+    states: u32,
+    read: fn(&[u8]) -> Option<T>,
+) -> io::Result<Vec<T>> {
     let mut found = Vec::new();
     for family in FAMILIES {
         let question = request(BY_FAMILY, DUMP, |message| {
             message.extend([family, TCP, 1 << (INFO - 1), 0]);
-            message.extend(OPEN_STATES.to_ne_bytes());
+            message.extend(states.to_ne_bytes());
             message.extend([0; 48]);
         });
-        kernel.exchange(&question, |answer| found.extend(read_connection(answer)))?;
+        kernel.exchange(&question, |answer| found.extend(read(answer)))?;
     }
     Ok(found)
 }
 
+/// Whether an answer has an address of loopback at this offset.
+fn is_loopback(answer: &[u8], offset: usize) -> Option<bool> {
+    let length = if *answer.first()? == FAMILIES[0] { 4 } else { 16 };
+    Some(ip_address(answer.get(offset..offset + length)?)?.to_canonical().is_loopback())
+}
+
 /// The offsets are those of `struct inet_diag_msg` and `struct tcp_info`.
 fn read_connection(answer: &[u8]) -> Option<TcpConnection> {
-    let length = if *answer.first()? == FAMILIES[0] { 4 } else { 16 };
-    if ip_address(answer.get(24..24 + length)?)?.to_canonical().is_loopback() {
+    if is_loopback(answer, 24)? {
         return None;
     }
     let info = find(answer.get(72..)?, &[INFO.into()])?;
@@ -143,6 +186,7 @@ mod tests {
                 (TcpListener::bind(address).unwrap(), UdpSocket::bind(address).unwrap());
             let [tcp, udp] = [tcp.local_addr(), udp.local_addr()].map(|it| it.unwrap().port());
             assert_eq!(tcp_listeners(folder).contains(&tcp), is_listed, "{address}");
+            assert_eq!(read_listeners(folder).contains(&tcp), is_listed, "{address}");
             assert_eq!(udp_listeners(folder).contains(&udp), is_listed, "{address}");
         }
         assert!(accepted_connections(folder).is_some());
