@@ -4,16 +4,16 @@
 //! `PORTOLAN_PARITY_SEED` chooses other steps, and `PORTOLAN_PARITY_STEPS` more of them.
 
 use super::fleet::{DOCKER_COMPOSE, NO_RESOLVER, Project, start_cluster, wait_for_cluster};
-use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, Output, seconds, wait_until};
 use crate::harness::{Rng, setting, skip};
 
 /// Each kind of mount: read-only and small or large, written by one service or shared, and a volume.
 const YAML: &str = "
-x-all: &all {image: 'box:1', command: sleep 100000, stop_signal: KILL, restart: unless-stopped, environment: [V=$V]}
+x-all: &all {image: 'box:1', command: sleep 100000, stop_signal: KILL, restart: unless-stopped}
 services:
-  web: {<<: *all, scale: 2, volumes: ['./app.conf:/m/app.conf:ro', './conf:/m/conf:ro', './site:/m/site:ro']}
-  db: {<<: *all, volumes: ['./db:/m/db', './data:/m/data', 'volume:/m/volume']}
-  report: {<<: *all, profiles: [extra], volumes: ['./conf:/m/conf:ro', './data:/m/data:ro', 'volume:/m/volume']}
+  web: {<<: *all, environment: [SERVICE=web, V=$V], scale: 2, volumes: ['./app.conf:/m/app.conf:ro', './conf:/m/conf:ro', './site:/m/site:ro']}
+  db: {<<: *all, environment: [SERVICE=db, V=$V], volumes: ['./db:/m/db', './data:/m/data', 'volume:/m/volume']}
+  report: {<<: *all, environment: [SERVICE=report, V=$V], profiles: [extra], volumes: ['./conf:/m/conf:ro', './data:/m/data:ro', 'volume:/m/volume']}
 volumes: {volume: {}}
 ";
 const FIRST_FILES: &str = "
@@ -21,6 +21,7 @@ const FIRST_FILES: &str = "
     head -c 1100K /dev/zero >site/large";
 /// Prints each file below the current folder with its checksum, and then the executable ones.
 const LISTING: &str = "find . -type f | sort | xargs -r cksum; find . -type f -perm -100 | sort";
+const BEGIN_ANEW: &str = "compose --profile extra down";
 
 enum Step {
     /// A line of bash in the project's folder.
@@ -59,12 +60,11 @@ fn choose(random: &mut Rng, number: usize) -> Step {
 
 /// What each running container sees in its mounts, and what the owner sees in the project's folder.
 fn observe(project: &Project<'_>, hosts: &[&Host]) -> Vec<String> {
-    // A look through `/proc` shows a container's mounts, and costs far less than `docker exec`.
+    // A look through `/proc` shows a container's mounts, and costs far less than Docker's client.
     let line = format!(
-        r#"docker ps -q | xargs -r docker inspect -f '{{{{.State.Pid}}}} {{{{index .Config.Labels "com.docker.compose.service"}}}}' |
-           while read -r pid service; do
-               echo $service: $(grep -z ^V= /proc/$pid/environ | tr -d '\0') $(cd /proc/$pid/root/m && {{ {LISTING}; }})
-           done"#
+        r"for process in $(grep -slz ^SERVICE= /proc/[0-9]*/environ | xargs -r dirname); do
+              echo $(tr '\0' '\n' <$process/environ | grep -E '^(SERVICE|V)=' | sort) $(cd $process/root/m && {{ {LISTING}; }})
+          done"
     );
     let of =
         |host: &&Host| host.try_run(&line).stdout.lines().map(str::to_owned).collect::<Vec<_>>();
@@ -72,6 +72,12 @@ fn observe(project: &Project<'_>, hosts: &[&Host]) -> Vec<String> {
     seen.sort();
     seen.push(project.shell(&format!("echo owner: $({LISTING})")).stdout);
     seen
+}
+
+/// An intended difference: Docker can't start a stopped container after a `down` without its profile has removed its network.
+fn has_lost_its_network(output: &Output) -> bool {
+    let is_cause = |line: &str| line.contains("network ") && line.ends_with(" not found");
+    !output.succeeded() && output.stderr.lines().any(is_cause)
 }
 
 #[test]
@@ -98,7 +104,16 @@ fn random_steps_have_the_results_of_docker_compose() {
             Step::Shell(line) => {
                 println!("{number}: {line}");
                 let (expected, found) = both(|| theirs.try_shell(&line), || ours.try_shell(&line));
-                assert_eq!(found.status.code(), expected.status.code(), "{found:?}\n{expected:?}");
+                if has_lost_its_network(&expected) {
+                    println!("{number}: Docker Compose has lost a network, so both begin anew");
+                    both(|| theirs.shell(BEGIN_ANEW), || ours.shell(BEGIN_ANEW));
+                } else {
+                    assert_eq!(
+                        found.status.code(),
+                        expected.status.code(),
+                        "{found:?}\n{expected:?}"
+                    );
+                }
                 observe(&theirs, &[single])
             }
             Step::Reboot(index) => {
@@ -114,7 +129,7 @@ fn random_steps_have_the_results_of_docker_compose() {
             }
         };
         // Two observations that have failed in the same way would be equal too.
-        let mut copies = expected.iter().filter(|line| line.starts_with("web: V="));
+        let mut copies = expected.iter().filter(|line| line.starts_with("SERVICE=web V="));
         assert!(
             number > 0 || copies.any(|line| line.contains("1126400 ./site/large")),
             "{expected:?}"
