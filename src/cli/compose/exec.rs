@@ -5,14 +5,12 @@ use base::environment::all_variables;
 use bollard::exec::StartExecOptions;
 use bollard::models::ExecConfig;
 use engines::Engines as _;
-use model::Problem;
 use model::api::{ContainerView, ProjectView};
 
 use super::attach::Process;
 use super::containers::{Selection, engine_error};
 use super::invocation::Invocation;
 use super::terminal::{self, Streams, TerminalFlags};
-use crate::cli::columns::shown;
 use crate::cli::console::{Console, DONE};
 
 /// Runs a command in a running container, and ends with its exit code.
@@ -52,12 +50,8 @@ impl Exec {
         let streams = self.terminal.streams(self.detach)?;
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.deployed(&name).await?;
-        let ContainerView { name: container, host, report, .. } = self.choose(&view)?;
-        if let Some(path) = report.replaced_path.clone() {
-            let (project, container, host) = (view.name.clone(), container.clone(), host.clone());
-            let problem = Problem::PathReplaced { project, container, host, path };
-            invocation.warn(shown(&problem.to_string()), console)?;
-        }
+        let container @ ContainerView { host, report, .. } = self.choose(&view)?;
+        invocation.warn_of_old_mount(&name, container, console)?;
         // The command may be the reload after an edit of a moment ago. The home host mounts the originals.
         // A failure doesn't refuse the command, which may also be the user's way to find the cause.
         if *host != view.project.home

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use base::environment::all_variables;
 use compose::{Options, Project};
 use deploy::Fleet;
-use model::api::Manner;
+use model::api::{ContainerView, Manner};
 
 use super::json_progress;
 use crate::cli::columns::shown;
@@ -198,6 +198,20 @@ impl Invocation {
             ProgressStyle::Json => console.print_error(json_progress::warning(text)),
             _ => console.print_error(format_args!("Warning: {}", shown(&text.to_string()))),
         }
+    }
+
+    /// Warns if a reload in this container would read a file that was replaced.
+    pub(super) fn warn_of_old_mount(
+        &self,
+        project: &str,
+        copy: &ContainerView,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        let Some(path) = copy.report.replaced_path.clone() else { return Ok(()) };
+        let (container, host) = (copy.name.clone(), copy.host.clone());
+        let problem =
+            model::Problem::PathReplaced { project: project.to_owned(), container, host, path };
+        self.warn(shown(&problem.to_string()), console)
     }
 
     fn ansi(&self) -> Ansi {

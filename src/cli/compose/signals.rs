@@ -73,6 +73,9 @@ impl Kill {
             singletons.map(|copy| copy.instance.service.clone()).collect();
         // The signal may mean "reload", after an edit of a moment ago.
         if !invocation.dry_run && self.signal.to_uppercase().trim_start_matches("SIG") == "HUP" {
+            for container in &containers {
+                invocation.warn_of_old_mount(&named.view.name, container, console)?;
+            }
             let hosts: BTreeSet<_> = containers.iter().map(|container| &container.host).collect();
             for host in hosts.into_iter().filter(|host| **host != named.view.project.home) {
                 named.fleet.refresh_files(&named.view.name, host).await?;

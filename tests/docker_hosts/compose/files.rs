@@ -118,8 +118,13 @@ fn replace_under_mount(site: &Project<'_>) {
     wait_until("status names the file", seconds(30), status, |is_named| *is_named);
     let warned = site.shell("for n in 1 2 3; do compose exec -T --index $n web true; done");
     assert!(warned.stderr.contains(sentence), "{warned:?}");
-    site.shell("compose up -d --wait");
-    assert!(!status());
+    site.shell("compose restart web");
+    wait_until("status no longer names it", seconds(30), status, |is_named| !is_named);
+    // A script doesn't wait until the host has noticed its checkout.
+    site.shell(
+        "cp -p app.conf new; mv new app.conf; compose up -d --wait
+         test /proc/$(docker inspect -f '{{.State.Pid}}' $(docker ps -qf name=site-web))/root/app.conf -ef app.conf",
+    );
 }
 
 fn roll_back(site: &Project<'_>, hosts: &[&Host]) {

@@ -1,10 +1,12 @@
-//! Gives new containers to the services under whose mounts a read-only path was replaced (pure).
+//! Gives new containers to the services under whose mounts a read-only path was replaced.
 //!
 //! The new file or folder may have the deployed content. The template is the same then, and would replace nothing.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::api::{ContainerView, Deployment};
+use model::template::DeliveryKind;
 
 /// Adds these services to [`Deployment::recreate`]. Returns a warning for each one that can't be added.
 pub(crate) fn renew_mounts(
@@ -13,12 +15,16 @@ pub(crate) fn renew_mounts(
 ) -> Vec<String> {
     // The next run of a job mounts the new path by itself.
     let copies = containers.iter().filter(|copy| copy.is_host_up && copy.instance.run.is_none());
-    let outdated: BTreeMap<&String, &String> = copies
-        .filter_map(|copy| Some((&copy.instance.service, copy.report.replaced_path.as_ref()?)))
+    let outdated: BTreeMap<&String, String> = copies
+        .filter_map(|copy| Some((&copy.instance.service, replaced_path(copy, deployment)?)))
         .collect();
     let mut warnings = Vec::new();
     for (service, path) in outdated {
         if !deployment.services.contains_key(service) || deployment.recreate.contains(service) {
+            continue;
+        }
+        // A migration must not begin again while it runs.
+        if deployment.services.values().any(|other| other.service.awaits_end_of(service)) {
             continue;
         }
         // A forced replacement would wait for a host that is down, and give up the data of one that is gone.
@@ -38,6 +44,27 @@ pub(crate) fn renew_mounts(
         ));
     }
     warnings
+}
+
+/// A script runs `up` right after its checkout, before the host has reported that. A deployment has originals only if the
+/// command runs on their host, so the command can see whether one was created after the container's start.
+fn replaced_path(copy: &ContainerView, deployment: &Deployment) -> Option<String> {
+    if copy.report.replaced_path.is_some() || !copy.report.phase.is_alive() {
+        return copy.report.replaced_path.clone();
+    }
+    let started =
+        SystemTime::from(chrono::DateTime::parse_from_rfc3339(&copy.report.started_at).ok()?);
+    // A time in the future would replace the container at each `up`.
+    let soon = UNIX_EPOCH + Duration::from_secs(base::time::wall_seconds() + 1);
+    let deliveries = &deployment.services.get(&copy.instance.service)?.template.deliveries;
+    deliveries.iter().filter(|delivery| delivery.kind == DeliveryKind::ReadOnly).find_map(
+        |delivery| {
+            let original =
+                delivery.original.as_ref().filter(|original| original.host == copy.host)?;
+            let created = std::fs::metadata(&original.path).ok()?.created().ok()?;
+            (started < created && created < soon).then(|| delivery.name.clone())
+        },
+    )
 }
 
 #[cfg(test)]

@@ -3,9 +3,11 @@
 //! A mount shows an inode, and not a name. So when an editor or a new checkout puts another file or folder in the
 //! place of the original, the container keeps the old one, while the copies on other hosts follow the new one.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +25,7 @@ pub(super) struct MountedOriginal {
 
 impl MountedOriginal {
     /// Whether the container with this root folder has another inode than the source. In doubt it has not.
-    pub(super) fn is_replaced(&self, root: &Path) -> bool {
+    fn is_replaced(&self, root: &Path) -> bool {
         let inside = root.join(self.target.trim_matches('/'));
         // For this process, an absolute link of the container leads to the files of the host.
         let mut parts = inside.ancestors().take_while(|path| *path != root);
@@ -35,6 +37,40 @@ impl MountedOriginal {
         };
         // A file on another device may not be the mount at all, for example after a chroot.
         mounted.dev() == source.dev() && mounted.ino() != source.ino()
+    }
+}
+
+/// The first replaced path of each container, by its root folder. A restart gives a container another one.
+#[derive(Debug, Default)]
+pub(super) struct Replacements {
+    found: BTreeMap<PathBuf, String>,
+    /// Nothing waits for this thread, because a user's path may be on a file server that doesn't answer.
+    search: Option<JoinHandle<BTreeMap<PathBuf, String>>>,
+}
+
+impl Replacements {
+    /// Takes the result of the last search, and begins the next one. Returns whether the result is new.
+    pub(super) fn check(
+        &mut self,
+        containers: impl Iterator<Item = (PathBuf, Vec<MountedOriginal>)>,
+    ) -> bool {
+        if self.search.as_ref().is_some_and(|search| !search.is_finished()) {
+            return false;
+        }
+        let found = self.search.take().and_then(|search| search.join().ok()).unwrap_or_default();
+        let containers: Vec<_> = containers.collect();
+        if !containers.is_empty() {
+            let replaced = containers.into_iter().filter_map(|(root, mounts)| {
+                let mount = mounts.into_iter().find(|mount| mount.is_replaced(&root))?;
+                Some((root, mount.name))
+            });
+            self.search = std::thread::Builder::new().spawn(|| replaced.collect()).ok();
+        }
+        std::mem::replace(&mut self.found, found) != self.found
+    }
+
+    pub(super) fn path(&self, root: &Path) -> Option<String> {
+        self.found.get(root).cloned()
     }
 }
 

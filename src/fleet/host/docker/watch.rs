@@ -23,6 +23,7 @@ use super::engine::{Engine, Result, ask};
 use super::files::Changes;
 use super::observe;
 use super::observe::{Observed, Outage};
+use super::replaced::Replacements;
 use super::runtime::Docker;
 use super::serving::Serving;
 use super::usage::Usage;
@@ -85,8 +86,7 @@ pub(super) struct Cache {
     /// The containers of Docker Compose that were taken over.
     pub(super) taken_over: BTreeSet<String>,
     files: Changes,
-    /// The first path of each container that was replaced under its mount, by the container's id.
-    replaced: BTreeMap<String, String>,
+    replaced: Replacements,
     /// Whether `changed` has something to report.
     has_news: bool,
     /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
@@ -118,7 +118,7 @@ impl Cache {
             usage: Usage::new(),
             taken_over: BTreeSet::new(),
             files: Changes::default(),
-            replaced: BTreeMap::new(),
+            replaced: Replacements::default(),
             has_news: false,
             has_run: false,
             ticked: time::now(),
@@ -175,14 +175,11 @@ impl Cache {
     }
 
     fn check_files(&mut self) -> bool {
-        let replaced = self.containers.iter().filter_map(|(id, cached)| {
-            let root = cached.root.as_deref()?;
-            let original = cached.notes.originals.iter().find(|mount| mount.is_replaced(root))?;
-            Some((id.clone(), original.name.clone()))
-        });
-        let replaced: BTreeMap<_, _> = replaced.collect();
-        let has_news = replaced != self.replaced;
-        self.replaced = replaced;
+        let mounting = self.containers.values().filter(|cached| !cached.notes.originals.is_empty());
+        let has_news = self.replaced.check(
+            mounting
+                .filter_map(|cached| Some((cached.root.clone()?, cached.notes.originals.clone()))),
+        );
         self.files.check(self.containers.values().flat_map(|cached| &cached.notes.writable))
             || has_news
     }
@@ -192,7 +189,8 @@ impl Cache {
         let changed = observed.notes.writable.iter().find(|file| self.files.is_changed(file));
         let changed = changed.map(|file| format!("has changed {}", file.name));
         container.report.keeps_data = changed.or(container.report.keeps_data);
-        container.report.replaced_path = self.replaced.get(&container.report.id).cloned();
+        container.report.replaced_path =
+            observed.root.as_deref().and_then(|root| self.replaced.path(root));
         container
     }
 }
