@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use deploy::{ChangeRequest, Fleet};
+use engines::volumes::{PathRequest, Remote};
 use model::Goal;
 use model::api::{Change, ContainerView, ProjectView, Relocation};
 
 use super::containers::not_deployed;
-use super::host_paths::{Found, HostPaths};
+use super::home_paths::{self, PathPlan};
 use super::invocation::Invocation;
 use super::progress::carry_out;
 use crate::cli::columns::shown;
@@ -35,17 +36,6 @@ pub(super) struct Home {
     /// The new home host.
     #[arg(value_name = "host")]
     host: Option<String>,
-}
-
-/// What happens to the paths of the home host.
-#[derive(Default)]
-struct PathPlan {
-    /// The paths to copy, each with whether it is a folder.
-    copies: Vec<(String, bool)>,
-    /// The services that use them.
-    users: BTreeSet<String>,
-    /// The sentences to which the user has to agree.
-    doubts: Vec<String>,
 }
 
 /// The move of one project.
@@ -80,8 +70,7 @@ impl Home {
             console.print_error(shown(&line))?;
         }
         if invocation.dry_run {
-            let paths = plan.copies.iter().map(|(path, _)| path);
-            for item in paths.chain(relocation.moves.iter().flatten()) {
+            for item in plan.copies.iter().chain(relocation.moves.iter().flatten()) {
                 console.print(shown(&format!("{item} would move to {to}.")))?;
             }
             return console.print(format_args!("{to} would be the home host.")).map(|()| DONE);
@@ -140,70 +129,15 @@ fn confirm(to: &str, console: &mut Console<'_>) -> Result<()> {
 }
 
 impl Moving<'_> {
-    /// Reaches the paths of a host, if possible with the image of a service that mounts one of them.
-    async fn paths_of(&self, host: &str) -> Result<HostPaths> {
-        let mut users = self.relocation.paths.values().flat_map(|path| &path.users);
-        let service = users.find_map(|name| self.view.project.services.get(name));
-        let service = service.or_else(|| self.view.project.services.values().next());
-        let paths = HostPaths::open(self.fleet, host, service.map(|own| &own.image)).await;
-        paths.with_context(|| format!("Error looking at the paths of {host}"))
+    fn on(&self, host: &str) -> Remote {
+        Remote::new(Arc::new(self.fleet.clone()), host)
     }
 
     async fn plan_paths(&self) -> Result<PathPlan> {
-        let (Relocation { from, is_reachable, paths, .. }, to) = (self.relocation, self.to);
-        let mut plan = PathPlan::default();
-        if paths.is_empty() {
-            return Ok(plan);
-        }
-        let target = self.paths_of(to).await?;
-        let source = match from.as_ref().filter(|_| *is_reachable) {
-            Some(from) => Some(self.paths_of(from).await?),
-            None => None,
-        };
-        // A folder comes before the paths in it.
-        for (path, used) in paths {
-            if plan.copies.iter().any(|(outer, _)| Path::new(path).starts_with(outer)) {
-                plan.users.extend(used.users.clone());
-                continue;
-            }
-            let (there, users) = (target.look(path).await?, Vec::from_iter(used.users.clone()));
-            let here = match &source {
-                Some(source) => Some(source.look(path).await?),
-                None => None,
-            };
-            let users = if users.is_empty() { "a later \"up\"".into() } else { users.join(", ") };
-            let is_free = matches!(there, Found::Nothing | Found::EmptyFolder);
-            if let Some(mark) = target.marks(path).await?.first().filter(|_| !is_free) {
-                bail!(
-                    "An earlier copy of {path} to {to} was interrupted, so it may be incomplete. Delete \
-                     it there, and try again. If you have made it complete, run \"docker rm {mark:.12}\" \
-                     there instead"
-                );
-            }
-            match (here, from) {
-                (Some(Found::Nothing), _) => {}
-                (Some(Found::EmptyFolder), _) if !used.is_written => {}
-                // An empty folder has an owner too, and its service may fill it while it stops.
-                (Some(here), _) if is_free && used.is_written => {
-                    plan.copies.push((path.clone(), here != Found::File));
-                    plan.users.extend(used.users.clone());
-                }
-                (Some(here), _) if is_free && used.travels => {
-                    plan.copies.push((path.clone(), here != Found::File));
-                }
-                _ if is_free => plan.doubts.push(format!(
-                    "{path} is missing or empty on {to}, so {users} would start without its content."
-                )),
-                (None, Some(from)) if used.is_written => plan.doubts.push(format!(
-                    "{users} would get the {path} of {to}. {from} is down, and may have newer data."
-                )),
-                (_, Some(from)) if used.is_written => plan.doubts.push(format!(
-                    "{to} has its own {path}, so {users} would get that, and not the data on {from}."
-                )),
-                _ => {}
-            }
-        }
-        Ok(plan)
+        let Relocation { from, is_reachable, .. } = self.relocation;
+        let source = from.as_ref().filter(|_| *is_reachable).map(|from| self.on(from));
+        let all = home_paths::compare(self.relocation, source.as_ref(), &self.on(self.to)).await?;
+        home_paths::plan(self.relocation, &all, self.to)
     }
 
     async fn carry_out(&self, plan: &PathPlan, console: &mut Console<'_>) -> Result<u8> {
@@ -225,6 +159,10 @@ impl Moving<'_> {
             let manner = self.invocation.manner(None);
             self.fleet.change(name, &Change::Home(to.to_owned()), manner).await?;
             console.print(format_args!("{to} is the home host of {name}."))?;
+            if let Err(error) = self.confirm_paths(plan).await {
+                console
+                    .print_error(shown(&format!("The marks beside the copies stay: {error}")))?;
+            }
             for volumes in &self.relocation.moves {
                 let volumes = Vec::from_iter(volumes.clone());
                 let moving = move_volumes(&self.invocation.target, (&volumes, to), false, console);
@@ -252,17 +190,27 @@ impl Moving<'_> {
         let Some(from) = self.relocation.from.as_ref().filter(|_| !plan.copies.is_empty()) else {
             return Ok(());
         };
-        let (to, source) = (self.to, self.paths_of(from).await?);
-        let target = self.paths_of(to).await?;
-        for (path, is_folder) in &plan.copies {
-            source.copy(path, *is_folder, &target).await.with_context(|| {
-                format!(
-                    "Error copying {path}, so {from} stays the home host. Delete what has arrived on \
-                     {to} before you try again"
-                )
-            })?;
+        let (to, source, target) = (self.to, self.on(from), self.on(self.to));
+        for path in &plan.copies {
+            let has_host_ids =
+                self.relocation.paths.get(path).is_some_and(|used| used.has_host_ids);
+            let copied = source.copy_path(path, &target, has_host_ids).await;
+            copied
+                .with_context(|| format!("Error copying {path}, so {from} stays the home host"))?;
             console
                 .print(shown(&format!("Copied {path} to {to}. The old data stays on {from}.")))?;
+        }
+        plan.check_arrival(&target).await
+    }
+
+    /// Removes the marks of the copies, also those of a command that was interrupted. Call this only when the new host is the
+    /// home host, because until then the services may write the old paths again.
+    async fn confirm_paths(&self, plan: &PathPlan) -> Result<()> {
+        let mut paths =
+            self.fleet.hosts().await?.data_homes.remove(&self.view.name).unwrap_or_default().paths;
+        paths.extend(plan.copies.clone());
+        for path in paths {
+            self.on(self.to).ask_path::<()>(&path, PathRequest::Confirm).await?;
         }
         Ok(())
     }

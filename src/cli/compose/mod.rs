@@ -20,7 +20,7 @@ mod events;
 mod exec;
 mod history;
 mod home;
-mod host_paths;
+mod home_paths;
 mod image_list;
 mod images;
 mod invocation;

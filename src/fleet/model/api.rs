@@ -146,6 +146,8 @@ pub struct Relocation {
     pub is_reachable: bool,
     /// The paths that services mount on the home host.
     pub paths: BTreeMap<String, HomePath>,
+    /// Whether former services may have written further paths, because the list of those is full.
+    pub may_lack_paths: bool,
     /// The volumes to move. Those of one item have to move together.
     pub moves: Vec<BTreeSet<String>>,
     /// The volumes that can't be moved, each with the reason.
@@ -162,6 +164,11 @@ pub struct HomePath {
     pub is_written: bool,
     /// Whether it is the original of a read-only path that travels. The next `up` on the new host reads it there.
     pub travels: bool,
+    /// Whether one of them has `userns_mode: host`, and so sees the owners as they are on the disk.
+    pub has_host_ids: bool,
+    /// The other projects that share this data on the former home host, also through a path in it or around it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub other_projects: BTreeSet<String>,
 }
 
 /// One thing that the planner has decided.

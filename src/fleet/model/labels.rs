@@ -50,5 +50,3 @@ pub const EARLY_CHECK: &str = "portolan.early-check";
 pub const DECLARED: &str = "portolan.declared";
 /// Marks a container whose health check has a start period only in order to begin early.
 pub const ADDED_START_PERIOD: &str = "portolan.added-start-period";
-/// The path that `compose home` copies to the host through this container, which it removes at the end.
-pub const ARRIVING_PATH: &str = "portolan.arriving-path";

@@ -48,13 +48,12 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     // The data of a service that is not deployed moves too, but not the half of it that an earlier try has left.
     app.shell("compose run --rm -T tool sh -c 'echo report >/reports/first'");
     h2.run(
-        "mkdir -p /srv/app/reports; touch /srv/app/reports/first
-         docker create -l portolan.arriving-path=/srv/app/reports box:1",
+        "mkdir -p /srv/app/reports; cd /srv/app; touch reports/first .reports.portolan-arriving",
     );
-    app.fails("compose home --yes h2", &["copy of /srv/app/reports to h2 was interrupted"]);
+    app.fails("compose home --yes h2", &["An earlier move has left /srv/app/reports on h2"]);
     h2.run("rm -r /srv/app/reports");
     app.shell("compose home h2");
-    assert_eq!(h2.run("docker ps -aq -f label=portolan.arriving-path").stdout, "");
+    assert_eq!(h2.run("ls -A /srv/app | xargs").stdout, "note pgdata reports site");
     assert_eq!(app.field("", "Host"), ["h2", "h2"]);
     assert_eq!(h2.run("cd /srv/app; cat site/index reports/first").stdout, "page\nreport");
     assert_eq!(app.shell(DATA).stdout, "a b c 70:700 70:750");
@@ -73,6 +72,12 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     assert_eq!(app.shell(DATA).stdout, "new b c 70:700 70:750");
     let notes = Project::new(h1, "notes", NOTES);
     notes.shell("compose create; compose home h2; compose down");
+    let twin =
+        Project::new(h1, "twin", &NOTES.replace("./data:/data", "/srv/shared:/data:${MODE:-rw}"));
+    twin.fails(
+        "compose create; MODE=ro compose -p other create; compose home h2",
+        &["/srv/shared would exist twice", "project other"],
+    );
 
     h2.power_off();
     h1.wait_for_success("portolan node rm h2", seconds(60));

@@ -19,7 +19,7 @@ use planner::commands::{
     rollback_effects,
 };
 use planner::dry_run;
-use planner::transfers::relocation;
+use planner::transfers::{add_other_projects, relocation};
 
 use super::error::{AdminError, refuse};
 use super::views;
@@ -163,9 +163,11 @@ impl Admin {
                 }
                 continue;
             }
-            let blob =
-                |id: &str| Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone());
-            let (mut changed, relocation) = {
+            let blob_of = |project: &str, id: &str| {
+                Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+            };
+            let blob = |id: &str| blob_of(name, id).cloned();
+            let (mut changed, mut relocation) = {
                 let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
                 let given = Given { first, now, blob: &blob };
                 let changed = apply(&state, name, change, &given)?;
@@ -174,6 +176,9 @@ impl Admin {
                 let relocation = moves.then(|| relocation(&state, after, &given)).transpose()?;
                 (changed, relocation)
             };
+            if let Some(relocation) = &mut relocation {
+                add_other_projects(&state, name, relocation, blob_of);
+            }
             changed.project.timeout = timeout;
             describe_version(name, &mut changed, &records);
             let mut accepted =

@@ -3,12 +3,14 @@
 //! `wire` has the protocol, and [`Remote`] is its client. `host::volumes` answers.
 
 mod counted;
+mod paths;
 mod remote;
 mod wire;
 
 pub use counted::Counted;
+pub use paths::{PathFacts, PathKind, PathRequest};
 pub use remote::Remote;
 pub use wire::{
-    BUFFER_BYTES, Incoming, Inspection, Installation, Outgoing, Packed, Request, Result,
+    BUFFER_BYTES, Incoming, Inspection, Installation, Outgoing, Packed, Request, Result, UserRange,
     VolumeError, on_thread, receive, send,
 };

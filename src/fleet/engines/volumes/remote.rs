@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWriteExt as _, BufReader};
 
+use super::paths::{PathFacts, PathKind, PathRequest};
 use super::wire::{
     BUFFER_BYTES, Incoming, Inspection, Outgoing, Packed, Request, Result, VolumeError, on_thread,
     receive, send,
@@ -63,7 +64,7 @@ impl Remote {
         volume: &str,
         write: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
     ) -> Result<Packed> {
-        let request = Request::Pack { volume: volume.to_owned(), is_move: false };
+        let request = Request::Pack { volume: volume.to_owned(), is_move: false, for_range: None };
         let mut archive = Incoming::new(self.open(&request).await?);
         on_thread(move || {
             write(&mut archive)?;
@@ -96,8 +97,41 @@ impl Remote {
     /// Copies a volume to another host, which verifies it. Returns the inode of the new folder.
     pub async fn copy(&self, volume: &str, target: &Self, incoming: &str) -> Result<u64> {
         let unpack = Request::Unpack { incoming: incoming.to_owned(), is_trusted: true };
-        let (mut answers, mut to) = tokio::io::split(target.open(&unpack).await?);
-        let from = self.open(&Request::Pack { volume: volume.to_owned(), is_move: true }).await?;
+        let for_range = target.inspect(volume, false).await?.user_range;
+        let pack = Request::Pack { volume: volume.to_owned(), is_move: true, for_range };
+        self.relay(&pack, target, &unpack).await
+    }
+
+    /// Sends a request about a path whose answer is no archive.
+    pub async fn ask_path<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: PathRequest,
+    ) -> Result<T> {
+        self.ask(&Request::Path { path: path.into(), request }).await
+    }
+
+    /// Copies a file or a folder to the same path of another host, which verifies and marks it. The owners are
+    /// translated for its Engine, unless the users of the path have the ids of the host.
+    pub async fn copy_path(&self, path: &str, target: &Self, has_host_ids: bool) -> Result {
+        let here: PathFacts = self.ask_path(path, PathRequest::Look).await?;
+        let there: PathFacts = target.ask_path(path, PathRequest::Look).await?;
+        let range = if has_host_ids { here.user_range } else { there.user_range };
+        let is_folder = here.kind != PathKind::File;
+        let [pack, unpack] = [PathRequest::Pack(range), PathRequest::Unpack { is_folder }]
+            .map(|request| Request::Path { path: path.into(), request });
+        self.relay(&pack, target, &unpack).await
+    }
+
+    /// Passes an archive on to another host, and returns its answer.
+    async fn relay<T: DeserializeOwned>(
+        &self,
+        pack: &Request,
+        target: &Self,
+        unpack: &Request,
+    ) -> Result<T> {
+        let (mut answers, mut to) = tokio::io::split(target.open(unpack).await?);
+        let from = self.open(pack).await?;
         let sending = async {
             let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
             let copied = tokio::io::copy_buf(&mut from, &mut to).await.and(to.shutdown().await);

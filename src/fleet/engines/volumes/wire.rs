@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::path::PathBuf;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,17 @@ pub struct Packed {
     pub unlinked: u64,
 }
 
+/// The ids that root in a container has on its host. They are 0 unless the Engine runs with `userns-remap`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserRange {
+    /// The first id of users.
+    pub uid: u32,
+    /// The first id of groups.
+    pub gid: u32,
+    /// Whether fewer than 65,536 ids follow them without a gap, so that owners can't be translated.
+    pub is_split: bool,
+}
+
 /// What a host is asked. The texts are names of volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -73,6 +85,9 @@ pub enum Request {
         volume: String,
         /// Whether the archive is for a move.
         is_move: bool,
+        /// The range of the host that gets the archive. Without it, the owners are those on the disk.
+        #[serde(default)]
+        for_range: Option<UserRange>,
     },
     /// An archive follows. The answer is the inode of its folder, after that is on the disk and has the
     /// sender's digest.
@@ -90,6 +105,13 @@ pub enum Request {
     SetAside(String),
     /// Deletes an unfinished copy.
     Discard(String),
+    /// A request about a file or a folder of the host.
+    Path {
+        /// Its absolute path.
+        path: PathBuf,
+        /// The request.
+        request: super::PathRequest,
+    },
     /// A request about the files of a project.
     Files {
         /// The project.
@@ -130,6 +152,8 @@ pub struct Inspection {
     pub running: Vec<String>,
     /// The containers that have it and that Portolan did not start.
     pub foreign: Vec<String>,
+    /// The range of the Engine; `None` if the agent is too old to report it.
+    pub user_range: Option<UserRange>,
 }
 
 async fn send_frame(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

@@ -195,7 +195,7 @@ fn covered(copy: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 /// A name in the same folder that no user has chosen.
-fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.with_file_name(format!(".{name}.portolan-{ending}"))
 }
@@ -215,7 +215,7 @@ fn unless_denied(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if is_denied(error.kind()) { Ok(()) } else { Err(error) })
 }
 
-pub(super) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

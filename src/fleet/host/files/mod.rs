@@ -24,6 +24,6 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use copy::{note_covered, remove_all};
+pub(crate) use copy::{beside, note_covered, present, remove_all};
 pub use keeper::FileKeeper;
 pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE};

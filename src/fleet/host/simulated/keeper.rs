@@ -69,7 +69,9 @@ impl Keeper {
                 let _lock = self.renaming.lock().await;
                 json!(self.remove(&name).await?)
             }
-            Request::Files { .. } => return refuse("a simulated host has no files"),
+            Request::Files { .. } | Request::Path { .. } => {
+                return refuse("a simulated host has no files");
+            }
             Request::Received(_) => return refuse("a simulated host counts no bytes"),
         })
     }

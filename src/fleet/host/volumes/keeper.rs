@@ -2,26 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter};
+use std::io::{BufReader, BufWriter};
 use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
 use engines::volumes::{
-    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, Packed, Request, Result, VolumeError,
-    on_thread, receive, send,
+    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result,
+    VolumeError, on_thread, receive, send,
 };
 use model::volumes::incoming_for;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::archive::{ArchiveError, Reading, measure, pack, unpack};
+use super::archive::{ArchiveError, Owners, Reading, measure, pack_for, unpack};
+use super::paths;
 use super::shelf::{INCOMING, Shelf};
+use super::verify::verify;
 use crate::files::FileKeeper;
 
 /// Maximum number of volumes that are read or written at the same time. Each takes a thread and some MiB.
@@ -77,27 +80,54 @@ impl Keeper {
         let request = receive(&mut input).await.map_err(|error| {
             VolumeError(format!("the agent can't read the request, and may be older: {error}"))
         });
-        if let Ok(Request::Files { project, request }) = request {
-            return self.0.files.serve((&project, request), input, output).await;
+        match request {
+            Ok(Request::Files { project, request }) => {
+                self.0.files.serve((&project, request), input, output).await
+            }
+            Ok(Request::Pack { volume, is_move, for_range }) => {
+                let source = async {
+                    let shelf = Shelf::connect()?;
+                    let root = shelf.get(&volume).await?.open()?;
+                    shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
+                    let from = shelf.user_range().await?;
+                    // Without remapping, nothing shows whether the users have `userns_mode: host`.
+                    let to = for_range.filter(|_| from.uid != 0).unwrap_or(from);
+                    Ok((root, Owners::new(from, to)?))
+                };
+                let (source, reading) =
+                    (source.await, if is_move { Reading::Hashed } else { Reading::Plain });
+                self.send_archive(volume, source, reading, output).await
+            }
+            Ok(Request::Path { path, request: PathRequest::Pack(to) }) => {
+                let name = path.display().to_string();
+                let source = async {
+                    let from = Shelf::connect()?.user_range().await?;
+                    on_thread(move || Ok((paths::open(&path)?, Owners::new(from, to)?))).await
+                };
+                self.send_archive(name, source.await, Reading::Hashed, output).await
+            }
+            other => {
+                let answer = async { self.answer(other?, input).await }.await;
+                Ok(send(&mut output, &answer).await?)
+            }
         }
-        let Ok(Request::Pack { volume, is_move }) = request else {
-            let answer = async { self.answer(request?, input).await }.await;
-            return Ok(send(&mut output, &answer).await?);
-        };
+    }
+
+    /// Sends the archive of a volume or a path with this name, or why there is none.
+    async fn send_archive(
+        &self,
+        name: String,
+        source: Result<(File, Owners)>,
+        reading: Reading,
+        output: impl AsyncWrite + Send + Unpin + 'static,
+    ) -> Result {
         let (permit, mut archive) = (self.permit(), Outgoing::new(output));
-        let root = async {
-            permit.as_ref().map_err(Clone::clone)?;
-            let shelf = Shelf::connect()?;
-            let root = shelf.get(&volume).await?.open()?;
-            shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
-            Ok(root)
-        };
-        let root: Result<File> = root.await;
+        let source = permit.as_ref().map_err(Clone::clone).and(source);
         on_thread(move || {
-            let reading = if is_move { Reading::Hashed } else { Reading::Plain };
             let out = BufWriter::with_capacity(SMALL_BYTES, &mut archive);
-            let packed = root.and_then(|root| Ok(pack(&root, out, reading)?));
-            let failed = |why| VolumeError(format!("{volume} can't be read: {why}"));
+            let packed =
+                source.and_then(|(root, owners)| Ok(pack_for(owners, &root, out, reading)?));
+            let failed = |why| VolumeError(format!("{name} can't be read: {why}"));
             Ok(archive.finish(&packed.map_err(failed))?)
         })
         .await
@@ -148,9 +178,11 @@ impl Keeper {
                 let _lock = self.0.renaming.lock().await;
                 shelf.install(installation).await
             }
-            Request::Pack { .. } | Request::Files { .. } => {
-                Err(VolumeError("this request has another kind of answer".to_owned()))
+            Request::Path { path, request } => {
+                let _permit = self.permit()?;
+                return answer_for_path(&shelf, path, request, input).await;
             }
+            Request::Pack { .. } | Request::Files { .. } => Err(other_answer()),
         };
         done.map(|()| Value::Null)
     }
@@ -172,8 +204,40 @@ impl Keeper {
     }
 }
 
+fn other_answer() -> VolumeError {
+    VolumeError("this request has another kind of answer".to_owned())
+}
+
+async fn answer_for_path(
+    shelf: &Shelf,
+    path: PathBuf,
+    request: PathRequest,
+    input: impl AsyncRead + Send + Unpin + 'static,
+) -> Result<Value> {
+    let (user_range, archive) = (shelf.user_range().await?, Incoming::new(input));
+    on_thread(move || {
+        match request {
+            PathRequest::Look => {
+                let facts = serde_json::to_value(paths::look(&path, user_range)?);
+                return facts.map_err(|error| VolumeError(error.to_string()));
+            }
+            PathRequest::Hash => return Ok(json!(paths::content_hash(&path))),
+            PathRequest::Pack(_) => return Err(other_answer()),
+            PathRequest::Confirm => paths::confirm(&path)?,
+            PathRequest::Unpack { is_folder } => paths::receive(&path, is_folder, |root| {
+                let mut archive = BufReader::with_capacity(SMALL_BYTES, archive);
+                unpack(&mut archive, root, true)?;
+                Ok(archive.into_inner().packed.unwrap_or_default())
+            })?,
+        }
+        Ok(Value::Null)
+    })
+    .await
+}
+
 async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection> {
-    let mut inspection = Inspection { free: shelf.free().await?, ..Inspection::default() };
+    let (free, user_range) = (shelf.free().await?, Some(shelf.user_range().await?));
+    let mut inspection = Inspection { free, user_range, ..Inspection::default() };
     let Some(volume) = shelf.find(name).await? else { return Ok(inspection) };
     for user in shelf.users(name).await? {
         inspection.running.extend(user.runs.then(|| user.name.clone()));
@@ -214,41 +278,8 @@ async fn take_in(
     .await
 }
 
-/// Reads a copy back from the disk, and compares it with what its sender has read.
-fn verify(root: &File, sent: &Packed) -> Result {
-    let why = if sent.digest.is_none() {
-        return Ok(());
-    } else if sent.changed > 0 {
-        "something has changed the volume while it was copied"
-    } else if sent.unlinked > 0 {
-        "the volume has too many hard links"
-    } else if pack(root, io::sink(), Reading::FromDisk)?.digest != sent.digest {
-        "the copy differs from the original when it is read back"
-    } else {
-        return Ok(());
-    };
-    Err(VolumeError(why.to_owned()))
-}
-
 impl From<ArchiveError> for VolumeError {
     fn from(error: ArchiveError) -> Self {
         Self(error.to_string())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_copy_that_differs_from_what_was_sent_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let (root, path) = (File::open(folder.path()).unwrap(), folder.path().join("a"));
-        std::fs::write(&path, "one").unwrap();
-        let sent = pack(&root, io::sink(), Reading::Hashed).unwrap();
-        verify(&root, &sent).unwrap();
-        verify(&root, &Packed { changed: 1, ..sent.clone() }).unwrap_err();
-        std::fs::write(&path, "two").unwrap();
-        assert!(verify(&root, &sent).unwrap_err().0.contains("differs"));
     }
 }

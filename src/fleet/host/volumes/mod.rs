@@ -2,10 +2,13 @@
 //!
 //! The agent does this itself, because the Engine's own archives would need a container, drop most extended
 //! attributes, and not wait for the disk. `keeper` answers the requests of [`engines::volumes`], `archive` has the
-//! format, and `shelf` gives data that has arrived the volume's name.
+//! format, and `shelf` gives data that has arrived the volume's name. `paths` does that for the files and folders that
+//! follow a project to another home host.
 
 mod archive;
 mod keeper;
+mod paths;
 mod shelf;
+mod verify;
 
 pub use keeper::Keeper;

@@ -13,11 +13,13 @@ use base::time;
 use bollard::models::{ContainerSummaryStateEnum as State, VolumeCreateRequest};
 use bollard::query_parameters::{ListContainersOptions, RemoveVolumeOptions};
 use engines::found;
-use engines::volumes::{Installation, Result, VolumeError, on_thread};
+use engines::volumes::{Installation, Result, UserRange, VolumeError, on_thread};
 use model::labels;
 use model::volumes::{is_volume_name, old_name};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
+
+use super::archive::has_whole_range;
 
 /// How long the Engine may take. Deleting many files takes minutes.
 const ANSWER_MAX: Duration = Duration::from_mins(10);
@@ -141,6 +143,30 @@ impl Shelf {
         let disk =
             disk.map_err(|error| VolumeError(format!("the agent can't use {root}: {error}")))?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    /// An Engine with `userns-remap` keeps its data in a folder with the name `UID.GID`.
+    pub(super) async fn user_range(&self) -> Result<UserRange> {
+        let info = self.engine.info().await?;
+        if !info.security_options.iter().flatten().any(|option| option == "name=userns") {
+            return Ok(UserRange::default());
+        }
+        let root = info.docker_root_dir.unwrap_or_default();
+        let range = root.rsplit('/').next().and_then(|name| {
+            let (uid, gid) = name.split_once('.')?;
+            let (uid, gid) = (uid.parse().ok()?, gid.parse().ok()?);
+            let is_whole = |file, id| {
+                std::fs::read_to_string(file).is_ok_and(|text| has_whole_range(&text, id))
+            };
+            Some(UserRange {
+                uid,
+                gid,
+                is_split: !is_whole("/etc/subuid", uid) || !is_whole("/etc/subgid", gid),
+            })
+        });
+        range.ok_or_else(|| {
+            VolumeError(format!("the Engine remaps users, but {root} names no range"))
+        })
     }
 
     pub(super) async fn users(&self, volume: &str) -> Result<Vec<User>> {

@@ -25,6 +25,9 @@ pub struct DataHome {
 }
 
 impl DataHome {
+    /// Maximum number of paths. Those of the present services come first.
+    pub const PATHS_MAX: usize = 200;
+
     /// Whether the machine has left the fleet. `host` is the one that has its name now.
     pub fn is_lost(&self, host: Option<&Host>) -> bool {
         host.is_none_or(|host| host.id != self.id)

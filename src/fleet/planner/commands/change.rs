@@ -76,7 +76,7 @@ pub fn apply(
         }
         Change::Home(host) => {
             home::set(state, &mut project, host)?;
-            blobs = home::move_originals(&mut project, &working(state, name), given);
+            blobs = home::move_originals(&mut project, &home::lasting(state, name), given);
         }
         Change::Remove { services, volumes } => {
             project.services.retain(|name, _| !services.contains(name));

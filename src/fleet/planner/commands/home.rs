@@ -13,9 +13,6 @@ use super::change::{Given, blob_id};
 use super::refusal::{Refusal, refuse};
 use crate::mounts::{mounted_paths, needs_home};
 
-/// Maximum number of paths in a [`DataHome`]. Those of the present services come first.
-const PATHS_MAX: usize = 200;
-
 pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<(), Refusal> {
     let is_new = project.home != host || state.has_lost_home(project);
     let record = candidate(state, host, is_new)?;
@@ -26,17 +23,34 @@ pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<()
     Ok(())
 }
 
+/// The services with a copy that has not ended, whatever its health is.
+pub(super) fn lasting<'a>(state: &'a State, project: &str) -> BTreeSet<&'a str> {
+    let mut services = BTreeSet::new();
+    for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
+        let status = state.statuses.get(project).and_then(|all| all.get(host));
+        for (container, instance) in &assignment.instances {
+            let report = status.and_then(|status| status.reports.get(container));
+            if instance.history.ended.is_none()
+                || report.is_some_and(|report| report.phase.is_alive())
+            {
+                services.insert(instance.service.as_str());
+            }
+        }
+    }
+    services
+}
+
 /// Lets the services follow the read-only paths on the project's home host, and returns their new templates. The user may
 /// clear the old host at once. A service that has ended stays as it is, because a new template would run it again.
 pub(super) fn move_originals(
     project: &mut Project,
-    working: &BTreeSet<&str>,
+    lasting: &BTreeSet<&str>,
     given: &Given<'_>,
 ) -> BTreeMap<String, Raw> {
     let jobs: BTreeSet<_> = project.jobs().into_iter().map(str::to_owned).collect();
     let mut blobs = BTreeMap::new();
     for (name, service) in &mut project.services {
-        let lasts = working.contains(name.as_str())
+        let lasts = lasting.contains(name.as_str())
             || service.goal != Goal::Running
             || service.cron.is_some();
         if !lasts || service.one_off_of.is_some() || jobs.contains(name) {
@@ -105,7 +119,8 @@ pub fn data_home<'a>(
     }
     // A service that is removed leaves its data behind, and may come back.
     let former = known.into_iter().flat_map(|home| home.paths.difference(&paths));
-    let paths: BTreeSet<_> = paths.iter().chain(former).take(PATHS_MAX).cloned().collect();
+    let paths: BTreeSet<_> =
+        paths.iter().chain(former).take(DataHome::PATHS_MAX).cloned().collect();
     if paths.is_empty() {
         return None;
     }

@@ -109,7 +109,8 @@ fn a_new_home_host_gets_the_volumes_the_paths_and_the_single_copies() {
     assert_eq!(fleet.relocation("h1"), Ok(Relocation::default()));
     assert!(fleet.relocation("h9").unwrap_err().contains("no host"));
 
-    let Relocation { from, is_reachable, paths, moves, unmoved } = fleet.relocation("h2").unwrap();
+    let Relocation { from, is_reachable, paths, moves, unmoved, .. } =
+        fleet.relocation("h2").unwrap();
     let paths: Vec<_> = paths.iter().map(|(path, used)| (&**path, used.is_written)).collect();
     assert_eq!(paths, [("/srv/big", false), ("/srv/long", true), ("/srv/p/pgdata", true)]);
     assert_eq!((from.as_deref(), is_reachable), (Some("h1"), true));

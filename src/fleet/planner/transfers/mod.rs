@@ -8,5 +8,5 @@ mod relocation;
 mod steps;
 
 pub use command::apply;
-pub use relocation::relocation;
+pub use relocation::{add_other_projects, relocation};
 pub use steps::{Facts, advance, has_arrived};

@@ -4,12 +4,13 @@
 //! move only to a host on which its users may run.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use model::api::{HomePath, Relocation};
 use model::template::{DeliveryKind, Template};
 use model::volumes::{Intent, Kind, VolumeChange};
-use model::{Project, Service, Standing, State};
-use record::Record as _;
+use model::{DataHome, Project, Service, Standing, State};
+use record::{Raw, Record as _};
 
 use super::command::apply;
 use crate::commands::{Given, Refusal, refuse};
@@ -47,19 +48,62 @@ pub fn relocation(
             let entry: &mut HomePath = relocation.paths.entry(path.to_owned()).or_default();
             entry.users.insert(user.clone());
             entry.is_written |= is_written;
+            entry.has_host_ids |=
+                template.request.get("HostConfig").is_some_and(|host| host["UsernsMode"] == "host");
         }
     }
     if relocation.from.is_some() || is_lost {
         add_originals(before, given, &mut relocation);
-        // A service that is not deployed now would start without its data at the next `up`.
-        for path in state.data_homes.get(name).into_iter().flat_map(|home| &home.paths) {
-            relocation.paths.entry(path.clone()).or_default().is_written = true;
-        }
+        add_written(state, name, &mut relocation);
     }
     let mut state = state.clone();
     state.projects.insert(name.to_owned(), after.clone());
     add_volumes(&state, after, &before.home, &mut relocation)?;
     Ok(relocation)
+}
+
+/// Adds all paths that a project has ever written. A service that is not deployed now would start without its data at the
+/// next `up`.
+fn add_written(state: &State, project: &str, relocation: &mut Relocation) {
+    if let Some(home) = state.data_homes.get(project) {
+        relocation.may_lack_paths = home.paths.len() >= DataHome::PATHS_MAX;
+        for path in &home.paths {
+            relocation.paths.entry(path.clone()).or_default().is_written = true;
+        }
+    }
+}
+
+/// Adds the other projects that share data with this one on the former home host. `blob` returns a blob of any project.
+pub fn add_other_projects<'a>(
+    state: &State,
+    project: &str,
+    relocation: &mut Relocation,
+    blob: impl Fn(&str, &str) -> Option<&'a Raw>,
+) {
+    let Relocation { from: Some(from), paths, .. } = relocation else { return };
+    let mut add = |other: &str, theirs: &str, is_written: bool| {
+        // A mount of the whole host, as for monitoring, is about no project's data.
+        for (path, used) in paths.iter_mut().filter(|_| other != project && theirs != "/") {
+            let overlaps =
+                Path::new(path).starts_with(theirs) || Path::new(theirs).starts_with(path);
+            if overlaps && path != "/" && (is_written || used.is_written) {
+                used.other_projects.insert(other.to_owned());
+            }
+        }
+    };
+    for (other, home) in state.data_homes.iter().filter(|(_, home)| home.host == *from) {
+        for path in &home.paths {
+            add(other, path, true);
+        }
+    }
+    for (other, record) in state.projects.iter().filter(|(_, record)| record.home == *from) {
+        let services = record.services.values().filter(|service| needs_home(service));
+        for template in
+            services.filter_map(|own| Template::decode(&blob(other, &own.template)?.0).ok())
+        {
+            mounted_paths(&template).for_each(|(path, is_written)| add(other, path, is_written));
+        }
+    }
 }
 
 /// Adds the read-only paths that travel. Without them, an `up` on the new home host would mount empty folders.

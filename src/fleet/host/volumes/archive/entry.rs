@@ -92,7 +92,7 @@ pub(super) struct Meta {
 
 /// Whether an extended attribute means the same on another host. The labels and signatures of a host's
 /// security modules don't, and neither do the settings of one file system, such as XFS's second form of ACLs.
-pub(super) fn is_portable(name: &[u8]) -> bool {
+pub(crate) fn is_portable(name: &[u8]) -> bool {
     let of_host: [&[u8]; 3] = [b"security.selinux", b"security.ima", b"security.evm"];
     let spaces: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
     spaces.iter().any(|space| name.starts_with(space))

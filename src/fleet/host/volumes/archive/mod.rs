@@ -10,6 +10,7 @@
 mod acl;
 mod digest;
 mod entry;
+mod owners;
 mod pack;
 mod read;
 #[cfg(test)]
@@ -17,6 +18,7 @@ mod tests;
 mod unpack;
 mod write;
 
-pub(super) use entry::ArchiveError;
-pub(super) use pack::{Reading, measure, pack};
-pub(super) use unpack::unpack;
+pub(super) use entry::{ArchiveError, is_portable};
+pub(super) use owners::{Owners, has_whole_range};
+pub(super) use pack::{ONLY_FILE, Reading, XATTR_BYTES_MAX, measure, pack, pack_for};
+pub(super) use unpack::{remove_acls, unpack};

@@ -17,13 +17,16 @@ use super::entry::{
     CHUNK, DEPTH_MAX, EXTENTS_MAX, Entry, Kind, Meta, RECORD_BYTES_MAX, Result, at, is_portable,
     leads_outside, names, next_chunk, quoted,
 };
+use super::owners::Owners;
 use super::write;
 
+/// The name of a file in an archive that was made of it alone.
+pub(crate) const ONLY_FILE: &str = "file";
 /// The memory for files whose other names are still to come, in bytes, and what each takes besides its path.
 const LINK_BYTES_MAX: usize = 48 << 20;
 const LINK_BYTES: usize = 160;
 /// The kernel's limit for the value of an attribute, and for the list of a file's attributes, in bytes.
-const XATTR_BYTES_MAX: usize = 64 << 10;
+pub(crate) const XATTR_BYTES_MAX: usize = 64 << 10;
 
 /// How a folder is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +54,11 @@ impl Found<'_> {
 /// Visits the root and all below it, each folder before its content. Returns how many names have vanished.
 fn walk(root: &File, mut visit: impl FnMut(&Found<'_>) -> Result) -> Result<u64> {
     let (mut path, mut vanished) = (Vec::new(), 0);
-    visit(&Found { path: b"", handle: root, stat: &root.metadata().map_err(at(b""))? })?;
+    let stat = &root.metadata().map_err(at(b""))?;
+    if !stat.is_dir() {
+        return visit(&Found { path: ONLY_FILE.as_bytes(), handle: root, stat }).map(|()| 0);
+    }
+    visit(&Found { path: b"", handle: root, stat })?;
     let list = |folder: &File| {
         let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
         Dir::new(rustix::fs::openat(folder, ".", flags, Mode::empty())?)
@@ -101,9 +108,20 @@ pub(crate) fn measure(root: &File) -> Result<u64> {
     Ok(bytes)
 }
 
-/// Writes a folder as an archive. After an error, the archive lacks the mark of its end.
+/// Writes a folder or a file as an archive. After an error, the archive lacks the mark of its end.
 pub(crate) fn pack(root: &File, out: impl Write, reading: Reading) -> Result<Packed> {
+    pack_for(Owners::default(), root, out, reading)
+}
+
+/// Like [`pack`], with the owners that the files shall have on another host. The digest covers these.
+pub(crate) fn pack_for(
+    owners: Owners,
+    root: &File,
+    out: impl Write,
+    reading: Reading,
+) -> Result<Packed> {
     let mut packer = Packer {
+        owners,
         out,
         reading,
         buffer: vec![0; CHUNK],
@@ -129,6 +147,7 @@ struct FirstName {
 }
 
 struct Packer<W> {
+    owners: Owners,
     out: W,
     reading: Reading,
     buffer: Vec<u8>,
@@ -152,6 +171,7 @@ impl<W: Write> Packer<W> {
             self.packed.needs_trust.get_or_insert_with(|| quoted(path));
         }
         let mut entry = Entry { path: path.to_vec(), kind, meta: self.meta(found)? };
+        self.owners.translate(&mut entry.meta);
         let (inode, changed) = ((stat.dev(), stat.ino()), (stat.ctime(), stat.ctime_nsec()));
         if let Some(first) = self.links.get_mut(&inode).filter(|link| link.changed == changed) {
             entry.kind = Kind::HardLink(first.path.clone());

@@ -26,13 +26,7 @@ const WRITE_BACK_BYTES: u64 = 8 << 20;
 /// Unpacks an archive, and returns when all of it is on the disk. After an error, the folder has a part.
 /// Only an archive that `is_trusted` may have devices, and symbolic links that lead outside.
 pub(crate) fn unpack(input: impl Read, root: &File, is_trusted: bool) -> Result {
-    for name in [ACCESS_ACL, DEFAULT_ACL] {
-        // The folder may have inherited them, and would pass them on.
-        match fs::fremovexattr(root, name) {
-            Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
-            Err(error) => return Err(at(b"")(error)),
-        }
-    }
+    remove_acls(root)?;
     let top = root.try_clone().and_then(|folder| Level::new(b"", folder)).map_err(at(b""))?;
     let (reader, buffer) = (Reader::new(input), vec![0; CHUNK]);
     let mut unpacker = Unpacker { reader, buffer, top, below: Vec::new(), is_trusted };
@@ -42,6 +36,16 @@ pub(crate) fn unpack(input: impl Read, root: &File, is_trusted: bool) -> Result 
     unpacker.enter(&[], b"")?;
     unpacker.top.close()?;
     fs::syncfs(root).map_err(at(b""))
+}
+
+/// A folder may have inherited them, and would pass them on.
+pub(crate) fn remove_acls(folder: &File) -> Result {
+    [ACCESS_ACL, DEFAULT_ACL].into_iter().try_for_each(|name| {
+        match fs::fremovexattr(folder, name) {
+            Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+            removed => removed.map_err(at(b"")),
+        }
+    })
 }
 
 /// A folder on the way to the present entry.
