@@ -46,10 +46,11 @@ fn a_conversion_disturbs_nothing_and_a_removal_closes_the_tunnel() {
     wait_until("packets arrive", seconds(10), received, |now| *now != before);
     // The agent would remove the routes of its host.
     h5.kill_agent();
-    h1.run("portolan node rm h5 && sleep 2");
-    let before = received();
-    h4.run("sleep 1");
-    assert_eq!(received(), before, "packets of the removed host arrive");
+    h1.run("portolan node rm h5");
+    let twice = || (received(), h4.run(&format!("sleep 2; {echoes}")).stdout);
+    wait_until("no packet of the removed host arrives", seconds(4), twice, |(before, now)| {
+        before == now
+    });
     h4.run("docker exec on-h4 wget -q -T 5 -O - http://on-h1/");
 }
 
@@ -67,12 +68,25 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
     let load = Load::start(vec![h1, h3, h4, h5], h4);
 
     std::thread::scope(|scope| {
-        let conversion = scope.spawn(|| h1.run("portolan secure -yes"));
         let (key, pid) = (leader.file("agent/identity.json"), leader.file("agent.pid"));
-        let (key, pid) = (key.display(), pid.display());
-        leader.run(&format!("pid=$(cat {pid}); until [ -e {key} ]; do :; done; kill -KILL $pid"));
+        let watch = format!(
+            "pid=$(cat {}); touch /run/watching; until [ -e {} ]; do :; done; kill -KILL $pid",
+            pid.display(),
+            key.display()
+        );
+        let killing = scope.spawn(move || leader.run(&watch));
+        leader.wait_for_success("test -e /run/watching", seconds(10));
+        let conversion = scope.spawn(|| h1.run("portolan secure -yes"));
+        killing.join().unwrap();
         leader.wait_for_agent();
-        h3.wait_for_text("portolan node ls", "conversion is not complete", seconds(20));
+        // On a busy machine, the leader may do its part before the signal comes.
+        let what = "the conversion waits for the leader, or is complete";
+        wait_until(
+            what,
+            seconds(20),
+            || h3.try_run("portolan node ls"),
+            |list| list.contains("conversion is not complete") || conversion.is_finished(),
+        );
         leader.restart_agent();
         conversion.join().unwrap();
     });

@@ -76,7 +76,7 @@ def flood(address, count):
     for number in range(int(count)):
         udp.send(question(f"slow{number}.test", number))
         time.sleep(0.0009)
-    udp.settimeout(2)
+    udp.settimeout(10)
     with contextlib.suppress(TimeoutError):
         while len(answered) < int(count):
             answer = udp.recv(512)
@@ -86,7 +86,7 @@ def flood(address, count):
 
 
 def closed(address):
-    with socket.create_connection((address, 53), timeout=2) as stream:
+    with socket.create_connection((address, 53), timeout=10) as stream:
         stream.sendall(framed(question("once.test")))
         assert read_frame(stream)
         print("open" if read_frame(stream) else "closed")

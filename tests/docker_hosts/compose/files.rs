@@ -85,7 +85,8 @@ fn follow_edits(site: &Project<'_>, hosts: &[&Host]) {
     let mut places = site.field("web", "Host");
     places.sort();
     assert_eq!(places, ["h1", "h2", "h3"]);
-    assert_eq!(copies(hosts, "/started /certs/site.pem /site/index.html"), ["one one one"; 3]);
+    assert_eq!(copies(hosts, "/app.conf /certs/site.pem /site/index.html"), ["one one one"; 3]);
+    wait_for_copies(hosts, "/started", "one");
 
     // No command of ours is involved, as in the cron job that renews a certificate.
     site.shell(

@@ -11,8 +11,9 @@ use super::fleet::{NO_RESOLVER, Project, start_cluster_with};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::harness::{print_uncaptured, report_time, skip};
 
-/// The lifetime of certificates, in seconds. The last third is for the failover.
-const LIFETIME: u64 = 63;
+/// The lifetime of certificates, in seconds. The last third is for the failover. All steps up to the
+/// renewal must fit into it on a busy machine, or the loads meet a certificate that has ended.
+const LIFETIME: u64 = 150;
 const SHOP: &str = r#"
 x-base: &base {image: 'box:1', init: true, deploy: {placement: {constraints: [node.hostname == $THIRD]}}}
 services:
@@ -153,6 +154,8 @@ impl<'a> Story<'a> {
             "openssl s_client -connect {address}:443 -servername Shop.TEST </dev/null"
         ));
         let curl = &curls[1];
+        // `up` has not waited until this backend listens.
+        self.shop.wait_for(&format!("{curl} -f https://shop.test/shop.Orders"), seconds(20));
         let grpc =
             "-H 'content-type: application/grpc' -d 'sent ' https://shop.test/shop.Orders/List";
         for (request, expected) in [

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 use super::fleet::Project;
-use crate::docker_hosts::harness::Host;
+use crate::docker_hosts::harness::{Host, seconds};
 
 /// Clients on a host that send requests one after another, each over a new connection.
 pub(super) struct Load<'a>(&'a Host);
@@ -25,6 +25,7 @@ impl<'a> Load<'a> {
             "true >{}; docker run -d --name client --network {network} box:1 sleep 9999",
             host.file("answers").display()
         ));
+        host.wait_for_text("docker exec client nslookup -type=a web.", "Name:", seconds(10));
         let load = Self(host);
         load.add_inside("first", 1, each_a_second);
         load

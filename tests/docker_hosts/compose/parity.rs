@@ -134,8 +134,16 @@ fn random_steps_have_the_results_of_docker_compose() {
             number > 0 || copies.any(|line| line.contains("1126400 ./site/large")),
             "{expected:?}"
         );
-        let what = format!("the fleet shows {expected:#?}");
-        wait_until(&what, seconds(30), || observe(&ours, &fleet), |seen| *seen == expected);
+        // Docker's command may return a moment before its container's program begins.
+        if observe(&ours, &fleet) != expected {
+            let look = || (observe(&ours, &fleet), observe(&theirs, &[single]));
+            wait_until(
+                "the fleet shows what Docker shows",
+                seconds(30),
+                look,
+                |(found, expected)| found == expected,
+            );
+        }
     }
 }
 
