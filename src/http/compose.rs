@@ -1,10 +1,16 @@
 //! The routes with which an administrator runs Compose projects. [`model::api`] describes them.
 
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use controller::{Admin, AdminError};
+use engines::logs::SavedLogs;
+use engines::volumes::VolumeError;
 use model::api::Manner;
 use model::overview::Focus;
+use model::saved_logs::LogQuery;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 use super::call::{Call, Outcome};
 use super::error::Failure;
@@ -12,6 +18,9 @@ use super::load::offload;
 
 /// Maximum length of a deployment with all its files and secrets, in bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum number of saved logs that a page gets from one host, and how long that may take.
+const SAVED_LOGS_MAX: usize = 20;
+const SAVED_LOGS_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// `GET /v1/internal/compose/projects`.
 pub(super) async fn projects(call: Call) -> Outcome {
@@ -61,6 +70,9 @@ pub(super) async fn usage(call: Call) -> Outcome {
 /// `GET /v1/internal/compose/glance/<what>`.
 pub(super) async fn overview(call: Call) -> Outcome {
     admin(&call)?;
+    if call.rest == "logs" {
+        return Box::pin(saved_logs(call)).await;
+    }
     let none = || Failure::new(StatusCode::NOT_FOUND, "There is no such glance");
     let mirror = call.common.guards.mirror.as_ref().ok_or_else(none)?;
     let text = |name| call.params.get(name).unwrap_or_default().to_owned();
@@ -86,6 +98,30 @@ pub(super) async fn overview(call: Call) -> Outcome {
         "ingress" => call.json(&mirror.ingress().await?),
         _ => return Err(none()),
     })
+}
+
+/// `GET /v1/internal/compose/glance/logs`.
+async fn saved_logs(mut call: Call) -> Outcome {
+    call.permit = None; // it waits for another host
+    let failed = |why: String| Failure::new(StatusCode::BAD_GATEWAY, why);
+    let engines = admin(&call)?.engines.clone();
+    let engines = engines.ok_or_else(|| failed("this server reaches no host".to_owned()))?;
+    let host = call.params.get("host").unwrap_or_default();
+    let query: LogQuery = serde_json::from_str(call.params.get("query").unwrap_or_default())
+        .map_err(Failure::decode)?;
+    let query = LogQuery { containers: Some(SAVED_LOGS_MAX), ..query };
+    let reading = async {
+        let mut answers = SavedLogs::open(&*engines, host, &query).await?;
+        let mut logs = Vec::new();
+        while logs.len() < SAVED_LOGS_MAX {
+            let Some(log) = answers.receive().await? else { break };
+            logs.push(log);
+        }
+        Ok::<_, VolumeError>(logs)
+    };
+    let read = timeout(SAVED_LOGS_WAIT_MAX, reading).await;
+    let read = read.map_err(|_late| failed("there is no answer".to_owned()))?;
+    Ok(call.json(&read.map_err(|error| failed(error.to_string()))?))
 }
 
 /// `GET /v1/internal/compose/hosts`.

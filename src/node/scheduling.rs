@@ -11,7 +11,7 @@ use access::{Identity, Problem};
 use controller::alerts::Alerter;
 use controller::{Admin, Leader};
 use host::ingress::EntryHost;
-use host::{Docker, DockerOptions, FileKeeper, HostAgent};
+use host::{Docker, DockerOptions, HostAgent};
 use model::Summary;
 use tokio::sync::watch;
 
@@ -66,7 +66,7 @@ fn alerter(local: &LocalNode, core: &Core, admin: Admin) -> Option<Alerter> {
 pub(super) fn start_host(
     local: &LocalNode,
     core: &Core,
-    (overlay, files): (Option<Overlay>, FileKeeper),
+    (overlay, tunnels): (Option<Overlay>, &Tunnels),
     tasks: &Tasks,
 ) {
     let (name, id) = (local.config.node_name.clone(), local.id.to_string());
@@ -79,7 +79,8 @@ pub(super) fn start_host(
     };
     let data_dir = std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
     let docker = Docker::new(DockerOptions {
-        files,
+        files: tunnels.files(),
+        logs: Some(tunnels.logs()),
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),
         node_name: name.clone(),
@@ -88,6 +89,8 @@ pub(super) fn start_host(
         // `agent -dev` doesn't know the projects of its earlier runs, or of another agent on this Engine.
         image_delay: local.config.docker.remove_images_after.filter(|_| !local.config.dev),
     });
+    let logs = tunnels.logs();
+    spawn_with_identity(local, tasks, |shutdown| logs.run(shutdown));
     let entry = EntryHost {
         client: core.client.clone(),
         name: name.clone(),

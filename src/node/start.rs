@@ -198,7 +198,7 @@ impl Node {
             handover: ports.containers,
             tasks: api_tasks.clone(),
         };
-        register_containers(local, &core, (networks, ports.networks), answering, tunnels.files());
+        register_containers(local, &core, (networks, ports.networks), answering, &tunnels);
         log_start(local);
         core.tasks.spawn(release_after_bursts(core.tasks.shutdown()));
         core.tasks.spawn(systemd::feed_watchdog(core.tasks.shutdown()));
@@ -226,14 +226,14 @@ fn register_containers(
     core: &Core,
     networks: (Directory, Option<UnixListener>),
     dns: names::Answering,
-    files: host::FileKeeper,
+    tunnels: &Tunnels,
 ) {
     let agent = core.agent.clone();
     agent.allow_container_commands(local.config.docker_command_checks);
     if local.config.docker.register {
         let api_tasks = dns.tasks.clone();
         let networking = start_networking(local, core, networks, dns);
-        scheduling::start_host(local, core, (networking.overlay.clone(), files), &api_tasks);
+        scheduling::start_host(local, core, (networking.overlay.clone(), tunnels), &api_tasks);
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());
         core.tasks.spawn(docker::follow_engine(agent, options, networking, shutdown));
     } else {

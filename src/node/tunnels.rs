@@ -16,8 +16,8 @@ use engines::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use host::FileKeeper;
 use host::volumes::Keeper;
+use host::{FileKeeper, LogKeeper};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, UnixStream};
@@ -102,6 +102,7 @@ struct Inner {
     tasks: Tasks,
     keeper: Keeper,
     files: FileKeeper,
+    logs: LogKeeper,
     links: Mutex<BTreeMap<String, Calling>>,
 }
 
@@ -112,6 +113,7 @@ impl Tunnels {
         let data_dir =
             std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
         let files = FileKeeper::new(data_dir.join("compose"));
+        let logs = LogKeeper::new(data_dir.join("saved-logs"), core.client.clone());
         let tunnels = Self(Arc::new(Inner {
             name: config.node_name.clone(),
             address: host_port(&local.address, config.ports.server),
@@ -122,8 +124,9 @@ impl Tunnels {
             client: core.client.clone(),
             gossip: core.gossip.clone(),
             tasks: core.tasks.clone(),
-            keeper: Keeper::new(core.tasks.clone(), files.clone()),
+            keeper: Keeper::new(core.tasks.clone(), files.clone(), logs.clone()),
             files,
+            logs,
             links: Mutex::default(),
         }));
         if config.docker.register {
@@ -143,6 +146,11 @@ impl Tunnels {
     /// What keeps the files of projects that arrive on this host.
     pub(super) fn files(&self) -> FileKeeper {
         self.0.files.clone()
+    }
+
+    /// What keeps the logs of the containers that this host has removed.
+    pub(super) fn logs(&self) -> LogKeeper {
+        self.0.logs.clone()
     }
 
     /// What connects the streams of administrators to the hosts that they name.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use model::api::ContainerView;
 
 use crate::cli::columns::printable;
@@ -11,6 +11,17 @@ use crate::cli::console::Console;
 
 /// The colours of containers, as parameters of ANSI's sequence. Red would look like an error.
 const COLOURS: [&str; 10] = ["36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1"];
+
+/// Maximum size of the lines that wait to be sorted, in bytes.
+const HELD_BYTES_MAX: usize = 512 << 20;
+
+/// A line that waits to be sorted.
+struct HeldLine {
+    name: String,
+    /// All times are in UTC and have the same length, so they can be compared as texts.
+    time: String,
+    text: Vec<u8>,
+}
 
 /// What a line has besides its text.
 #[derive(Clone, Copy, Debug)]
@@ -34,20 +45,48 @@ pub(super) struct Printer<'a, 'c> {
     /// The colour of each name. A replacement keeps that of its predecessor.
     colours: BTreeMap<String, &'static str>,
     width: usize,
+    /// `None` while lines are printed at once.
+    held: Option<Vec<HeldLine>>,
+    held_bytes: usize,
 }
 
 impl<'a, 'c> Printer<'a, 'c> {
     pub(super) fn new(console: &'a mut Console<'c>, project: &str, style: Style) -> Self {
-        Self { console, project: format!("{project}-"), style, colours: BTreeMap::new(), width: 0 }
+        Self {
+            console,
+            project: format!("{project}-"),
+            style,
+            colours: BTreeMap::new(),
+            width: 0,
+            held: None,
+            held_bytes: 0,
+        }
+    }
+
+    /// Keeps all lines back until [`Self::release`].
+    pub(super) fn hold(&mut self) {
+        self.held = Some(Vec::new());
+    }
+
+    /// Prints the lines that were kept back, in the order of time.
+    pub(super) fn release(&mut self) -> Result<()> {
+        let mut lines = self.held.take().unwrap_or_default();
+        lines.sort_by(|one, other| one.time.cmp(&other.time));
+        lines.iter().try_for_each(|line| self.line(&line.name, &line.time, &line.text))
     }
 
     /// Gives these containers their colours, and makes the column wide enough for their names.
     pub(super) fn make_room(&mut self, containers: &[&ContainerView]) {
         for ContainerView { name, .. } in containers {
-            let colour = COLOURS[self.colours.len() % COLOURS.len()];
-            self.colours.entry(name.clone()).or_insert(colour);
-            self.width = self.width.max(self.short(name).len() + 1);
+            self.add_name(name);
         }
+    }
+
+    /// The same for one name.
+    pub(super) fn add_name(&mut self, name: &str) {
+        let colour = COLOURS[self.colours.len() % COLOURS.len()];
+        self.colours.entry(name.to_owned()).or_insert(colour);
+        self.width = self.width.max(self.short(name).len() + 1);
     }
 
     fn short<'n>(&self, name: &'n str) -> &'n str {
@@ -63,6 +102,19 @@ impl<'a, 'c> Printer<'a, 'c> {
 
     /// Prints a line of a container as it is. `text` has no line break.
     pub(super) fn line(&mut self, name: &str, time: &str, text: &[u8]) -> Result<()> {
+        if let Some(held) = &mut self.held {
+            self.held_bytes += size_of::<HeldLine>() + name.len() + time.len() + text.len();
+            ensure!(
+                self.held_bytes <= HELD_BYTES_MAX,
+                "the logs are too long to sort; name a service, or use --since or --tail"
+            );
+            held.push(HeldLine {
+                name: name.to_owned(),
+                time: time.to_owned(),
+                text: text.to_vec(),
+            });
+            return Ok(());
+        }
         let mut line = String::new();
         if self.style.has_prefix {
             line = self.coloured(name, format!("{:1$} | ", self.short(name), self.width));
@@ -88,6 +140,19 @@ impl<'a, 'c> Printer<'a, 'c> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn held_lines_are_printed_in_the_order_of_time() {
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut console = Console::new(&mut out, &mut err);
+        let mut printer = Printer::new(&mut console, "shop", Style::default());
+        printer.hold();
+        for (name, time, text) in [("new", "2", b"z"), ("new", "2", b"a"), ("old", "1", b"b")] {
+            printer.line(name, time, text).unwrap();
+        }
+        printer.release().unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "old | b\nnew | z\nnew | a\n");
+    }
 
     #[test]
     fn lines_look_like_those_of_docker_compose() {

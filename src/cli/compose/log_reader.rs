@@ -8,8 +8,9 @@ use bollard::container::LogOutput;
 use bollard::errors::Error::DockerResponseServerError;
 use bollard::query_parameters::LogsOptions;
 use chrono::{DateTime, SecondsFormat, Utc};
-use deploy::{Fleet, split_log_time};
+use deploy::Fleet;
 use engines::Engines as _;
+use engines::logs::split_log_time;
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::Phase;
 use model::api::ContainerView;
@@ -36,7 +37,7 @@ impl Range {
         self.until.is_some_and(|until| until < moment::now())
     }
 
-    fn contains(self, time: DateTime<Utc>) -> bool {
+    pub(super) fn contains(self, time: DateTime<Utc>) -> bool {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }
 
@@ -73,6 +74,10 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
+    pub(super) fn has_printed(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Whether another reader is worth starting.
     pub(super) fn may_have_more(&self, container: &ContainerView, range: Range) -> bool {
         let Some(started_at) = &self.started_at else { return true };

@@ -3,6 +3,8 @@
 //! One reader for each container copies its log. The project's view decides when a reader starts: for a new
 //! container, and again when one has restarted or its host is back. Engines send each line with its time,
 //! so a reader that starts again neither repeats nor loses a line.
+//!
+//! Removed containers need `--all`, so that a script that waits for a line doesn't find that of an earlier copy.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ use super::invocation::Invocation;
 use super::log_printer::{Printer, Style};
 use super::log_reader::{Cursor, Range, Reader};
 use super::moment;
+use super::saved_logs::SavedReader;
 use crate::cli::console::{Console, DONE, FAILED};
 
 /// How many logs are read at the same time, unless they are followed.
@@ -33,10 +36,16 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a server has not answered.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
+/// The cursors of containers, by host and id. A cursor is missing while its reader runs.
+type Cursors = BTreeMap<(String, String), Option<Cursor>>;
+
 /// Shows the output of containers, from all hosts.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "these are Docker's flags")]
 pub(super) struct Logs {
+    /// Also show the saved logs of replaced, moved and failed copies, and sort all lines by time.
+    #[arg(short, long)]
+    all: bool,
     /// Keep showing new output, also of containers that are replaced or moved, until all have stopped.
     #[arg(short, long)]
     follow: bool,
@@ -89,7 +98,7 @@ impl Logs {
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let view = fleet.deployed(&name).await?;
         check_known(invocation, &view, &self.services)?;
-        let options = LogOptions {
+        let mut options = LogOptions {
             selection: Selection { services: self.services, index, has_one_offs: false },
             range: Range { since: self.since, until: self.until, tail },
             style: Style {
@@ -98,13 +107,25 @@ impl Logs {
                 has_timestamps: self.timestamps,
             },
         };
-        if index.is_some() {
+        if index.is_some() && !self.all {
             options.selection.existing(&view)?;
         }
-        if self.follow {
+        if self.follow && !self.all {
             return follow(&fleet, view, &options, console).await.map(|()| DONE);
         }
-        show(&fleet, &view, &options, console).await
+        let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
+        let cursors = if self.all {
+            Box::pin(show_all(&fleet, &view, &options, printer)).await?
+        } else {
+            show(&fleet, &view, &options, printer).await?
+        };
+        if self.follow {
+            // The cursors are past the old lines, unless none of those was read.
+            options.range.tail = tail.filter(|lines| *lines == 0);
+            return follow_from(&fleet, view, &options, printer, cursors).await.map(|()| DONE);
+        }
+        let is_complete = cursors.values().flatten().all(|cursor| cursor.problem.is_none());
+        Ok(if is_complete { DONE } else { FAILED })
     }
 }
 
@@ -116,49 +137,76 @@ pub(super) struct LogOptions {
     pub(super) style: Style,
 }
 
-/// Prints what the containers have written so far. The exit code says whether that is all of it.
+/// Prints what the containers have written so far.
 async fn show(
     fleet: &Fleet,
     view: &ProjectView,
     options: &LogOptions,
-    console: &mut Console<'_>,
-) -> Result<u8> {
+    printer: &RefCell<Printer<'_, '_>>,
+) -> Result<Cursors> {
     let mut containers = options.selection.of(view);
     containers.retain(|container| !container.report.id.is_empty());
-    let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
     printer.borrow_mut().make_room(&containers);
     let read = |container: &ContainerView| {
         let reader = Reader { fleet, container: container.clone(), printer, follows: false };
-        reader.run(options.range, Cursor::default())
+        let (id, reading) = (key(container), reader.run(options.range, Cursor::default()));
+        async move { (id, reading.await) }
     };
     let mut readers = futures::stream::iter(containers).map(read).buffer_unordered(READERS_MAX);
-    let mut code = DONE;
-    while let Some(cursor) = readers.next().await {
-        if cursor?.problem.is_some() {
-            code = FAILED;
-        }
+    let mut cursors = Cursors::new();
+    while let Some((id, cursor)) = readers.next().await {
+        cursors.insert(id, Some(cursor?));
     }
-    Ok(code)
+    Ok(cursors)
+}
+
+/// The same with the removed containers, in the order of time.
+async fn show_all(
+    fleet: &Fleet,
+    view: &ProjectView,
+    options: &LogOptions,
+    printer: &RefCell<Printer<'_, '_>>,
+) -> Result<Cursors> {
+    printer.borrow_mut().hold();
+    let cursors = show(fleet, view, options, printer).await?;
+    let read =
+        cursors.iter().filter(|(_, cursor)| cursor.as_ref().is_some_and(Cursor::has_printed));
+    let printed = read.map(|((_, id), _)| id.clone()).collect();
+    let reader = SavedReader { fleet, printer, range: options.range, printed };
+    reader.run(view, &options.selection).await?;
+    printer.borrow_mut().release()?;
+    Ok(cursors)
+}
+
+fn key(container: &ContainerView) -> (String, String) {
+    (container.host.clone(), container.report.id.clone())
 }
 
 /// Prints the output of the containers until all have stopped for good, or the project is gone. Trouble with
 /// a host or the server is reported, and ends nothing. The future may be dropped at any time.
 pub(super) async fn follow(
     fleet: &Fleet,
-    mut view: ProjectView,
+    view: ProjectView,
     options: &LogOptions,
     console: &mut Console<'_>,
 ) -> Result<()> {
+    let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
+    follow_from(fleet, view, options, printer, Cursors::new()).await
+}
+
+async fn follow_from(
+    fleet: &Fleet,
+    mut view: ProjectView,
+    options: &LogOptions,
+    printer: &RefCell<Printer<'_, '_>>,
+    mut cursors: Cursors,
+) -> Result<()> {
     let name = view.name.clone();
-    let printer = &RefCell::new(Printer::new(console, &name, options.style));
-    // By host and id. A cursor is missing while its reader runs.
-    let mut cursors = BTreeMap::<(String, String), Option<Cursor>>::new();
     let mut readers = FuturesUnordered::new();
     let (mut range, mut is_gone) = (options.range, false);
     loop {
         let containers = options.selection.of(&view);
         printer.borrow_mut().make_room(&containers);
-        let key = |container: &ContainerView| (container.host.clone(), container.report.id.clone());
         cursors.retain(|id, cursor| {
             cursor.is_none() || containers.iter().any(|other| key(other) == *id)
         });

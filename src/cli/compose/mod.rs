@@ -40,6 +40,7 @@ mod removal;
 mod renewal;
 mod rm;
 mod run;
+mod saved_logs;
 mod signals;
 mod stats;
 mod subnets;

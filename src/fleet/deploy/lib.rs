@@ -44,7 +44,7 @@ mod waiter;
 
 pub use error::DeployError;
 pub use fleet::Fleet;
-pub use logs::{FailureLogs, split_log_time};
+pub use logs::FailureLogs;
 pub use pending::{Aftermath, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, TakeOver};
 pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, translate};

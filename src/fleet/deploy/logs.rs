@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
-use chrono::{DateTime, Utc};
 use engines::Engines as _;
+use engines::logs::split_log_time;
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::api::{ContainerView, ProjectView};
 use model::outcome::{Expectation, Obstacle, Outcome};
@@ -114,14 +114,4 @@ async fn last_lines(fleet: &Fleet, container: &ContainerView) -> Vec<String> {
         log.map_ok(line).try_collect::<Vec<_>>().await
     };
     timeout(READ_MAX, read).await.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-/// Splits a part of a log that an Engine sends into its time and the container's bytes.
-pub fn split_log_time(part: &[u8]) -> (Option<DateTime<Utc>>, &[u8]) {
-    let split = || {
-        let (time, text) = part.split_at(part.iter().position(|byte| *byte == b' ')?);
-        let time = DateTime::parse_from_rfc3339(str::from_utf8(time).ok()?).ok()?;
-        Some((Some(time.to_utc()), text.get(1..)?))
-    };
-    split().unwrap_or((None, part))
 }

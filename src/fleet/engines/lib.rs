@@ -13,6 +13,7 @@ mod connect;
 pub mod files;
 mod found;
 pub mod images;
+pub mod logs;
 pub mod proxy;
 pub mod tunnel;
 pub mod volumes;

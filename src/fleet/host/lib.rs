@@ -10,6 +10,7 @@
 //! | `runtime` | the [`Runtime`], which is all that the loop needs of an Engine |
 //! | `docker`, `simulated` | its two implementations |
 //! | `files` | keeps the files of projects, and the copies that containers mount |
+//! | `saved_logs` | keeps the end of the logs of removed containers |
 //! | [`ingress`] | the proxy of an entry host |
 //! | [`volumes`] | packs and unpacks the data of volumes |
 //!
@@ -25,6 +26,7 @@ mod docker;
 mod files;
 pub mod ingress;
 mod runtime;
+mod saved_logs;
 #[cfg(feature = "sim")]
 pub mod simulated;
 mod store;
@@ -34,3 +36,4 @@ pub use agent::HostAgent;
 pub use docker::{Docker, DockerOptions};
 pub use files::FileKeeper;
 pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+pub use saved_logs::LogKeeper;

@@ -284,6 +284,9 @@ pub struct ProjectView {
     pub closed_ports: Vec<String>,
     /// The published ports and the routes that don't lead to their services.
     pub unreachable: Unreachable,
+    /// Where the logs of its removed containers are; `None` if the server is too old to know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_logs: Option<Box<crate::saved_logs::LogSources>>,
 }
 
 /// A container that has a host.

@@ -40,6 +40,8 @@ pub const PROJECT: &str = "portolan.project";
 pub const INSTANCE: &str = "portolan.instance";
 /// The incarnation of its instance.
 pub const INCARNATION: &str = "portolan.incarnation";
+/// The [`log_id`](crate::Project::log_id) of its project.
+pub const LOG_ID: &str = "portolan.log-id";
 /// Whether it is a singleton.
 pub const SINGLETON: &str = "portolan.singleton";
 /// What the host must remember of a container's mounts, as JSON.

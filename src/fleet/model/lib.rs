@@ -35,6 +35,7 @@ mod placeholders;
 mod problem;
 mod records;
 mod sample;
+pub mod saved_logs;
 mod state;
 mod summary;
 pub mod template;

@@ -7,6 +7,7 @@
 //! | `differences` | `project`, `version` | each [`Difference`] from the version before |
 //! | `hosts` | | a [`HostLine`] for each name |
 //! | `host` | [`Focus`] | [`HostOverview`], or 404 |
+//! | `logs` | `host`, and a [`LogQuery`](crate::saved_logs::LogQuery) as JSON in `query` | each [`SavedLog`](crate::saved_logs::SavedLog) |
 //! | `volumes`, `ingress` | | as the routes of these names |
 
 use std::collections::BTreeMap;

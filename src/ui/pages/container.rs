@@ -95,7 +95,8 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         let used = Resources { millicpus: used.millicpus, memory: used.memory };
         page.add("", visit.plots.show(format!("container {name}"), used));
     }
-    logs::add(&mut page, visit, &overview.listing, "Log").await;
+    let scope = logs::Scope { service: &it.instance.service, number: Some(it.instance.number) };
+    logs::add(&mut page, visit, &overview, scope, "Log").await;
     Ok(page)
 }
 

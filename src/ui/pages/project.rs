@@ -100,7 +100,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         page.actions.push(history::rollback(name, earlier.number));
     }
     match view {
-        "logs" => logs::add(&mut page, visit, &overview.listing, "").await,
+        "logs" => {
+            logs::add(&mut page, visit, &overview, logs::Scope { service, number: None }, "").await
+        }
         "history" => history::add(&mut page, visit, &overview.view).await?,
         "events" => history::add_events(&mut page, &overview.view, service),
         _ => add_containers(&mut page, visit, &overview),

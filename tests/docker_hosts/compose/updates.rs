@@ -75,6 +75,7 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     let names: Vec<_> = (1..=10).map(|number| format!("site-web-{number}")).collect();
     assert!(running(&all.each_ref(), "web").iter().all(|name| names.contains(name)));
     fail_to_update(&site, all);
+    read_the_logs_of_removed_copies(&site);
     load.during(&site, "compose scale web=3");
     load.during(&site, "compose restart web");
     load.during(&site, "compose scale web=10; portolan node drain h3");
@@ -95,7 +96,9 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     assert_eq!(site.field("proxy", "StartedAt"), proxy);
     load.stop();
 
-    keep_data_through_a_rollback(&Project::new(h1, "data", DATA));
+    let data = Project::new(h1, "data", DATA);
+    keep_data_through_a_rollback(&data);
+    forget_the_logs_with_the_project(&data);
     let rounds = setting("PORTOLAN_UPDATE_ROUNDS").map_or(0, |text| text.parse().unwrap());
     for round in 0..rounds {
         let load = Load::start(h1, 1, 50);
@@ -105,6 +108,16 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
         );
         load.stop();
     }
+}
+
+fn forget_the_logs_with_the_project(data: &Project<'_>) {
+    let has_line = || data.shell("compose logs --all").contains("farewell");
+    data.shell("compose down -v; COMMAND='sh -c \"echo farewell; exec httpd -f\"' compose up -d");
+    wait_until("the line", seconds(30), has_line, |has| *has);
+    data.shell("compose up -d");
+    wait_until("the saved line", seconds(30), has_line, |has| *has);
+    data.shell("compose down -v; compose up -d");
+    assert!(!has_line());
 }
 
 /// An image whose server never answers is rolled back, and no copy that works is touched.
@@ -120,6 +133,17 @@ fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
     }
     site.shell("compose history | grep -E '^2 .* current'");
     site.shell("compose history | grep -E '^3 .* failed +web \\(bad:1; '");
+}
+
+/// Version 1 was replaced, version 2 runs, and version 9 has failed.
+fn read_the_logs_of_removed_copies(site: &Project<'_>) {
+    let logs = |flags: &str| {
+        let text =
+            site.shell(&format!("compose logs --no-log-prefix --index 1 {flags} web")).stdout;
+        text.lines().filter_map(|line| line.strip_prefix("version ")).collect::<String>()
+    };
+    wait_until("the saved logs", seconds(30), || logs("--all"), |seen| seen.starts_with("129"));
+    assert_eq!([logs(""), logs("--all --tail 0"), logs("--all --until 24h")], ["2", "", ""]);
 }
 
 /// The first version that fails mounts no volume where the data is. Each `failure_action` ends with an error.

@@ -189,6 +189,9 @@ fn change_the_fleet(browser: &Browser, web: &Web, shop: &Project<'_>, hosts: &[H
         .click("Overview")
         .click_beside("update of shop has failed")
         .see("FATAL DB_URL is not set");
+    browser.open(&web.url("project?name=shop&view=logs&q=listens"));
+    // Only a removed container has its id after its name.
+    browser.see("web 2.0 listens").see("shop-web-1 (");
 }
 
 /// A link keeps its focus and its target while the problem of a lost host appears above it.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Raw, Stored};
 use model::api::{ContainerView, FleetView, HostView, ProjectView};
+use model::saved_logs::LogSources;
 use model::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
 use super::unreachable::unreachable;
@@ -21,6 +22,7 @@ pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectVi
             .get(name)
             .map(|journal| journal.entries.clone())
             .unwrap_or_default(),
+        saved_logs: Some(Box::new(LogSources::of(state, name))),
         ..ProjectView::default()
     };
     view.project.salt.clear();

@@ -119,6 +119,8 @@ pub enum Request {
         /// The request.
         request: crate::files::Request,
     },
+    /// There is one answer for each saved log that the query selects, and then one with none.
+    SavedLogs(model::saved_logs::LogQuery),
 }
 
 /// The arguments of [`Request::Install`].

@@ -68,6 +68,7 @@ impl Docker {
         }
         self.wait_for_files(&folders, project, template, &findings.sources).await?;
         let mut body = request::build(creation, &findings, &placeholders)?;
+        Box::pin(self.add_log_id(project, &mut body)).await;
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };

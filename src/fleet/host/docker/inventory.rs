@@ -14,6 +14,7 @@ use super::observe::is_anonymous;
 use super::runtime::Docker;
 use super::watch::INSPECTIONS_MAX;
 use crate::runtime::Inventory;
+use crate::saved_logs::LogKeeper;
 
 impl Docker {
     pub(super) async fn describe_host(&self) -> Result<Inventory> {
@@ -27,6 +28,7 @@ impl Docker {
             _ => read(&engine, &self.options.node_id).await?,
         };
         inventory.files = Some(self.options.files.inventory());
+        inventory.saved_logs = self.options.logs.as_ref().map(LogKeeper::inventory);
         let mut cache = self.cache.lock();
         inventory.used = cache.usage.of(inventory.capacity);
         inventory.image_removals = cache.image_removals;

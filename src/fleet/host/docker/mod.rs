@@ -6,7 +6,7 @@
 //! a template for one container, `create` sends it, and `deliver` and `files` write what travels with it.
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
 //! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
-//! `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
+//! `save_log` keeps the end of one. `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -25,6 +25,7 @@ mod observe;
 mod replaced;
 mod request;
 mod runtime;
+mod save_log;
 mod serving;
 mod sweep;
 mod take_over;

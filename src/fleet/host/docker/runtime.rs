@@ -31,6 +31,7 @@ use super::watch::Cache;
 use super::{hooks, observe};
 use crate::files::FileKeeper;
 use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+use crate::saved_logs::LogKeeper;
 
 /// How long the hooks of `post_start` may take together.
 const POST_START_MAX: Duration = Duration::from_mins(5);
@@ -48,6 +49,8 @@ const SWEEPS_A_DELAY: u32 = 6;
 pub struct DockerOptions {
     /// What keeps the travelling files and configs.
     pub files: FileKeeper,
+    /// What keeps the logs of removed containers. With `None`, none is saved.
+    pub logs: Option<LogKeeper>,
     /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
     pub secrets: PathBuf,
     /// The node's id.
@@ -323,6 +326,9 @@ impl Runtime for Docker {
         let engine = self.engine().await?;
         let Some(old) = self.inspect_own(&engine, id).await? else { return Ok(()) };
         let Observed { container, notes, .. } = Observed::new(&old, time::wall_seconds());
+        if !container.report.started_at.is_empty() {
+            Box::pin(self.save_log(&engine, &old)).await;
+        }
         let options = RemoveContainerOptions { v: with_volumes, ..Default::default() };
         let removed = engine.client.remove_container(id, Some(options)).await;
         self.touch(self.is_own(&old).then_some(id));

@@ -274,7 +274,7 @@ impl Project {
 }
 
 /// The path of a name that another machine has sent.
-fn below(folder: &Path, name: &str) -> io::Result<PathBuf> {
+pub(crate) fn below(folder: &Path, name: &str) -> io::Result<PathBuf> {
     let is_name = !["", ".", ".."].contains(&name) && !name.contains('/');
     is_name.then(|| folder.join(name)).ok_or_else(|| io::Error::other("a name is not allowed"))
 }

@@ -26,4 +26,5 @@ mod tests;
 
 pub(crate) use copy::{beside, note_covered, present, remove_all};
 pub use keeper::FileKeeper;
-pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE};
+pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE, below};
+pub(crate) use store::names;

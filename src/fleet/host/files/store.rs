@@ -155,7 +155,7 @@ impl Store {
 }
 
 /// The names in a folder, which may be missing.
-pub(super) fn names(folder: &Path) -> io::Result<BTreeSet<String>> {
+pub(crate) fn names(folder: &Path) -> io::Result<BTreeSet<String>> {
     match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
         all => all?.map(|child| Ok(child?.file_name().to_string_lossy().into_owned())).collect(),

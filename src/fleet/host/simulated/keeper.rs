@@ -69,7 +69,7 @@ impl Keeper {
                 let _lock = self.renaming.lock().await;
                 json!(self.remove(&name).await?)
             }
-            Request::Files { .. } | Request::Path { .. } => {
+            Request::Files { .. } | Request::Path { .. } | Request::SavedLogs(_) => {
                 return refuse("a simulated host has no files");
             }
             Request::Received(_) => return refuse("a simulated host counts no bytes"),

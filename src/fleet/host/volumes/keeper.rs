@@ -26,6 +26,7 @@ use super::paths;
 use super::shelf::{INCOMING, Shelf};
 use super::verify::verify;
 use crate::files::FileKeeper;
+use crate::saved_logs::LogKeeper;
 
 /// Maximum number of volumes that are read or written at the same time. Each takes a thread and some MiB.
 const WORKING_MAX: usize = 16;
@@ -43,6 +44,7 @@ pub struct Keeper(Arc<Inner>);
 struct Inner {
     tasks: Tasks,
     files: FileKeeper,
+    logs: LogKeeper,
     working: Semaphore,
     /// The volumes that data arrives in, each with its bytes so far.
     arriving: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
@@ -52,12 +54,13 @@ struct Inner {
 
 impl Keeper {
     /// Requests run in `tasks`. They are not cancelled with their streams, so none stops halfway. `files` answers
-    /// those for the files of projects.
-    pub fn new(tasks: Tasks, files: FileKeeper) -> Self {
+    /// those for the files of projects, and `logs` those for saved logs.
+    pub fn new(tasks: Tasks, files: FileKeeper, logs: LogKeeper) -> Self {
         let (arriving, renaming) = Default::default();
         Self(Arc::new(Inner {
             tasks,
             files,
+            logs,
             working: Semaphore::new(WORKING_MAX),
             arriving,
             renaming,
@@ -84,6 +87,7 @@ impl Keeper {
             Ok(Request::Files { project, request }) => {
                 self.0.files.serve((&project, request), input, output).await
             }
+            Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
             Ok(Request::Pack { volume, is_move, for_range }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
@@ -182,7 +186,9 @@ impl Keeper {
                 let _permit = self.permit()?;
                 return answer_for_path(&shelf, path, request, input).await;
             }
-            Request::Pack { .. } | Request::Files { .. } => Err(other_answer()),
+            Request::Pack { .. } | Request::Files { .. } | Request::SavedLogs(_) => {
+                Err(other_answer())
+            }
         };
         done.map(|()| Value::Null)
     }

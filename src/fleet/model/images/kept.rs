@@ -21,6 +21,10 @@ pub struct KeptImages {
     names: BTreeSet<String>,
     /// Whether a version could not be read, so that any image may be needed.
     pub is_incomplete: bool,
+    /// The project's [`log_id`](crate::Project::log_id). It is here because a host needs it even when it has no
+    /// assignment of the project any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_id: Option<String>,
 }
 
 /// The beginning of the hash with which an id, a digest or the tag of a copy ends.

@@ -27,6 +27,10 @@ pub struct Host {
     /// What it has of the files of projects; `None` if its agent is too old to send and receive them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<HostFiles>,
+    /// The [`log_id`](super::Project::log_id) of each project of which it has saved logs; `None` if its agent is
+    /// too old to save any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_logs: Option<BTreeSet<String>>,
     /// The networks that only its Engine has.
     pub local_networks: BTreeSet<String>,
     /// The subnets that it has routes to. Empty if its agent is too old to report them.

@@ -161,6 +161,7 @@ pub fn kept_images<'a>(project: &Project, blob: impl Fn(&str) -> Option<&'a Raw>
             None => kept.is_incomplete = true,
         }
     }
+    kept.log_id = project.log_id();
     kept
 }
 
