@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tls::{Expect, Settings};
 
 use super::answer::{Answer, ERROR_BYTES_MAX, foreign};
+use super::failover::{Failover, Server};
 use super::hints::Cause;
 use super::path::ApiPath;
 use super::remote::Tunnel;
@@ -68,7 +69,7 @@ impl Login {
     }
 }
 
-/// A client of one agent. Cheap to clone.
+/// A client of one agent, or of the servers of a context. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
     client: Client,
@@ -80,6 +81,8 @@ pub(super) struct Api {
     token: Option<String>,
     basic: Option<String>,
     query: Vec<(&'static str, String)>,
+    /// If there are several servers, this sends all requests.
+    failover: Option<Arc<Failover>>,
 }
 
 /// A request that got no answer.
@@ -89,6 +92,12 @@ pub(super) struct ConnectionError {
     text: String,
     /// `None` unless the connection was refused or had no route.
     pub(super) cause: Option<Cause>,
+}
+
+impl ConnectionError {
+    pub(super) fn silent(address: &str) -> Self {
+        Self { text: format!("{address} no longer answers"), cause: None }
+    }
 }
 
 /// The query parameters of a request.
@@ -134,7 +143,20 @@ impl Api {
         }
         let client = builder.tls_backend_preconfigured(login.tls()?).build()?;
         let (token, basic) = (login.token.clone(), login.basic.clone());
-        Ok(Self { client, base, detour, has_proxy, tunnel, token, basic, query })
+        Ok(Self { client, base, detour, has_proxy, tunnel, token, basic, query, failover: None })
+    }
+
+    /// Makes the client choose among these servers, if they are more than one.
+    pub(super) fn or_any_of(mut self, addresses: &[String], login: &Login) -> Result<Self> {
+        if addresses.len() > 1 {
+            let mut servers = Vec::new();
+            for address in addresses {
+                let api = Self::new(address, login, self.query.clone())?;
+                servers.push(Server { address: address.clone(), api });
+            }
+            self.failover = Some(Arc::new(Failover::new(servers)));
+        }
+        Ok(self)
     }
 
     /// Sends a request and reads the whole answer.
@@ -152,7 +174,7 @@ impl Api {
         let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
         let header = |name| response.headers().get(name);
         // As in Consul, a port doesn't tell a caller without a token that there is more.
-        let is_anonymous = self.token.is_none() && self.base != "http://localhost";
+        let is_anonymous = self.token.is_none() && !url.starts_with("http://localhost/v1/");
         let may_lack = header("x-consul-results-filtered-by-acls").is_some()
             || (is_anonymous
                 && header("x-consul-default-acl-policy").is_some_and(|it| it == "deny"));
@@ -177,6 +199,9 @@ impl Api {
         body: Vec<u8>,
     ) -> Result<Response> {
         let path = path.into();
+        if let Some(failover) = &self.failover {
+            return failover.open(method, path, query, body).await;
+        }
         let mut response = self.request(&method, &self.url(&path, query), body).await?;
         if method == Method::GET
             && let Some(url) = same_with_tls(&response)
@@ -195,6 +220,9 @@ impl Api {
 
     /// Opens a connection, and changes it from HTTP to another protocol.
     pub(super) async fn upgrade(&self, path: &str, protocol: &str) -> Result<reqwest::Upgraded> {
+        if let Some(failover) = &self.failover {
+            return failover.upgrade(path, protocol).await;
+        }
         let url = self.url(&ApiPath::named("", path), &[]);
         let request = self.client.post(&url).header(CONNECTION, "upgrade");
         let sent = self.authenticated(request.header(UPGRADE, protocol)).send().await;

@@ -23,6 +23,7 @@ mod debug;
 mod docker;
 mod event;
 mod exec;
+mod failover;
 mod flags;
 mod hints;
 mod hosts;

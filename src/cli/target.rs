@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use base::environment::context_environment;
 
 use super::api::{Api, Login};
-use super::remote::chosen_address;
+use super::remote::chosen_addresses;
 use crate::config::{Environment, decode_text, environment};
 use crate::node::find_admin_socket;
 
@@ -60,43 +60,38 @@ pub(super) struct Servers {
 impl Target {
     /// Creates a client for this agent.
     pub(super) fn open(&self) -> Result<Api> {
-        self.open_with(&environment(), &Servers::default(), self.chosen()?)
+        self.open_with(&environment(), &Servers::default(), &self.chosen()?)
     }
 
     /// Creates a client for the agent of this machine, whatever cluster the user works on.
     pub(super) fn open_local(&self) -> Result<Api> {
-        self.open_with(&environment(), &Servers::default(), None)
+        self.open_with(&environment(), &Servers::default(), &[])
     }
 
     /// Whether commands go to the host of a context, or to one that ssh reaches.
     pub(super) fn is_remote(&self) -> Result<bool> {
-        Ok(self.chosen()?.is_some()
+        Ok(!self.chosen()?.is_empty()
             || self.http_addr.as_ref().is_some_and(|it| it.starts_with("ssh://")))
     }
 
     /// Whether a client that is created now uses this host's admin socket without being told to.
     pub(super) fn finds_admin_socket(&self) -> Result<bool> {
         let is_named = self.http_addr.is_some() || environment().http_addr.is_some();
-        Ok(!is_named && self.chosen()?.is_none() && find_admin_socket().is_some())
+        Ok(!is_named && self.chosen()?.is_empty() && find_admin_socket().is_some())
     }
 
-    /// The address of the cluster that the user works on, unless a flag or Consul's variable names an agent.
-    fn chosen(&self) -> Result<Option<String>> {
+    /// The addresses of the cluster that the user works on, unless a flag or Consul's variable names an agent.
+    fn chosen(&self) -> Result<Vec<String>> {
         if self.http_addr.as_ref().is_some_and(|address| !address.is_empty()) {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         match context_environment().host {
-            None if environment().http_addr.is_none() => chosen_address(),
-            host => Ok(host),
+            None if environment().http_addr.is_none() => chosen_addresses(),
+            host => Ok(host.into_iter().collect()),
         }
     }
 
-    fn open_with(
-        &self,
-        env: &Environment,
-        servers: &Servers,
-        chosen: Option<String>,
-    ) -> Result<Api> {
+    fn open_with(&self, env: &Environment, servers: &Servers, chosen: &[String]) -> Result<Api> {
         let either = |flag: &Option<String>, env: &Option<String>| {
             flag.clone().filter(|text| !text.is_empty()).or_else(|| env.clone())
         };
@@ -115,7 +110,7 @@ impl Target {
         };
         let https =
             matches!(env.http_ssl.as_deref(), Some("1" | "t" | "T" | "true" | "TRUE" | "True"));
-        let address = chosen.or_else(|| either(&self.http_addr, &env.http_addr));
+        let address = chosen.first().cloned().or_else(|| either(&self.http_addr, &env.http_addr));
         let admin =
             || Some(format!("unix://{}", find_admin_socket().filter(|_| !https)?.display()));
         let address = address.or_else(admin).unwrap_or_else(|| ADDRESS_DEFAULT.to_owned());
@@ -130,7 +125,7 @@ impl Target {
         add("dc", either(&servers.datacenter, &env.datacenter));
         add("ns", either(&servers.namespace, &env.namespace));
         add("stale", servers.stale.then(String::new));
-        Api::new(&address, &login, query)
+        Api::new(&address, &login, query)?.or_any_of(chosen, &login)
     }
 
     /// The ACL token, from the first of these that is set: the flag, the file that a flag names,
@@ -160,6 +155,6 @@ impl Servers {
 
     /// Creates a client that adds these flags to every request.
     pub(super) fn open(&self) -> Result<Api> {
-        self.target.open_with(&environment(), self, self.target.chosen()?)
+        self.target.open_with(&environment(), self, &self.target.chosen()?)
     }
 }

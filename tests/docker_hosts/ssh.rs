@@ -54,6 +54,17 @@ fn a_laptop_administers_a_cluster_over_ssh() {
     assert_prints(&through(&format!("ssh://admin@{at}:23")), "Connection refused", false);
     assert_prints(&through("ssh://-oProxyCommand=id"), "ssh://[USER@]HOST[:PORT]", false);
     assert_prints("portolan context rm prod && portolan node ls", "127.0.0.1:8500", false);
+
+    // The first server refuses the connection, and the second one accepts it and stays silent.
+    server.run("setsid nc -dkl 24 </dev/null >/dev/null 2>&1 & true");
+    server.wait_for_success("ss -ltn | grep ':24 '", seconds(10));
+    let all = format!("ssh://admin@{at}:23 ssh://admin@{at}:24 ssh://admin@{at}");
+    assert_prints(&format!("portolan context add all {all} && portolan context ls"), &all, true);
+    let write = "PORTOLAN_CONTEXT=all timeout 25 portolan kv put several yes";
+    assert_prints(write, &format!("using ssh://admin@{at}."), true);
+    assert_eq!(server.run("portolan kv get several").stdout, "yes");
+    assert_prints(&format!("portolan context add gone ssh://{at}:23 ssh://{at}:26"), "Added", true);
+    assert_prints("PORTOLAN_CONTEXT=gone portolan kv get a", "no server of the context", false);
 }
 
 /// Every user of the server accepts the laptop's key, and the laptop knows the server's.

@@ -12,6 +12,8 @@ use crate::config::environment;
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum Context {
     /// Adds a context, as in `portolan context add prod ssh://admin@server`.
+    ///
+    /// With the addresses of several servers of one cluster, commands use the next when one is gone.
     Add {
         #[arg(value_name = "NAME ADDRESS")]
         args: Vec<String>,
@@ -42,7 +44,7 @@ impl Context {
             Self::Rm { args } | Self::Use { args } => (args, 1),
         };
         let done = match (&self, args.as_slice()) {
-            (Self::Add { .. }, [name, address]) => {
+            (Self::Add { .. }, [name, addresses @ ..]) if !addresses.is_empty() => {
                 let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.+".contains(it);
                 if name.is_empty() || !name.chars().all(is_allowed) {
                     return console.fail("A name may have letters, digits and - _ . +");
@@ -50,15 +52,15 @@ impl Context {
                 if contexts.address(name).is_ok() {
                     return console.fail(format_args!("The context {name} exists already"));
                 }
-                check_address(address)?;
-                contexts.addresses.insert(name.clone(), address.clone());
+                addresses.iter().map(String::as_str).try_for_each(check_address)?;
+                contexts.set(name, addresses);
                 format!("Added {name}. \"portolan context use {name}\" makes commands use it.")
             }
             (Self::Rm { .. }, [name]) => {
                 if contexts.address(name)?.is_none() {
                     return console.fail("The context default can't be removed");
                 }
-                contexts.addresses.remove(name);
+                contexts.set(name, &[]);
                 let was_current = contexts.current.take_if(|current| current == name).is_some();
                 let now = if was_current { " Commands use the agent of this machine." } else { "" };
                 format!("Removed {name}.{now}")
@@ -78,9 +80,10 @@ impl Context {
 
 fn list(contexts: &Contexts, console: &mut Console<'_>) -> Result<u8> {
     let chosen = contexts.chosen();
-    let all = contexts.addresses.iter().map(|(name, address)| (name.as_str(), address.as_str()));
     let mut rows = vec![row(["Name", "Address"])];
-    for (name, address) in [(DEFAULT, "the agent of this machine")].into_iter().chain(all) {
+    for name in [DEFAULT].into_iter().chain(contexts.addresses.keys().map(String::as_str)) {
+        let servers = contexts.servers(name)?.join(" ");
+        let address = if name == DEFAULT { "the agent of this machine" } else { servers.as_str() };
         let mark = if name == chosen { " *" } else { "" };
         rows.push(row([&format!("{name}{mark}"), address]));
     }

@@ -20,8 +20,11 @@ pub(super) const DEFAULT: &str = "default";
 pub(super) struct Contexts {
     /// `None` for [`DEFAULT`].
     pub(super) current: Option<String>,
-    /// The addresses by name.
+    /// The first address of each context. Earlier releases read only this.
     pub(super) addresses: BTreeMap<String, String>,
+    /// All addresses of the contexts that have several.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    servers: BTreeMap<String, Vec<String>>,
     /// What a later version has added.
     #[serde(flatten)]
     later: serde_json::Map<String, serde_json::Value>,
@@ -61,18 +64,36 @@ impl Contexts {
         named.unwrap_or_else(|| DEFAULT.to_owned())
     }
 
-    /// The address of a context; `None` for [`DEFAULT`].
+    /// The first address of a context; `None` for [`DEFAULT`].
     pub(super) fn address(&self, name: &str) -> Result<Option<&String>> {
         let missing =
             || anyhow!("There is no context {name:?}; \"portolan context ls\" lists them");
         (name != DEFAULT).then(|| self.addresses.get(name).ok_or_else(missing)).transpose()
     }
+
+    /// All addresses of a context; none for [`DEFAULT`].
+    pub(super) fn servers(&self, name: &str) -> Result<Vec<String>> {
+        let first = self.address(name)?;
+        // An earlier release may have given the name to another cluster, and kept the list.
+        let all = self.servers.get(name).filter(|all| all.first() == first);
+        Ok(all.cloned().unwrap_or_else(|| first.into_iter().cloned().collect()))
+    }
+
+    /// Sets the addresses of a context. Without any, the context is removed.
+    pub(super) fn set(&mut self, name: &str, addresses: &[String]) {
+        self.addresses.remove(name);
+        self.servers.remove(name);
+        self.addresses.extend(addresses.first().map(|first| (name.to_owned(), first.clone())));
+        if addresses.len() > 1 {
+            self.servers.insert(name.to_owned(), addresses.to_vec());
+        }
+    }
 }
 
-/// The address of the context in use; `None` for the agent of this machine.
-pub(in crate::cli) fn chosen_address() -> Result<Option<String>> {
+/// The addresses of the context in use; none for the agent of this machine.
+pub(in crate::cli) fn chosen_addresses() -> Result<Vec<String>> {
     let contexts = Contexts::load()?;
-    Ok(contexts.address(&contexts.chosen())?.cloned())
+    contexts.servers(&contexts.chosen())
 }
 
 /// Fails unless a context can have this address.
@@ -85,5 +106,22 @@ pub(super) fn check_address(address: &str) -> Result<()> {
         _ => bail!(
             "The address must be ssh://[USER@]HOST[:PORT], unix:///PATH, or a URL without a password"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_can_read_and_replace_a_context_with_several_servers() {
+        let (mut contexts, both) = (Contexts::default(), ["ssh://a", "ssh://b"].map(str::to_owned));
+        contexts.set("prod", &both);
+        assert_eq!(contexts.servers("prod").unwrap(), both);
+        let mut file = serde_json::to_value(&contexts).unwrap();
+        assert_eq!(file["Addresses"]["prod"], "ssh://a");
+        file["Addresses"]["prod"] = "ssh://other".into();
+        let changed: Contexts = serde_json::from_value(file).unwrap();
+        assert_eq!(changed.servers("prod").unwrap(), ["ssh://other"]);
     }
 }

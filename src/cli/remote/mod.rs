@@ -1,6 +1,6 @@
 //! Working on a cluster from another machine.
 //!
-//! A `context` names the address of a cluster. With `ssh://`, the command line runs the system's `ssh`,
+//! A `context` names the servers of a cluster. With `ssh://`, the command line runs the system's `ssh`,
 //! which starts `portolan dial-stdio` on the server, and that command leads to the admin socket there.
 
 mod commands;
@@ -9,6 +9,6 @@ mod dial;
 mod ssh;
 
 pub(super) use commands::Context;
-pub(super) use contexts::chosen_address;
+pub(super) use contexts::chosen_addresses;
 pub(super) use dial::DialStdio;
 pub(super) use ssh::Tunnel;
