@@ -7,6 +7,7 @@ mod backup;
 mod bar;
 mod client;
 mod commands;
+mod decompress;
 mod inventory;
 mod relocate;
 mod restore;

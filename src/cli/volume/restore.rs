@@ -1,27 +1,23 @@
 //! `volume restore`.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _, Write};
+use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 
 use anyhow::{Context as _, Result, bail};
-use flate2::bufread::MultiGzDecoder;
+use engines::volumes::Upload;
 use model::volumes::{Intent, Kind, Step, VolumeChange};
 
-use super::bar::{Bar, CHUNK_BYTES, copy};
+use super::bar::Bar;
 use super::client::Client;
+use super::decompress::decompress;
 use super::relocate::going_on;
 use crate::cli::amounts::decimal;
 use crate::cli::columns::shown;
 use crate::cli::console::Console;
 use crate::cli::target::Target;
 
-/// The first bytes of compressed files, each with the program that unpacks them.
-const GZIP: &[u8] = b"\x1f\x8b";
-const OTHERS: [(&[u8], &str); 3] =
-    [(b"\x28\xb5\x2f\xfd", "zstdcat"), (b"\xfd7zXZ\0", "xzcat"), (b"BZh91AY", "bzcat")];
-
-/// Fills a volume from a tar archive, which may be compressed with gzip.
+/// Fills a volume from a tar archive, which may be compressed with gzip, zstd, xz or bzip2.
 ///
 /// The file "-" is standard input. The volume changes only when the whole archive has arrived and was
 /// accepted. Data that it had stays as the volume NAME.old-TIME.
@@ -29,6 +25,9 @@ const OTHERS: [(&[u8], &str); 3] =
 pub(in crate::cli) struct Restore {
     #[command(flatten)]
     target: Target,
+    /// The folder of the archive that has the volume's content, such as "data" after "tar -c /data".
+    #[arg(long, value_name = "name")]
+    folder: Option<String>,
     /// The host for a new volume, or for one whose host is gone; by default the volume's host.
     #[arg(long, value_name = "name")]
     host: Option<String>,
@@ -70,6 +69,8 @@ impl Restore {
             );
         } else if let Some(other) = found.foreign.iter().find(|it| found.running.contains(it)) {
             bail!("{} runs with {name}, and Portolan did not start it; stop it", shown(other));
+        } else if self.folder.is_some() && !found.takes_uploads {
+            bail!("The agent of {place} is too old for -folder; upgrade it");
         } else if length > found.free {
             bail!(
                 "The archive has {}, and {place} has only {} free",
@@ -81,12 +82,15 @@ impl Restore {
             client.change(&VolumeChange::Begin(Intent { host: Some(host), ..intent })).await?;
         let (bar, id, incoming) = (Bar::new(length), transfer.id, transfer.incoming(name));
         let archive = bar.counting(input);
-        let upload = remote.upload(&incoming, self.trust, |to| send(archive, to));
+        let folder = self.folder.clone().unwrap_or_default();
+        let is_remappable = transfer.remappable.contains(name);
+        let upload = Upload { incoming, is_trusted: self.trust, folder, is_remappable };
+        let upload = remote.upload(upload, &found, |to| decompress(archive, to));
         let upload = async { bar.during(upload).await.context("Nothing was restored") };
-        let inode = client.attend(id, Box::pin(upload)).await?;
+        let uploaded = client.attend(id, Box::pin(upload)).await?;
         let summary = bar.summary();
         let rest = async {
-            client.change(&VolumeChange::Install(id, inode)).await?;
+            client.change(&VolumeChange::Install(id, uploaded.inode)).await?;
             client.reach(id, &[Step::Done]).await?;
             console
                 .print(format_args!("Restored {name} on {place} from an archive of {summary}."))?;
@@ -96,26 +100,18 @@ impl Restore {
                 let from = shown(from);
                 console.print(format_args!("The earlier data stays on {from}, as {name}.old-TIME in \"portolan volume ls\"."))?;
             }
+            if let Some(folder) = &uploaded.only_folder {
+                warn_of_folder(folder, console)?;
+            }
             client.await_users(&transfer).await
         };
         going_on(rest).await
     }
 }
 
-/// Sends an archive without its compression.
-fn send(mut archive: impl BufRead, to: &mut dyn Write) -> io::Result<()> {
-    // A pipe may give these bytes one by one.
-    let mut first = Vec::new();
-    archive.by_ref().take(8).read_to_end(&mut first)?;
-    if let Some((_, program)) = OTHERS.iter().find(|(magic, _)| first.starts_with(magic)) {
-        return Err(io::Error::other(format!(
-            "pass this archive through {program}, and name the file -"
-        )));
-    }
-    let archive = first.as_slice().chain(archive);
-    if first.starts_with(GZIP) {
-        copy(BufReader::with_capacity(CHUNK_BYTES, MultiGzDecoder::new(archive)), to)
-    } else {
-        copy(archive, to)
-    }
+fn warn_of_folder(folder: &str, console: &mut Console<'_>) -> Result<()> {
+    console.print_error(format_args!(
+        "Warning: all entries of the archive lie in the folder {folder:?}, so the volume has only that \
+         folder. If its content belongs at the top, restore again with -replace -folder {folder:?}."
+    ))
 }

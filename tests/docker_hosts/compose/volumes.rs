@@ -58,6 +58,7 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
         h1.address()
     );
     work_without_a_service(&pg, h3);
+    restore_archives_of_other_programs(&pg);
     back_up_and_restore(&pg, &Project { prelude: &over_ssh, ..pg.on(laptop) });
     if number("PORTOLAN_VOLUME_MB").is_some() {
         measure(&pg, [h1, h2, h3], "a link without a limit");
@@ -106,6 +107,27 @@ fn work_without_a_service(pg: &Project<'_>, h3: &Host) {
     pg.fails("portolan volume rm loose", &["no old copy", "-yes"]);
     h3.run("docker rm other; docker volume rm in-memory");
     pg.shell("portolan volume rm -yes loose");
+}
+
+fn restore_archives_of_other_programs(pg: &Project<'_>) {
+    let restore = "portolan volume restore -host h3";
+    let padded = pg.shell(&format!(
+        "mkdir top; echo x >top/a; ln top/a top/b
+         (tar -cz top; head -c 9000 /dev/zero) | {restore} padded -"
+    ));
+    assert!(padded.contains("-folder \"top\""), "{padded:?}");
+    pg.fails(
+        &format!("tar -c top compose.yaml | {restore} -folder top refused -"),
+        &["\"compose.yaml\" is not in the folder"],
+    );
+    let listed = pg.shell(&format!(
+        "tar -cJf top.txz --format=posix --pax-option='comment=portolan userns-remap 100000:200000' \
+             --owner=:100007 --group=:200008 top
+         {restore} -folder top stripped top.txz >&2
+         portolan volume backup stripped - | tar -tv --numeric-owner | awk '{{ print $2, $6 }}' | sort"
+    ));
+    assert_eq!(listed.stdout, "7/8 ./\n7/8 ./a\n7/8 ./b");
+    pg.shell("portolan volume rm -yes padded; portolan volume rm -yes stripped");
 }
 
 fn back_up_and_restore(pg: &Project<'_>, laptop: &Project<'_>) {

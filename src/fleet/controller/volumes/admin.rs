@@ -5,7 +5,7 @@ use base::time;
 use client::Raw;
 use model::volumes::{Transfer, Transfers, VolumeChange, VolumeView, view};
 use model::{State, keys};
-use planner::transfers::apply;
+use planner::transfers::{apply, is_remappable};
 
 use super::write::operations;
 use crate::admin::{Admin, AdminError};
@@ -56,7 +56,17 @@ impl Admin {
             }
             // Other programs read JSON's numbers with 53 bits.
             let new = (time::random() >> 11, time::wall_seconds());
-            let (update, transfer) = apply(&state, change, new)?;
+            let (mut update, mut transfer) = apply(&state, change, new)?;
+            if let (VolumeChange::Begin(_), Some(begun)) =
+                (change, update.transfers.list.last_mut())
+            {
+                let blob = |project: &str, id: &str| {
+                    Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+                };
+                begun.remappable.clone_from(&begun.volumes);
+                begun.remappable.retain(|volume| is_remappable(&state, volume, blob));
+                transfer = Some(begun.clone());
+            }
             let operations = operations(&update, &all, |key| records.get(key));
             if matches!(change, VolumeChange::Try(_))
                 || self.client.transact(operations).await?.is_applied()

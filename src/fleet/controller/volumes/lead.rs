@@ -243,7 +243,9 @@ async fn carry_out(engines: Arc<dyn Engines>, transfer: Transfer) -> Result<(), 
         let (inode, labels, time) = match &source {
             Some(source) => {
                 let labels = source.inspect(volume, false).await?.labels;
-                (source.copy(volume, &target, &incoming).await?, labels, time::wall_seconds())
+                let is_remappable = transfer.remappable.contains(volume);
+                let inode = source.copy(volume, &target, &incoming, is_remappable).await?;
+                (inode, labels, time::wall_seconds())
             }
             None => (transfer.inode, BTreeMap::new(), transfer.began),
         };

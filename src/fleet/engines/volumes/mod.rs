@@ -5,11 +5,13 @@
 mod counted;
 mod paths;
 mod remote;
+mod upload;
 mod wire;
 
 pub use counted::Counted;
 pub use paths::{PathFacts, PathKind, PathRequest};
 pub use remote::Remote;
+pub use upload::{Upload, Uploaded};
 pub use wire::{
     BUFFER_BYTES, Incoming, Inspection, Installation, Outgoing, Packed, Request, Result, UserRange,
     VolumeError, on_thread, receive, send,

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWriteExt as _, BufReader};
 
 use super::paths::{PathFacts, PathKind, PathRequest};
+use super::upload::{Upload, Uploaded};
 use super::wire::{
     BUFFER_BYTES, Incoming, Inspection, Outgoing, Packed, Request, Result, VolumeError, on_thread,
     receive, send,
@@ -64,7 +65,12 @@ impl Remote {
         volume: &str,
         write: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
     ) -> Result<Packed> {
-        let request = Request::Pack { volume: volume.to_owned(), is_move: false, for_range: None };
+        let request = Request::Pack {
+            volume: volume.to_owned(),
+            is_move: false,
+            for_range: None,
+            is_remappable: false,
+        };
         let mut archive = Incoming::new(self.open(&request).await?);
         on_thread(move || {
             write(&mut archive)?;
@@ -73,14 +79,27 @@ impl Remote {
         .await
     }
 
-    /// Unpacks the archive that `read` writes in a thread of its own. Returns the inode of its folder.
+    /// Unpacks the archive that `read` writes in a thread of its own. `host` shows which request the host can read.
     pub async fn upload(
         &self,
-        incoming: &str,
-        is_trusted: bool,
+        upload: Upload,
+        host: &Inspection,
         read: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
-    ) -> Result<u64> {
-        let request = Request::Unpack { incoming: incoming.to_owned(), is_trusted };
+    ) -> Result<Uploaded> {
+        // An older host refuses this request, so it never ignores the folder.
+        if host.takes_uploads || !upload.folder.is_empty() {
+            return Box::pin(self.send_archive(Request::Upload(upload), read)).await;
+        }
+        let request = Request::Unpack { incoming: upload.incoming, is_trusted: upload.is_trusted };
+        let inode: u64 = Box::pin(self.send_archive(request, read)).await?;
+        Ok(Uploaded { inode, only_folder: None })
+    }
+
+    async fn send_archive<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        read: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Result<T> {
         let (mut answers, stream) = tokio::io::split(self.open(&request).await?);
         let mut archive = Outgoing::new(stream);
         let sending = on_thread(move || {
@@ -95,10 +114,17 @@ impl Remote {
     }
 
     /// Copies a volume to another host, which verifies it. Returns the inode of the new folder.
-    pub async fn copy(&self, volume: &str, target: &Self, incoming: &str) -> Result<u64> {
+    pub async fn copy(
+        &self,
+        volume: &str,
+        target: &Self,
+        incoming: &str,
+        is_remappable: bool,
+    ) -> Result<u64> {
         let unpack = Request::Unpack { incoming: incoming.to_owned(), is_trusted: true };
         let for_range = target.inspect(volume, false).await?.user_range;
-        let pack = Request::Pack { volume: volume.to_owned(), is_move: true, for_range };
+        let pack =
+            Request::Pack { volume: volume.to_owned(), is_move: true, for_range, is_remappable };
         self.relay(&pack, target, &unpack).await
     }
 

@@ -88,6 +88,9 @@ pub enum Request {
         /// The range of the host that gets the archive. Without it, the owners are those on the disk.
         #[serde(default)]
         for_range: Option<UserRange>,
+        /// Whether that range counts also if this host has no `userns-remap`.
+        #[serde(default)]
+        is_remappable: bool,
     },
     /// An archive follows. The answer is the inode of its folder, after that is on the disk and has the
     /// sender's digest.
@@ -97,6 +100,8 @@ pub enum Request {
         /// Whether the archive may have devices, and links that lead outside.
         is_trusted: bool,
     },
+    /// A user's archive follows. The answer is an [`Uploaded`](super::Uploaded), after the data is on the disk.
+    Upload(super::Upload),
     /// The answer is the number of bytes that have arrived so far, or none.
     Received(String),
     /// Gives data that has arrived the volume's name.
@@ -156,6 +161,8 @@ pub struct Inspection {
     pub foreign: Vec<String>,
     /// The range of the Engine; `None` if the agent is too old to report it.
     pub user_range: Option<UserRange>,
+    /// Whether the agent can read [`Request::Upload`].
+    pub takes_uploads: bool,
 }
 
 async fn send_frame(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

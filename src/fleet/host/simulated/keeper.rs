@@ -69,7 +69,10 @@ impl Keeper {
                 let _lock = self.renaming.lock().await;
                 json!(self.remove(&name).await?)
             }
-            Request::Files { .. } | Request::Path { .. } | Request::SavedLogs(_) => {
+            Request::Files { .. }
+            | Request::Path { .. }
+            | Request::SavedLogs(_)
+            | Request::Upload(_) => {
                 return refuse("a simulated host has no files");
             }
             Request::Received(_) => return refuse("a simulated host counts no bytes"),

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base::lifecycle::Tasks;
 use engines::volumes::{
-    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result,
-    VolumeError, on_thread, receive, send,
+    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result, Upload,
+    Uploaded, UserRange, VolumeError, on_thread, receive, send,
 };
 use model::volumes::incoming_for;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::archive::{ArchiveError, Owners, Reading, measure, pack_for, unpack};
+use super::archive::{ArchiveError, Owners, Reading, measure, pack_for, unpack, unpack_upload};
 use super::paths;
 use super::shelf::{INCOMING, Shelf};
 use super::verify::verify;
@@ -88,14 +88,14 @@ impl Keeper {
                 self.0.files.serve((&project, request), input, output).await
             }
             Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
-            Ok(Request::Pack { volume, is_move, for_range }) => {
+            Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
                     let root = shelf.get(&volume).await?.open()?;
                     shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
                     let from = shelf.user_range().await?;
-                    // Without remapping, nothing shows whether the users have `userns_mode: host`.
-                    let to = for_range.filter(|_| from.uid != 0).unwrap_or(from);
+                    // Without remapping, only the caller knows whether the users have `userns_mode: host`.
+                    let to = for_range.filter(|_| from.uid != 0 || is_remappable).unwrap_or(from);
                     Ok((root, Owners::new(from, to)?))
                 };
                 let (source, reading) =
@@ -158,14 +158,14 @@ impl Keeper {
                 return Ok(json!(arriving.get(&name).map(|bytes| bytes.load(Ordering::Relaxed))));
             }
             Request::Unpack { incoming, is_trusted } => {
-                let (_permit, count) = (self.permit()?, self.reserve(&incoming).await);
-                let archive = Counted(Incoming::new(input), count);
-                let result = take_in(&shelf, &incoming, archive, is_trusted).await;
-                if result.is_err() {
-                    drop(shelf.discard(&incoming).await); // otherwise the leader asks for it later
-                }
-                self.0.arriving.lock().remove(&incoming);
-                return result.map(Value::from);
+                let upload = Upload { incoming, is_trusted, ..Upload::default() };
+                let uploaded = Box::pin(self.receive_archive(&shelf, upload, None, input)).await?;
+                return Ok(Value::from(uploaded.inode));
+            }
+            Request::Upload(upload) => {
+                let range = Some(shelf.user_range().await?);
+                let uploaded = Box::pin(self.receive_archive(&shelf, upload, range, input)).await?;
+                return Ok(json!(uploaded));
             }
             Request::Discard(name) if self.0.arriving.lock().contains_key(&name) => {
                 Err(VolumeError(format!("data still arrives in {name}")))
@@ -191,6 +191,24 @@ impl Keeper {
             }
         };
         done.map(|()| Value::Null)
+    }
+
+    /// Fills an incoming volume, or deletes it after an error. Without a `range`, the owners stay as they are.
+    async fn receive_archive(
+        &self,
+        shelf: &Shelf,
+        upload: Upload,
+        range: Option<UserRange>,
+        input: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<Uploaded> {
+        let incoming = upload.incoming.clone();
+        let (_permit, count) = (self.permit()?, self.reserve(&incoming).await);
+        let result = take_in(shelf, upload, range, Counted(Incoming::new(input), count)).await;
+        if result.is_err() {
+            drop(shelf.discard(&incoming).await); // otherwise the leader asks for it later
+        }
+        self.0.arriving.lock().remove(&incoming);
+        result
     }
 
     /// Waits until no earlier attempt writes this volume, which ends with its connection.
@@ -243,7 +261,8 @@ async fn answer_for_path(
 
 async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection> {
     let (free, user_range) = (shelf.free().await?, Some(shelf.user_range().await?));
-    let mut inspection = Inspection { free, user_range, ..Inspection::default() };
+    let mut inspection =
+        Inspection { free, user_range, takes_uploads: true, ..Inspection::default() };
     let Some(volume) = shelf.find(name).await? else { return Ok(inspection) };
     for user in shelf.users(name).await? {
         inspection.running.extend(user.runs.then(|| user.name.clone()));
@@ -256,13 +275,14 @@ async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection
     .await
 }
 
-/// Unpacks an archive into a new volume, and returns the inode of its folder.
+/// Unpacks an archive into a new volume.
 async fn take_in(
     shelf: &Shelf,
-    incoming: &str,
+    upload: Upload,
+    range: Option<UserRange>,
     archive: Counted<Incoming<impl AsyncRead + Send + Unpin + 'static>>,
-    is_trusted: bool,
-) -> Result<u64> {
+) -> Result<Uploaded> {
+    let incoming = upload.incoming.as_str();
     let Some((volume, _)) = incoming_for(incoming) else {
         return Err(VolumeError(format!("no data arrives in a volume such as {incoming:?}")));
     };
@@ -277,9 +297,9 @@ async fn take_in(
     }
     on_thread(move || {
         let mut archive = BufReader::with_capacity(SMALL_BYTES, archive);
-        unpack(&mut archive, &root, is_trusted)?;
+        let only_folder = unpack_upload(&mut archive, &root, &upload, range)?;
         verify(&root, &archive.into_inner().0.packed.unwrap_or_default())?;
-        Ok(root.metadata()?.ino())
+        Ok(Uploaded { inode: root.metadata()?.ino(), only_folder })
     })
     .await
 }

@@ -53,6 +53,10 @@ pub struct Transfer {
     pub replaces: bool,
     /// Whether an administrator has given it up.
     pub is_cancelled: bool,
+    /// The volumes of which no user has `userns_mode: host`. Only their owners are translated from an Engine
+    /// without `userns-remap` to one with it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub remappable: BTreeSet<String>,
 }
 
 /// What a [`Transfer`] does.

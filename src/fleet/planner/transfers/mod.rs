@@ -4,9 +4,11 @@
 //! `relocation` finds what has to move when a project gets another home host.
 
 mod command;
+mod owners;
 mod relocation;
 mod steps;
 
 pub use command::apply;
+pub use owners::is_remappable;
 pub use relocation::{add_other_projects, relocation};
 pub use steps::{Facts, advance, has_arrived};

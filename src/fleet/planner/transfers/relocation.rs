@@ -13,6 +13,7 @@ use model::{DataHome, Project, Service, Standing, State};
 use record::{Raw, Record as _};
 
 use super::command::apply;
+use super::owners::has_host_ids;
 use crate::commands::{Given, Refusal, refuse};
 use crate::mounts::{folder_of, mounted_paths, needs_home};
 use crate::plan::companions;
@@ -48,8 +49,7 @@ pub fn relocation(
             let entry: &mut HomePath = relocation.paths.entry(path.to_owned()).or_default();
             entry.users.insert(user.clone());
             entry.is_written |= is_written;
-            entry.has_host_ids |=
-                template.request.get("HostConfig").is_some_and(|host| host["UsernsMode"] == "host");
+            entry.has_host_ids |= has_host_ids(&template);
         }
     }
     if relocation.from.is_some() || is_lost {

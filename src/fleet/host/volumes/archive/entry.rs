@@ -33,6 +33,12 @@ pub(crate) enum ArchiveError {
     OutsideLink(String),
     #[error("{0} is a device; -trust accepts devices")]
     Device(String),
+    #[error("{0} is not in the folder {1}, which must have all entries of the archive")]
+    OutsideFolder(String, String),
+    #[error("the archive has no folder {0}")]
+    NoFolder(String),
+    #[error(transparent)]
+    Ranges(engines::volumes::VolumeError),
     #[error("{0} has {1}")]
     Unsupported(String, &'static str),
     #[error("{0}: {1}")]
@@ -103,6 +109,18 @@ pub(crate) fn is_portable(name: &[u8]) -> bool {
 /// The names in a path, without `.`.
 pub(super) fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."))
+}
+
+/// The names of a path that stays in the volume.
+pub(super) fn inside(path: &[u8]) -> Result<Vec<&[u8]>> {
+    let names: Vec<_> = names(path).take(DEPTH_MAX + 1).collect();
+    if path.starts_with(b"/") || names.contains(&&b".."[..]) {
+        Err(ArchiveError::Outside(quoted(path)))
+    } else if names.len() > DEPTH_MAX {
+        Err(ArchiveError::Unsupported(quoted(path), "too many folders above it"))
+    } else {
+        Ok(names)
+    }
 }
 
 /// Whether a symbolic link with so many folders above it may lead outside. A `..` after a name counts too,

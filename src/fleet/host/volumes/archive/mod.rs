@@ -10,6 +10,7 @@
 mod acl;
 mod digest;
 mod entry;
+mod folder;
 mod owners;
 mod pack;
 mod read;
@@ -21,4 +22,4 @@ mod write;
 pub(super) use entry::{ArchiveError, is_portable};
 pub(super) use owners::{Owners, has_whole_range};
 pub(super) use pack::{ONLY_FILE, Reading, XATTR_BYTES_MAX, measure, pack, pack_for};
-pub(super) use unpack::{remove_acls, unpack};
+pub(super) use unpack::{remove_acls, unpack, unpack_upload};

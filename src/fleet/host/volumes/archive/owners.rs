@@ -7,6 +7,8 @@ use super::entry::{ACCESS_ACL, DEFAULT_ACL, Meta};
 /// How many ids are translated. This is the size of the ranges that `useradd` and Docker give out.
 const IDS: u32 = 1 << 16;
 const CAPABILITIES: &[u8] = b"security.capability";
+/// The start of the comment in which an archive names the range of its owners.
+const COMMENT: &str = "portolan userns-remap ";
 // Numbers of the kernel: `linux/posix_acl.h`.
 const NAMED_USER: u8 = 0x02;
 const NAMED_GROUP: u8 = 0x08;
@@ -27,6 +29,21 @@ impl Owners {
             )));
         }
         Ok(Self { from, to })
+    }
+
+    /// For an archive that names no range, and whose first entry is `first`. Its ids count from 0, unless that
+    /// entry is in the host's range already, as in a backup that an earlier release has made there.
+    pub(super) fn without_range(first: &Meta, to: UserRange) -> Self {
+        let is_in = |id: u32, start: u32| id.checked_sub(start).is_some_and(|inside| inside < IDS);
+        if to.is_split || is_in(first.uid, to.uid) || is_in(first.gid, to.gid) {
+            return Self::default();
+        }
+        Self { from: UserRange::default(), to }
+    }
+
+    /// The range of the translated owners; `None` for an Engine without `userns-remap`.
+    pub(super) fn remapped_to(self) -> Option<UserRange> {
+        (self.to != UserRange::default()).then_some(self.to)
     }
 
     /// An id outside the range belongs to a user of the host, and stays.
@@ -60,6 +77,18 @@ impl Owners {
     }
 }
 
+/// The comment with which an archive names a range.
+pub(super) fn range_comment(UserRange { uid, gid, is_split }: UserRange) -> String {
+    format!("{COMMENT}{uid}:{gid}{}", if is_split { " split" } else { "" })
+}
+
+/// The range that a comment names; `None` for the comment of another program.
+pub(super) fn commented_range(comment: &[u8]) -> Option<UserRange> {
+    let mut words = str::from_utf8(comment).ok()?.strip_prefix(COMMENT)?.split([':', ' ']);
+    let (uid, gid) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some(UserRange { uid, gid, is_split: words.next() == Some("split") })
+}
+
 /// Whether a text such as `/etc/subuid` has a range that begins with this id and is long enough.
 pub(crate) fn has_whole_range(ranges: &str, first: u32) -> bool {
     ranges.lines().any(|line| {
@@ -86,6 +115,19 @@ mod tests {
         assert!(
             Owners::new(split, split).is_ok() && Owners::new(split, UserRange::default()).is_err()
         );
+    }
+
+    #[test]
+    fn an_archive_without_a_range_counts_from_0_unless_it_is_of_this_host() {
+        for (first, is_split, expected) in
+            [(999, false, 100_005), (100_999, false, 5), (0, true, 5)]
+        {
+            let owned_by = |id| Meta { uid: id, gid: id, ..Meta::default() };
+            let (to, mut meta) = (UserRange { uid: 100_000, gid: 100_000, is_split }, owned_by(5));
+            Owners::without_range(&owned_by(first), to).translate(&mut meta);
+            assert_eq!((meta.uid, meta.gid), (expected, expected), "{first}");
+            assert_eq!(commented_range(range_comment(to).as_bytes()), Some(to));
+        }
     }
 
     #[test]

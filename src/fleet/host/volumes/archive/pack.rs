@@ -17,7 +17,7 @@ use super::entry::{
     CHUNK, DEPTH_MAX, EXTENTS_MAX, Entry, Kind, Meta, RECORD_BYTES_MAX, Result, at, is_portable,
     leads_outside, names, next_chunk, quoted,
 };
-use super::owners::Owners;
+use super::owners::{Owners, range_comment};
 use super::write;
 
 /// The name of a file in an archive that was made of it alone.
@@ -114,6 +114,7 @@ pub(crate) fn pack(root: &File, out: impl Write, reading: Reading) -> Result<Pac
 }
 
 /// Like [`pack`], with the owners that the files shall have on another host. The digest covers these.
+/// If that host has `userns-remap`, the archive names its range.
 pub(crate) fn pack_for(
     owners: Owners,
     root: &File,
@@ -130,6 +131,9 @@ pub(crate) fn pack_for(
         hash: FolderHash::default(),
         packed: Packed::default(),
     };
+    if let Some(range) = owners.remapped_to() {
+        write::comment(&mut packer.out, &range_comment(range)).map_err(Stream)?;
+    }
     let vanished = walk(root, |found| packer.add(found))?;
     write::end(&mut packer.out).map_err(Stream)?;
     let digest = (reading != Reading::Plain).then(|| packer.hash.finish());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
 use std::ops::Range;
 
+use engines::volumes::UserRange;
 use percent_encoding::percent_decode;
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
@@ -13,6 +14,7 @@ use super::entry::{
     ACCESS_ACL, ArchiveError, BLOCK, DEFAULT_ACL, EXTENTS_MAX, Entry, Kind, Meta, RECORD_BYTES_MAX,
     Result, padding, quoted,
 };
+use super::owners::commented_range;
 
 const BAD_NUMBER: ArchiveError = Damaged("a number can't be read");
 const BAD_MAP: ArchiveError = Damaged("the map of a sparse file is wrong");
@@ -85,11 +87,13 @@ fn parse<T: std::str::FromStr>(text: &[u8]) -> Result<T> {
 pub(super) struct Reader<R> {
     input: R,
     position: u64,
+    /// The range of the owners, if a header has named it.
+    pub(super) user_range: Option<UserRange>,
 }
 
 impl<R: Read> Reader<R> {
     pub(super) fn new(input: R) -> Self {
-        Self { input, position: 0 }
+        Self { input, position: 0, user_range: None }
     }
 
     pub(super) fn fill(&mut self, buffer: &mut [u8]) -> Result {
@@ -121,6 +125,10 @@ impl<R: Read> Reader<R> {
             self.fill(&mut bytes)?;
             if header.entry_type() == EntryType::XHeader {
                 records.add(&bytes).ok_or(Damaged("an extended header can't be read"))?;
+            } else if header.entry_type() == EntryType::XGlobalHeader {
+                let mut global = Records::default();
+                let comment = global.add(&bytes).and(global.get("comment"));
+                self.user_range = comment.and_then(commented_range).or(self.user_range);
             } else if !key.is_empty() {
                 bytes.truncate(bytes.iter().position(|byte| *byte == 0).unwrap_or(size));
                 records.0.insert(key.to_vec(), bytes);

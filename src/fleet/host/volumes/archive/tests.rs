@@ -4,14 +4,16 @@ use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
+use engines::volumes::{Upload, UserRange};
 use rustix::fs::XattrFlags;
 use tar::{EntryType, Header};
 use tempfile::{TempDir, tempdir};
 
 use super::acl;
 use super::entry::{ACCESS_ACL, DEFAULT_ACL, Result};
-use super::pack::{Reading, pack};
-use super::unpack::unpack;
+use super::owners::Owners;
+use super::pack::{Reading, pack, pack_for};
+use super::unpack::{unpack, unpack_upload};
 
 const TREE: &str = r#"
     long=$(printf 'n%.0s' $(seq 200)); mkdir -p a/b "$long/$long" shared
@@ -217,4 +219,50 @@ fn an_archive_that_is_cut_off_or_damaged_is_refused() {
     let mut beyond = whole.clone();
     beyond[map + 2] = b'9';
     assert!(error(&beyond).to_string().contains("sparse file"));
+}
+
+#[test]
+fn a_top_folder_is_reported_or_removed_and_no_entry_is_dropped() {
+    for (entries, folder, expected) in [
+        ("5 d/, 0 d/a", "", "Some(\"d\") d d/a\n"),
+        ("5 v/d/, 5 v/d/e/", "", "Some(\"v/d\") v v/d v/d/e\n"),
+        ("5 ./, 0 ./d/a", "", "None d d/a\n"),
+        ("0 d/a, 0 b", "", "None b d d/a\n"),
+        ("5 d/, 0 d/a, 1 d/b d/a", "d", "None a b\n"),
+        ("5 ./, 5 ./v/, 0 ./v/d/a", "/v/d/", "None a\n"),
+        ("0 d/a, 0 dd/a", "d", "\"dd/a\" is not in the folder"),
+        ("0 d/a, 5 e/", "d", "\"e/\" is not in the folder"),
+        ("0 d/a, 1 d/b a", "d", "\"a\" is not in the folder"),
+        ("0 d", "d", "\"d\" is not in the folder"),
+        ("0 d/../a", "d", "leads outside"),
+        ("2 d/a ../b", "d", "leads outside"),
+        ("5 ./", "d", "has no folder"),
+    ] {
+        let volume = tempdir().unwrap();
+        let root = File::open(volume.path()).unwrap();
+        let upload = Upload { folder: folder.to_owned(), ..Upload::default() };
+        let result = unpack_upload(&archive(entries)[..], &root, &upload, None);
+        let files = shell(volume.path(), "find . -printf '%P\\n' | sort | xargs");
+        let outcome = match result {
+            Ok(only) => format!("{only:?} {}", String::from_utf8_lossy(&files)),
+            Err(error) => error.to_string(),
+        };
+        assert!(outcome.contains(expected), "{entries}: {outcome}");
+    }
+}
+
+#[test]
+fn a_restore_translates_from_the_range_that_the_archive_names() {
+    let (source, copy) = (tempdir().unwrap(), tempdir().unwrap());
+    shell(source.path(), "echo x >a");
+    let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let own = UserRange { uid, gid, is_split: false };
+    let owners = Owners::new(own, UserRange { uid: 300_000, gid: 400_000, is_split: false });
+    let (root, mut archive) = (File::open(source.path()).unwrap(), Vec::new());
+    pack_for(owners.unwrap(), &root, &mut archive, Reading::Plain).unwrap();
+    let root = File::open(copy.path()).unwrap();
+    unpack_upload(&archive[..], &root, &Upload::default(), Some(own)).unwrap();
+    assert_eq!(digest(copy.path()), digest(source.path()));
+    std::fs::write(copy.path().join("own.tar"), &archive).unwrap();
+    assert_eq!(shell(copy.path(), "tar -tf own.tar 2>&1"), b"./\n./a\n");
 }

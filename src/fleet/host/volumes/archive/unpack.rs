@@ -7,16 +7,19 @@ use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
+use engines::volumes::{Upload, UserRange};
 use rustix::fs::{
     self, Advice, AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, Uid, XattrFlags,
 };
 use rustix::io::Errno;
 
-use super::entry::ArchiveError::{BelowLink, Device, Outside, OutsideLink, Unsupported};
+use super::entry::ArchiveError::{BelowLink, Device, Outside, OutsideLink, Ranges};
 use super::entry::{
-    ACCESS_ACL, CHUNK, DEFAULT_ACL, DEPTH_MAX, Entry, Kind, Meta, Result, at, is_portable,
-    leads_outside, names, next_chunk, quoted,
+    ACCESS_ACL, CHUNK, DEFAULT_ACL, Entry, Kind, Meta, Result, at, inside, is_portable,
+    leads_outside, next_chunk, quoted,
 };
+use super::folder::TopFolder;
+use super::owners::Owners;
 use super::read::Reader;
 
 /// After so many bytes of a file, the kernel is asked to start writing them, so that the disk works while
@@ -26,16 +29,39 @@ const WRITE_BACK_BYTES: u64 = 8 << 20;
 /// Unpacks an archive, and returns when all of it is on the disk. After an error, the folder has a part.
 /// Only an archive that `is_trusted` may have devices, and symbolic links that lead outside.
 pub(crate) fn unpack(input: impl Read, root: &File, is_trusted: bool) -> Result {
+    unpack_upload(input, root, &Upload { is_trusted, ..Upload::default() }, None).map(drop)
+}
+
+/// Like [`unpack`], but translates the owners to `range` if there is one. Returns the folder that has all
+/// entries, if the archive has no entry above it and the upload names no folder.
+pub(crate) fn unpack_upload(
+    input: impl Read,
+    root: &File,
+    upload: &Upload,
+    mut range: Option<UserRange>,
+) -> Result<Option<String>> {
     remove_acls(root)?;
+    let mut top_folder = TopFolder::new(&upload.folder);
+    let (is_trusted, owners) = (upload.is_trusted, Owners::default());
     let top = root.try_clone().and_then(|folder| Level::new(b"", folder)).map_err(at(b""))?;
     let (reader, buffer) = (Reader::new(input), vec![0; CHUNK]);
-    let mut unpacker = Unpacker { reader, buffer, top, below: Vec::new(), is_trusted };
+    let mut unpacker = Unpacker { reader, buffer, top, below: Vec::new(), is_trusted, owners };
     while let Some(entry) = unpacker.reader.next_entry()? {
+        let Some(mut entry) = top_folder.strip(entry)? else { continue };
+        if let Some(to) = range.take() {
+            unpacker.owners = match unpacker.reader.user_range {
+                Some(from) => Owners::new(from, to).map_err(Ranges)?,
+                None if upload.is_remappable => Owners::without_range(&entry.meta, to),
+                None => Owners::default(),
+            };
+        }
+        unpacker.owners.translate(&mut entry.meta);
         unpacker.add(entry)?;
     }
     unpacker.enter(&[], b"")?;
     unpacker.top.close()?;
-    fs::syncfs(root).map_err(at(b""))
+    fs::syncfs(root).map_err(at(b""))?;
+    top_folder.finish()
 }
 
 /// A folder may have inherited them, and would pass them on.
@@ -78,6 +104,7 @@ struct Unpacker<R> {
     top: Level,
     below: Vec<Level>,
     is_trusted: bool,
+    owners: Owners,
 }
 
 impl<R: Read> Unpacker<R> {
@@ -99,6 +126,10 @@ impl<R: Read> Unpacker<R> {
             let folder = open_folder(parent, name, path)?;
             if is_new {
                 fs::fchmod(&folder, usual).map_err(at(path))?;
+                // A folder that has no entry of its own belongs to the containers' root.
+                if let Some(UserRange { uid, gid, .. }) = self.owners.remapped_to() {
+                    std::os::unix::fs::fchown(&folder, Some(uid), Some(gid)).map_err(at(path))?;
+                }
             }
             self.below.push(Level::new(name, folder).map_err(at(path))?);
         }
@@ -197,18 +228,6 @@ impl<R: Read> Unpacker<R> {
             file.set_len(size).map_err(at(path))?;
         }
         Ok(())
-    }
-}
-
-/// The names of a path that stays in the volume.
-fn inside(path: &[u8]) -> Result<Vec<&[u8]>> {
-    let names: Vec<_> = names(path).take(DEPTH_MAX + 1).collect();
-    if path.starts_with(b"/") || names.contains(&&b".."[..]) {
-        Err(Outside(quoted(path)))
-    } else if names.len() > DEPTH_MAX {
-        Err(Unsupported(quoted(path), "too many folders above it"))
-    } else {
-        Ok(names)
     }
 }
 

@@ -53,15 +53,26 @@ pub(super) fn begin(out: &mut impl Write, Entry { path, kind, meta }: &Entry) ->
     set_name(&mut header.as_old_mut().name, &name, b"path", &mut records);
     describe(&mut header, meta, stored + map.len() as u64, &mut records);
     if !records.is_empty() {
-        let mut extension = Header::new_ustar();
-        extension.set_path("PaxHeader")?;
-        describe(&mut extension, &Meta::default(), records.len() as u64, &mut Vec::new());
-        put(out, extension, EntryType::XHeader)?;
-        out.write_all(&records)?;
-        pad(out, records.len() as u64)?;
+        put_records(out, &records, EntryType::XHeader)?;
     }
     put(out, header, entry_type)?;
     out.write_all(&map)
+}
+
+/// Writes a comment on the whole archive, which other programs ignore.
+pub(super) fn comment(out: &mut impl Write, text: &str) -> io::Result<()> {
+    let mut records = Vec::new();
+    add(&mut records, b"comment", text.as_bytes());
+    put_records(out, &records, EntryType::XGlobalHeader)
+}
+
+fn put_records(out: &mut impl Write, records: &[u8], entry_type: EntryType) -> io::Result<()> {
+    let mut extension = Header::new_ustar();
+    extension.set_path("PaxHeader")?;
+    describe(&mut extension, &Meta::default(), records.len() as u64, &mut Vec::new());
+    put(out, extension, entry_type)?;
+    out.write_all(records)?;
+    pad(out, records.len() as u64)
 }
 
 /// Fills up the last block of a content with this length.
