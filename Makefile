@@ -11,7 +11,7 @@ LONG = .ci/nextest run --workspace --locked --test all --profile long --no-captu
 MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: timing screenshots volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -107,6 +107,10 @@ update-speed: build ## an update of ten copies, and the last failed request afte
 volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
 	tests/hosts/engines get
 	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} $(MEASURED) compose::volumes
+
+backup-speed: build ## backups of PostgreSQL beside restic, their restores, and faults: MB, BACKUPS; PORTOLAN_REFLINKS=1 for XFS
+	.ci/peers --all
+	PORTOLAN_BACKUP_MB=$${MB:-1000} PORTOLAN_BACKUPS=$${BACKUPS:-20} PORTOLAN_BACKUP_CUTS=1 $(MEASURED) compose::bucket
 
 files-speed: build ## a folder on its way to two more hosts beside `tar | nc`, and `up` with and without an edit: FILES
 	tests/hosts/engines get

@@ -3,7 +3,7 @@
 //!
 //! In Go's form a flag starts with one dash or two, its value follows a blank or `=`, and `=false`
 //! disables a switch. If a flag is repeated, the last one counts. The first argument that is not a
-//! flag ends the flags, except in the commands `network`, `cluster`, `node` and `volume`, which Consul doesn't have.
+//! flag ends the flags, except in the commands `backup`, `network`, `cluster`, `node` and `volume`, which Consul doesn't have.
 
 use clap::{Arg, ArgAction, Command};
 
@@ -51,7 +51,7 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
         if word == "-" || !word.starts_with('-') {
             if !matches!(
                 args.first().map(String::as_str),
-                Some("network" | "cluster" | "node" | "volume")
+                Some("backup" | "network" | "cluster" | "node" | "volume")
             ) {
                 break;
             }

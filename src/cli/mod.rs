@@ -11,6 +11,7 @@ mod amounts;
 mod answer;
 mod api;
 mod autopilot;
+mod backup;
 mod catalog;
 mod child;
 mod cluster;

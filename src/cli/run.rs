@@ -43,6 +43,11 @@ enum Command {
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]
     Alert(alert::Alert),
+    /// Makes, lists, checks and restores the backups of services with x-backup, and of the cluster.
+    ///
+    /// These commands need the admin socket of a server: run them there with sudo, or with a context.
+    #[command(subcommand)]
+    Backup(Box<super::backup::Backup>),
     /// Lists the datacenters, nodes and services of the cluster.
     ///
     /// A node is a host. The service "consul" stands for the servers of the cluster.
@@ -278,6 +283,7 @@ impl Command {
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,
             Self::Alert(alert) => plainly(alert.run(console).await, console),
+            Self::Backup(backup) => plainly(Box::pin(backup.run(console)).await, console),
             Self::Ingress(ingress) => plainly(ingress.run(console).await, console),
             Self::Network(network) => plainly(network.run(console).await, console),
             Self::Node(node) => plainly(node.run(console).await, console),

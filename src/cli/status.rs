@@ -67,6 +67,9 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
+            for note in &report.backups {
+                console.print(printable(note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
+            }
             if report.has_critical_checks() {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \

@@ -50,6 +50,9 @@ pub(super) async fn change(mut call: Call) -> Outcome {
     let name = call.required("Missing project name")?;
     if !manner.is_dry_run {
         admin.refresh_files_for(name, &change).await?;
+        if let Some(backups) = &call.common.guards.backups {
+            backups.prepare_for(&change).await?;
+        }
     }
     Ok(call.json(&admin.change(name, &change, manner).await?))
 }
@@ -173,6 +176,20 @@ pub(super) async fn change_volumes(mut call: Call) -> Outcome {
     let admin = admin(&call)?.clone();
     let change = body(&mut call).await?;
     Ok(call.json(&admin.change_volumes(&change).await?))
+}
+
+/// `PUT /v1/internal/compose/backups`. All arguments are in the body, which no log shows.
+pub(super) async fn backups(mut call: Call) -> Outcome {
+    admin(&call)?;
+    let backups = call
+        .common
+        .guards
+        .backups
+        .clone()
+        .ok_or_else(|| Failure::internal("This server has no backups"))?;
+    let command = body(&mut call).await?;
+    call.permit = None; // it waits most of the time
+    Ok(call.json(&backups.command(command).await?))
 }
 
 /// `GET /v1/internal/compose/alerts`.

@@ -108,6 +108,8 @@ pub struct Guards {
     pub is_dev: bool,
     /// Carries out the commands for Compose projects, on a server.
     pub scheduler: Option<controller::Admin>,
+    /// Carries out the commands for backups, on a server.
+    pub backups: Option<controller::backups::Backups>,
     /// Connects administrators to the Docker Engines of all hosts.
     pub engines: Option<engines::tunnel::Relay>,
     /// Gives short answers about projects and hosts, on a server.

@@ -174,6 +174,12 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "begins or ends the move, restore or backup of a volume, or forgets its host",
     ),
     fleet(
+        PUT,
+        "/v1/internal/compose/backups",
+        Async(|call| Box::pin(compose::backups(call))),
+        "makes, lists, checks or restores backups, or sets their target",
+    ),
+    fleet(
         GET,
         "/v1/internal/compose/alerts",
         Async(|call| Box::pin(compose::alerts(call))),

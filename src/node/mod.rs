@@ -14,6 +14,7 @@
 //! is read, so that a second agent on the same host fails with one clear line.
 
 mod admin_socket;
+mod backups;
 mod certificates;
 mod data_dir;
 mod debug_config;

@@ -393,6 +393,7 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         certificates: local.certificates.all(),
         is_dev: local.config.dev,
         scheduler: None,
+        backups: None,
         engines: None,
         mirror: None,
         ui: local.config.ui.then(ui::Ui::with_tokens),

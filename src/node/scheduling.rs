@@ -103,7 +103,7 @@ pub(super) fn start_host(
     spawn_with_identity(local, tasks, |shutdown| host.run(docker, shutdown));
 }
 
-fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
+pub(super) fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
     local: &LocalNode,
     tasks: &Tasks,
     work: impl FnOnce(Shutdown) -> F + Send + 'static,

@@ -184,6 +184,8 @@ impl Node {
         let tunnels = Tunnels::start(local, &core);
         guards.scheduler =
             scheduling::start_server(local, &core, (&networks, &tunnels), &api_tasks);
+        let server = guards.scheduler.as_ref().zip(core.role.replica());
+        guards.backups = super::backups::start(local, server, &api_tasks);
         guards.engines = Some(tunnels.relay());
         guards.mirror = guards.scheduler.clone().map(|it| Mirror::new(it, api_tasks.clone()));
         let servers = Servers::new(local, (http, guards, backends), dns.clone());

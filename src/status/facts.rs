@@ -97,6 +97,7 @@ impl Report {
             "Hosts": names(self.members.iter().filter(|member| member.is_alive()).collect()),
             "Services": self.services,
             "Problems": problems,
+            "Backups": self.backups,
             "Deployments": deployments.collect::<Vec<_>>(),
         });
         format!("{value:#}")

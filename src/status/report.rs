@@ -62,6 +62,8 @@ pub struct Report {
     pub(crate) of_projects: Option<Vec<Cause>>,
     /// What has become of the newest version of each project.
     pub(crate) deployments: BTreeMap<String, LastDeployment>,
+    /// Sentences on the last backups, and on the data that has none.
+    pub backups: Vec<String>,
     /// The agent's identity, in a secure cluster.
     pub(crate) identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -112,15 +114,17 @@ impl Report {
             problems_of_networks(api).await
         };
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
-        let (of_projects, deployments) = if may_deploy && !leader.is_empty() {
-            read_projects(api).await
-        } else {
-            (Some(Vec::new()), BTreeMap::new())
-        };
+        let (of_projects, Summary { deployments, backups, .. }) =
+            if may_deploy && !leader.is_empty() {
+                read_projects(api).await
+            } else {
+                (Some(Vec::new()), Summary::default())
+            };
         Ok(Self {
             of_networks,
             of_projects,
             deployments,
+            backups,
             datacenter: agent.config.datacenter,
             leader,
             members,
@@ -152,17 +156,17 @@ async fn problems_of_networks<S: Source>(api: &S) -> Vec<Cause> {
     found.into_iter().map(cause).collect()
 }
 
-/// What is wrong in the projects, if this client may know that, and the last deployment of each.
-async fn read_projects(
-    api: &impl Source,
-) -> (Option<Vec<Cause>>, BTreeMap<String, LastDeployment>) {
+/// What is wrong in the projects, if this client may know that, and their summary.
+async fn read_projects(api: &impl Source) -> (Option<Vec<Cause>>, Summary) {
     match api.projects().await {
-        Ok(Some(Summary { problems, deployments, .. })) => {
-            (Some(problems.into_iter().map(|text| Cause::Reported { text }).collect()), deployments)
-        }
-        Ok(None) => (None, BTreeMap::new()),
-        Err(error) => {
-            (Some(vec![Cause::ProjectsUnreadable { why: format!("{error:#}") }]), BTreeMap::new())
-        }
+        Ok(Some(summary)) => (
+            Some(summary.problems.iter().cloned().map(|text| Cause::Reported { text }).collect()),
+            summary,
+        ),
+        Ok(None) => (None, Summary::default()),
+        Err(error) => (
+            Some(vec![Cause::ProjectsUnreadable { why: format!("{error:#}") }]),
+            Summary::default(),
+        ),
     }
 }

@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 22] = [
+pub(crate) const FLEET_ROUTES: [&str; 23] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -38,6 +38,7 @@ pub(crate) const FLEET_ROUTES: [&str; 22] = [
     "/v1/internal/join-line",
     "/v1/internal/compose/volumes",
     "/v1/internal/compose/alerts",
+    "/v1/internal/compose/backups",
     "/v1/internal/compose/engines",
     "/v1/internal/compose/projects",
     "/v1/internal/compose/project/",

@@ -1,11 +1,12 @@
 //! The commands `cluster create` and `cluster join`.
 
 use access::{Authority, random_secret};
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, bail};
 
 use super::enrolment::{Admission, WasRemoved, WrongLine, await_admission};
 use super::line::Token;
 use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
+use super::rebuild::ClusterBackup;
 use super::servers::{release, take_lock, wait_until_server};
 use super::token::{ClusterToken, Invitation};
 use crate::cli::api::Api;
@@ -32,6 +33,12 @@ pub(in crate::cli) struct Create {
     /// Name of the datacenter.
     #[arg(long, value_name = "name", default_value = "dc1")]
     datacenter: String,
+    /// Rebuild a cluster whose hosts are all gone, with its services, from its target for backups.
+    #[arg(long, value_name = "url")]
+    restore: Option<String>,
+    /// File with the password of the backups; by default `RESTIC_PASSWORD`, or else standard input.
+    #[arg(long = "password-file", value_name = "path", requires = "restore")]
+    password_file: Option<std::path::PathBuf>,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -64,11 +71,44 @@ impl Create {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
+        if let Some(url) = &self.restore {
+            return Box::pin(self.rebuild(url, console)).await;
+        }
+        let Membership { token, bind, .. } = self.create().await?;
+        if self.place.no_start {
+            return self.place.print_start(console, &token);
+        }
+        console
+            .print(format_args!("This host is the first server of a new cluster, at {bind}."))?;
+        print_join(console, &token)
+    }
+
+    async fn rebuild(&self, url: &str, console: &mut Console<'_>) -> Result<u8> {
+        let backup = ClusterBackup::fetch(url, self.password_file.as_deref(), console).await?;
+        if !self.place.file().exists() {
+            self.create().await?;
+            if self.place.no_start {
+                let folder = self.place.config_dir.display();
+                console.print(
+                    "Nothing is restored yet. Start the agent, and then run this command again:",
+                )?;
+                return console
+                    .print(format_args!("  portolan agent -config-dir={folder}"))
+                    .map(|()| DONE);
+            }
+        }
+        await_admission(&self.place.wait_for_leader().await?).await?;
+        // Only now is the admin socket surely there.
+        backup.restore(&self.place.target.open_local()?, console).await
+    }
+
+    /// Writes the configuration, and starts the service unless it shall not.
+    async fn create(&self) -> Result<Membership> {
         self.place.must_be_free()?;
         let bind = self.place.bind.map_or_else(own_address, Ok);
         let bind = bind.map_err(|why| anyhow!("{why}. Choose one with -bind=ADDRESS"))?;
         if bind.is_unspecified() {
-            return console.fail("-bind must be an address at which other hosts reach this one");
+            bail!("-bind must be an address at which other hosts reach this one");
         }
         let text = format!("{bind},{},{}", self.datacenter, random_key()?);
         let mut token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
@@ -79,16 +119,14 @@ impl Create {
         let mut membership = Membership { token, bind, role, authority, is_joining: true };
         self.place.write(&membership)?;
         if self.place.no_start {
-            return self.place.print_start(console, &membership.token);
+            return Ok(membership);
         }
         start_service()?;
         await_admission(&self.place.wait_for_leader().await?).await?;
         // If this host loses its data later, it must not start a second cluster.
         (membership.role, membership.is_joining) = (Role::Server, false);
         self.place.write(&membership)?;
-        console
-            .print(format_args!("This host is the first server of a new cluster, at {bind}."))?;
-        print_join(console, &membership.token)
+        Ok(membership)
     }
 }
 

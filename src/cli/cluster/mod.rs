@@ -9,6 +9,7 @@ mod commands;
 mod enrolment;
 mod line;
 mod place;
+mod rebuild;
 mod servers;
 mod token;
 

@@ -77,7 +77,7 @@ pub(super) enum Role {
 pub(super) struct KeyRefused;
 
 impl Place {
-    fn file(&self) -> PathBuf {
+    pub(super) fn file(&self) -> PathBuf {
         self.config_dir.join("cluster.hcl")
     }
 

@@ -2,9 +2,11 @@
 
 mod list;
 mod node;
+mod remove;
 mod secure;
 mod settings;
 mod tokens;
 
 pub(super) use node::Node;
+pub(super) use remove::remove_all_but;
 pub(super) use secure::Secure;

@@ -1,15 +1,14 @@
-//! `node`: lists, approves, promotes, demotes and removes hosts, and leads to their `settings`.
+//! `node`: lists, approves, promotes, and demotes hosts, and leads to their `settings` and their removal.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use deploy::Fleet;
-use model::{OwnData, Placement};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::list::{Host, Hosts};
+use super::remove::Rm;
 use super::settings::{Capacity, Drain, Label, Rebalance, activate};
 use crate::cli::api::Api;
 use crate::cli::catalog::list_nodes;
@@ -17,7 +16,6 @@ use crate::cli::columns::printable;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
-use crate::limits::FIRST_SERVERS;
 
 /// How long a host may take to start again in a new role.
 const ROLE_MAX: Duration = Duration::from_mins(1);
@@ -47,10 +45,7 @@ pub(in crate::cli) enum Node {
     /// Makes a host a server. It starts again by itself, and gets all secrets of the cluster.
     Promote(OfHost),
     Rebalance(Rebalance),
-    /// Throws a host out, also one that still runs.
-    ///
-    /// This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
-    Rm(OfHost),
+    Rm(Rm),
 }
 
 /// Lists the hosts with their roles and identities, and with what they use.
@@ -88,8 +83,8 @@ impl Node {
             | Self::Approve(it)
             | Self::Demote(it)
             | Self::Inspect(it)
-            | Self::Promote(it)
-            | Self::Rm(it) => it,
+            | Self::Promote(it) => it,
+            Self::Rm(rm) => return Box::pin(rm.run(console)).await,
         };
         let [name] = args.as_slice() else {
             return console.wrong_number_of_arguments(1, args.len());
@@ -113,10 +108,10 @@ impl Node {
                 let host = put("internal/node-demote/").await.context("Error demoting the host")?;
                 await_role(&api, &host, false, console).await
             }
-            Self::Rm(_) => remove(&api, name, console).await,
             Self::Activate(_) => activate(&Fleet::new(api, false), name, console).await,
             Self::Inspect(_)
             | Self::Ls(_)
+            | Self::Rm(_)
             | Self::Label(_)
             | Self::Capacity(_)
             | Self::Drain(_)
@@ -191,64 +186,6 @@ async fn inspect(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8>
             shown["Volumes"] = view.host.volumes.keys().map(String::as_str).collect();
         }
         console.print(serde_json::to_string_pretty(&shown)?)?;
-    }
-    Ok(DONE)
-}
-
-async fn remove(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
-    let projects = Fleet::new(api.clone(), false).projects().await.unwrap_or_default();
-    let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
-    let host: Host = answer.context("Error removing the host")?.json()?;
-    console.print(format_args!(
-        "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
-        host.shown()
-    ))?;
-    for view in projects {
-        let mut services = BTreeSet::new();
-        for container in view.containers.iter().filter(|container| container.host == host.name) {
-            services.insert(container.instance.service.as_str());
-            let service = view.project.services.get(&container.instance.service);
-            let waits = service.is_some_and(|service| {
-                let Placement { home, volumes, stays_for, .. } = &service.placement;
-                home.is_some() || !volumes.is_empty() || *stays_for == Some(OwnData::Named)
-            });
-            if let Some(why) = container.report.keeps_data.as_ref().filter(|_| !waits) {
-                let text = format!(
-                    "{} starts elsewhere without its data on that host: it {why}.",
-                    container.name
-                );
-                console.print(printable(&text).collect::<String>())?;
-            }
-        }
-        if view.project.home == host.name {
-            console.print(format_args!(
-                "It was the home host of {0}. \"portolan compose -p {0} home HOST\" names another one.",
-                view.name
-            ))?;
-        }
-        if !services.is_empty() {
-            let (services, project) = (Vec::from_iter(services).join(", "), &view.name);
-            console.print(format_args!(
-                "It may still run {services} of {project}, and knows their secrets."
-            ))?;
-        }
-    }
-    if host.runs_server || host.raft.is_some() {
-        console.print(
-            "It was a server, and its disk has all secrets of the cluster. Erase that disk.",
-        )?;
-    }
-    // The removal has succeeded, whatever this request does.
-    let others = Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default();
-    if host.raft.is_some() && others.iter().filter(|it| it.raft.is_some()).count() < FIRST_SERVERS {
-        console
-            .print("Fewer than three servers are left: \"portolan node promote HOST\" adds one.")?;
-    }
-    for other in others {
-        if matches!(other.identity.as_str(), "none" | "waiting") {
-            console
-                .print(format_args!("{} has no identity, and has to join again.", other.shown()))?;
-        }
     }
     Ok(DONE)
 }

@@ -131,28 +131,38 @@ impl Client {
         let is_its =
             |it: &VolumeView| it.host == transfer.to && transfer.volumes.contains(&it.name);
         let users = self.volumes().await?.into_iter().filter(is_its).flat_map(|it| it.users);
-        let deadline = Instant::now() + START_MAX;
-        for user in users {
-            let (project, service) = user.split_once('/').unwrap_or_default();
-            let mut view = self.fleet.project(project).await?;
-            while let Some(project) = view.filter(|it| it.project.services.contains_key(service)) {
-                match has_started(&project, service) {
-                    Ok(true) => break,
-                    Ok(false) if Instant::now() < deadline => sleep(PAUSE).await,
-                    Ok(false) => bail!("The data is in place, but {user} has not started yet"),
-                    Err(why) => bail!("The data is in place, but {}", shown(&why)),
-                }
-                view = self.fleet.project_after(&project.name, project.index).await?;
-            }
-        }
-        Ok(())
+        await_start(&self.fleet, users).await
     }
+}
+
+/// Waits until these services are as their projects want them. Each is `PROJECT/SERVICE`.
+pub(in crate::cli) async fn await_start(
+    fleet: &Fleet,
+    users: impl IntoIterator<Item = String>,
+) -> Result<()> {
+    let deadline = Instant::now() + START_MAX;
+    for user in users {
+        let (project, service) = user.split_once('/').unwrap_or_default();
+        let mut view = fleet.project(project).await?;
+        while let Some(project) = view.filter(|it| it.project.services.contains_key(service)) {
+            match has_started(&project, service) {
+                Ok(true) => break,
+                Ok(false) if Instant::now() < deadline => sleep(PAUSE).await,
+                Ok(false) => bail!("The data is in place, but {user} has not started yet"),
+                Err(why) => bail!("The data is in place, but {}", shown(&why)),
+            }
+            view = fleet.project_after(&project.name, project.index).await?;
+        }
+    }
+    Ok(())
 }
 
 /// An error says why a service doesn't start.
 fn has_started(view: &ProjectView, service: &str) -> Result<bool, String> {
     let progress = &view.progress;
-    if let Some(why) = progress.blocked.get(service) {
+    if progress.revision < view.project.revision {
+        return Ok(false);
+    } else if let Some(why) = progress.blocked.get(service) {
         return Err(format!("{service} can't go on: {why}"));
     } else if progress.busy_services.contains(service) {
         return Ok(false);

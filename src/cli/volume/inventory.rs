@@ -98,7 +98,7 @@ fn state(volume: &VolumeView) -> String {
     [Some(role.to_owned()), down, news].into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-fn confirm(question: &str, console: &mut Console<'_>) -> Result<()> {
+pub(in crate::cli) fn confirm(question: &str, console: &mut Console<'_>) -> Result<()> {
     let mut answer = String::new();
     if std::io::stdin().is_terminal() {
         console.print_error(format_args!("{question} [y/N]"))?;

@@ -12,5 +12,7 @@ mod inventory;
 mod relocate;
 mod restore;
 
+pub(super) use client::await_start;
 pub(super) use commands::Volume;
+pub(super) use inventory::confirm;
 pub(super) use relocate::move_volumes;

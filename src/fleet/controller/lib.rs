@@ -20,6 +20,7 @@
 
 mod admin;
 pub mod alerts;
+pub mod backups;
 mod differences;
 mod files;
 pub mod ingress;

@@ -16,6 +16,8 @@ pub enum DeployError {
          -docker; \"portolan status\" there shows what is wrong"
     )]
     NoHost,
+    #[error("x-backup needs a later release on all servers; finish the upgrade first")]
+    BackupsUnknown,
     #[error(
         "The project {project} is not deployed. \"portolan compose up\" deploys it, and \
          \"portolan compose ls\" lists the projects"

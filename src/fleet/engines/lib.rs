@@ -9,6 +9,7 @@
 //!
 //! Start reading at [`tunnel`].
 
+pub mod backups;
 mod connect;
 pub mod files;
 mod found;

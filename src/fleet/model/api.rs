@@ -16,6 +16,7 @@
 //! | `PUT /v1/internal/compose/ingress` | `controller::ingress::IngressChange` | the same |
 //! | `GET /v1/internal/compose/volumes` | | each [`VolumeView`](crate::volumes::VolumeView); with `?transfers`, [`Transfers`](crate::volumes::Transfers) |
 //! | `PUT /v1/internal/compose/volumes` | [`VolumeChange`](crate::volumes::VolumeChange) | its [`Transfer`](crate::volumes::Transfer), or null |
+//! | `PUT /v1/internal/compose/backups` | [`BackupCommand`](crate::backups::BackupCommand) | see there |
 //!
 //! With `?index=N`, the read of a project waits until its [`ProjectView::index`] is above `N`, but at
 //! most for a few seconds.

@@ -21,6 +21,7 @@
 //! - **Only blobs have secrets**, such as a [`Template`](template::Template). A host reads only those of its own containers.
 
 pub mod api;
+pub mod backups;
 mod copy_problems;
 mod cron;
 pub mod images;

@@ -61,6 +61,8 @@ pub enum Problem {
     VolumesHeld { volumes: String, kind: Kind },
     /// Another host than that of a volume has one with the same name, which no service uses.
     VolumeTwin { project: String, volume: String, host: String, twin_host: String },
+    /// A job for backups has failed, or else is late.
+    Backup { job: String, failure: Option<String> },
     /// A webhook doesn't accept alerts.
     Webhook { name: String, why: String },
     /// Something is wrong with a route.
@@ -115,6 +117,7 @@ impl Problem {
             | Self::HostsVanished { .. }
             | Self::DiskFull { .. }
             | Self::VolumesHeld { .. }
+            | Self::Backup { .. }
             | Self::Webhook { .. }
             | Self::Ingress(_) => None,
         }
@@ -210,6 +213,8 @@ impl fmt::Display for Problem {
                  that name, which may be empty. A script on {twin_host} gets that one; \
                  \"portolan volume rm -host {twin_host} {volume}\" deletes it"
             ),
+            Self::Backup { job, failure: Some(why) } => write!(f, "{job} has failed: {why}"),
+            Self::Backup { job, failure: None } => write!(f, "{job} is late"),
             Self::Webhook { name, why } => write!(f, "the webhook {name} gets no alerts: {why}"),
             Self::Ingress(problem) => problem.fmt(f),
         }

@@ -47,6 +47,8 @@ pub struct State {
     pub data_homes: BTreeMap<String, DataHome>,
     /// The moves, restores and backups of volumes.
     pub transfers: crate::volumes::Transfers,
+    /// The records of backups.
+    pub backups: crate::backups::Records,
     /// The records of the ingress.
     pub ingress: crate::ingress::Records,
     /// The keys that a later version has written in a form that this one can't read. Nothing is planned
@@ -139,7 +141,7 @@ impl State {
             // A deployment may wait for an entry host.
             keys::SERVED => (true, Concerns::All),
             _ if key == crate::volumes::KEY => (self.transfers.read(raw), Concerns::All),
-            _ => (true, Concerns::Nothing),
+            _ => (self.backups.apply(key, raw), Concerns::Nothing),
         };
         if self.ingress.apply(key, raw) && is_read {
             self.unreadable.remove(key);

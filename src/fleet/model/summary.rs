@@ -27,6 +27,8 @@ pub struct Summary {
     pub restarting: usize,
     /// The first problems, each in a sentence.
     pub problems: Vec<String>,
+    /// Sentences on the last backups, and on the data that has none.
+    pub backups: Vec<String>,
     /// What has become of the newest version of each project.
     pub deployments: BTreeMap<String, LastDeployment>,
     /// What services and hosts use. Only the leader has this, for its metrics.
@@ -136,6 +138,9 @@ impl Summary {
             problems.extend(crate::copy_problems::of(state, project));
         }
         problems.extend(crate::volumes::twins(state));
+        problems.extend(
+            crate::backups::problems(state, state.now).into_iter().map(|(_, problem)| problem),
+        );
         problems.truncate(PROBLEMS_MAX);
         (summary, problems)
     }

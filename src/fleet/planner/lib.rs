@@ -23,6 +23,7 @@
 //! - **A name has one container**, except on a host that is lost, and while a new one takes over from an old one. A
 //!   singleton has one even then, and so has a service with storage, unless it asks to start first.
 
+pub mod backups;
 mod check;
 pub mod commands;
 mod mounts;

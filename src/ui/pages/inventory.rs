@@ -1,5 +1,7 @@
 //! The networks, the volumes and the routes of the ingress.
 
+use base::time::wall_seconds;
+use model::backups::{age, size};
 use model::ingress::{IngressView, RouteView};
 use model::volumes::{Role, VolumeView};
 use serde::Deserialize;
@@ -123,6 +125,12 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
             state,
             Cell::link(&volume.host, named("host", &volume.host)),
             Cell::tags(&volume.users),
+            volume.backup.map_or_else(
+                || Cell::badge(Tone::Off, "none"),
+                |(time, bytes)| {
+                    Cell::new(format!("{}, {} ago", size(bytes), age(wall_seconds(), time)))
+                },
+            ),
         ]
     };
     let how = "A named volume of a Compose file stays on the host that has its data. This lists and backs up volumes:";
@@ -131,7 +139,7 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
     page.list(
         visit,
         "Name or host",
-        Table::paged(visit, &["Volume", "State", "Host", "Used by"], found, row),
+        Table::paged(visit, &["Volume", "State", "Host", "Used by", "Last backup"], found, row),
         none,
     );
     Ok(page)

@@ -101,7 +101,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     }
     match view {
         "logs" => {
-            logs::add(&mut page, visit, &overview, logs::Scope { service, number: None }, "").await
+            logs::add(&mut page, visit, &overview, logs::Scope { service, number: None }, "").await;
         }
         "history" => history::add(&mut page, visit, &overview.view).await?,
         "events" => history::add_events(&mut page, &overview.view, service),

@@ -3,6 +3,8 @@
 mod addresses;
 mod alerts;
 mod authority;
+mod backups;
+mod bucket;
 mod commands;
 mod exit_codes;
 mod failover;

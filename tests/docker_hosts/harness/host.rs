@@ -88,6 +88,16 @@ impl Host {
         self.control("back", &[]);
     }
 
+    /// Boots the host again with an empty Engine on XFS, which has reflinks.
+    pub(crate) fn boot_on_xfs(&self) {
+        self.run(&format!("truncate -s 20G {0}; mkfs.xfs -q {0}", self.file("xfs").display()));
+        self.control("kill", &[]);
+        self.control(
+            "back",
+            &["--before=mount -o loop $FOLDER/xfs $FOLDER/data", "--", "--dns=192.0.2.53"],
+        );
+    }
+
     /// A path in the folder that `engines` keeps for this host.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.test_folder.join("hosts").join(&self.name).join(name)

@@ -102,7 +102,7 @@ impl Admin {
         // Only the disks need the samples, so the other problems are reported without them too.
         state.samples = self.usage(|_| false).await.unwrap_or_default().samples;
         let (summary, problems) = views::summary(&state, &records);
-        Ok(summary.with_problems(&problems))
+        Ok(Summary { backups: model::backups::notes(&state), ..summary.with_problems(&problems) })
     }
 
     /// All projects.

@@ -113,6 +113,13 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
         let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };
         search.add(subject, BRIEFLY, &Cause::Problem(Problem::Ingress(problem)));
     }
+    for (name, problem) in model::backups::problems(facts.state, facts.now) {
+        search.add(
+            Subject { name, ..Subject::of(Kind::BackupFailed) },
+            BRIEFLY,
+            &Cause::Problem(problem),
+        );
+    }
     search.bounded()
 }
 

@@ -62,6 +62,8 @@ pub enum Kind {
     DiskFull,
     /// A certificate of the ingress is near its end.
     CertificateEnding,
+    /// A backup, a pruning or a check has failed, or is late.
+    BackupFailed,
     /// An administrator tests a webhook.
     #[default]
     Test,

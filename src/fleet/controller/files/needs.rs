@@ -119,7 +119,10 @@ pub(super) fn needs<'a>(
             all.entry(host.clone()).or_default().add((state, home), host, part, Some(copy));
         }
     }
-    let movable = project.services.values().filter(|service| service.placement.home.is_none());
+    // With backups, the services of the home host can come back on another one too.
+    let has_backups = project.services.values().any(|service| service.upkeep.backup.is_some());
+    let movable =
+        project.services.values().filter(|service| has_backups || service.placement.home.is_none());
     let movable: Vec<_> = movable.flat_map(|service| templates.parts(&service.template)).collect();
     let keepers = keepers(state, project, if movable.is_empty() { 0 } else { SPARES });
     for &host in &keepers {

@@ -106,6 +106,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("volumes_from", "places both services together"),
     ("working_dir", "passed to the Engine"),
     ("x-autoscale", "[the number of copies follows the load](upkeep.md#autoscaling)"),
+    ("x-backup", "[backs its data up](backups.md); a change replaces no container"),
     ("x-cron", "[runs on a schedule](upkeep.md#jobs)"),
     ("x-heal", "`true` [replaces a container that stays unhealthy](upkeep.md#healing)"),
     ("x-ingress", "[HTTPS by host name](ingress.md); a change replaces no container"),

@@ -8,6 +8,7 @@
 //! key doesn't compile until it is carried out, refused or warned about (`unsupported`), and `keys`
 //! describes each one for the manual. Start reading at `project`.
 
+mod backup;
 mod binds;
 mod deploy;
 mod draft;

@@ -72,6 +72,7 @@ impl Draft<'_> {
                 );
             }
         }
+        self.add_backup()?;
         self.check_healing()?;
         match rebalances.then(|| self.why_immobile()).flatten() {
             Some(why) => {

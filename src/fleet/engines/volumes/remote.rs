@@ -54,6 +54,11 @@ impl Remote {
         self.ask(&Request::Inspect { volume: volume.to_owned(), measures }).await
     }
 
+    /// The bytes that are free on the Engine's disk.
+    pub async fn free_bytes(&self) -> Result<u64> {
+        Ok(self.inspect("portolan-no-volume", false).await?.free)
+    }
+
     /// The bytes that have arrived under this name; `None` if nothing is arriving.
     pub async fn received(&self, incoming: &str) -> Result<Option<u64>> {
         self.ask(&Request::Received(incoming.to_owned())).await

@@ -126,6 +126,8 @@ pub enum Request {
     },
     /// There is one answer for each saved log that the query selects, and then one with none.
     SavedLogs(model::saved_logs::LogQuery),
+    /// A request about backups.
+    Backups(crate::backups::Request),
 }
 
 /// The arguments of [`Request::Install`].

@@ -1,5 +1,6 @@
 //! Creates a container, after all that it needs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::time;
@@ -16,17 +17,40 @@ use super::request::Findings;
 use super::runtime::Docker;
 use super::{files, request};
 use crate::runtime::{Creation, RuntimeError};
+use crate::volumes::Seeds;
 
 /// How long a new network of the cluster may take to appear in the Engine.
 const NETWORK_WAIT_MAX: Duration = Duration::from_secs(5);
 const NETWORK_PAUSE: Duration = Duration::from_millis(25);
 
 impl Docker {
+    /// The first container after a restore gets the restored anonymous volumes.
     pub(super) async fn create_container(&self, creation: Creation<'_>) -> Result<String> {
+        let Creation { project, template, .. } = creation;
+        let is_one_off = template
+            .request
+            .get("Labels")
+            .is_some_and(|all| all[labels::COMPOSE_ONE_OFF] == "True");
+        if is_one_off || creation.predecessor.is_some() {
+            return self.create_with(creation, BTreeMap::new()).await;
+        }
+        let seeds = Seeds::of(self.options.files.root(), project, request::service(template));
+        let failed = |error| {
+            RuntimeError::Failed(format!("can't use the list of restored volumes: {error}"))
+        };
+        let id = self.create_with(creation, seeds.read().map_err(failed)?).await?;
+        seeds.remove().map(|()| id).map_err(failed)
+    }
+
+    async fn create_with(
+        &self,
+        creation: Creation<'_>,
+        inherited: BTreeMap<String, String>,
+    ) -> Result<String> {
         let Creation { project, instance, incarnation, number, template, .. } = creation;
         let engine = self.engine().await?;
         request::check_version(template, engine.api)?;
-        let mut findings = self.find_image(&engine, template).await?;
+        let mut findings = Findings { inherited, ..self.find_image(&engine, template).await? };
         let mut name = instance.to_owned();
         let mut written = Vec::new();
         if let Some(id) = creation.predecessor {
@@ -149,8 +173,7 @@ impl Docker {
 async fn create_volume(engine: &Engine, name: &str, volume: &NamedVolume) -> Result {
     let NamedVolume { is_external, driver, options, labels: own } = volume.clone();
     if let Some(old) = ask(async { found(engine.client.inspect_volume(name).await) }).await? {
-        let is_same = old.options.into_iter().collect::<std::collections::BTreeMap<_, _>>()
-            == options
+        let is_same = old.options.into_iter().collect::<BTreeMap<_, _>>() == options
             && (driver.is_empty() || driver == old.driver);
         if !is_same && !is_external {
             tracing::warn!(name, "a volume keeps the driver and options with which it was created");

@@ -27,4 +27,4 @@ mod tests;
 pub(crate) use copy::{beside, note_covered, present, remove_all};
 pub use keeper::FileKeeper;
 pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE, below};
-pub(crate) use store::names;
+pub(crate) use store::{names, write};

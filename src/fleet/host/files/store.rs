@@ -175,7 +175,7 @@ fn lines(path: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 /// Replaces a small file in one step, and waits for the disk.
-pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
     file.write_all(text.as_bytes())?;

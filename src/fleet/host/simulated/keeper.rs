@@ -72,6 +72,7 @@ impl Keeper {
             Request::Files { .. }
             | Request::Path { .. }
             | Request::SavedLogs(_)
+            | Request::Backups(_)
             | Request::Upload(_) => {
                 return refuse("a simulated host has no files");
             }

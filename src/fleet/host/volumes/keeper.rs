@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::archive::{ArchiveError, Owners, Reading, measure, pack_for, unpack, unpack_upload};
+use super::backups::Backups;
 use super::paths;
 use super::shelf::{INCOMING, Shelf};
 use super::verify::verify;
@@ -45,6 +46,7 @@ struct Inner {
     tasks: Tasks,
     files: FileKeeper,
     logs: LogKeeper,
+    backups: Backups,
     working: Semaphore,
     /// The volumes that data arrives in, each with its bytes so far.
     arriving: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
@@ -59,6 +61,7 @@ impl Keeper {
         let (arriving, renaming) = Default::default();
         Self(Arc::new(Inner {
             tasks,
+            backups: Backups::new(files.root()),
             files,
             logs,
             working: Semaphore::new(WORKING_MAX),
@@ -86,6 +89,9 @@ impl Keeper {
         match request {
             Ok(Request::Files { project, request }) => {
                 self.0.files.serve((&project, request), input, output).await
+            }
+            Ok(Request::Backups(request)) => {
+                self.0.backups.serve(request, input.unsplit(output)).await
             }
             Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
             Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
@@ -186,9 +192,10 @@ impl Keeper {
                 let _permit = self.permit()?;
                 return answer_for_path(&shelf, path, request, input).await;
             }
-            Request::Pack { .. } | Request::Files { .. } | Request::SavedLogs(_) => {
-                Err(other_answer())
-            }
+            Request::Pack { .. }
+            | Request::Files { .. }
+            | Request::SavedLogs(_)
+            | Request::Backups(_) => Err(other_answer()),
         };
         done.map(|()| Value::Null)
     }

@@ -6,9 +6,12 @@
 //! follow a project to another home host.
 
 mod archive;
+mod backups;
 mod keeper;
 mod paths;
 mod shelf;
 mod verify;
 
+pub use backups::Backups;
+pub(crate) use backups::Seeds;
 pub use keeper::Keeper;

@@ -190,7 +190,7 @@ fn create_folders(path: &Path) -> io::Result<()> {
     })
 }
 
-fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn rename_to_new(from: &Path, to: &Path) -> io::Result<()> {
     match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         // NFS and older versions of ZFS lack the flag.
         Err(Errno::INVAL) if present(fs::symlink_metadata(to))?.is_none() => fs::rename(from, to),

@@ -32,7 +32,7 @@ const OLD: &str = "portolan.old";
 #[derive(Clone)]
 pub(super) struct Volume {
     pub labels: BTreeMap<String, String>,
-    path: PathBuf,
+    pub path: PathBuf,
 }
 
 impl Volume {
@@ -81,7 +81,7 @@ pub(super) struct User {
 }
 
 pub(super) struct Shelf {
-    engine: bollard::Docker,
+    pub engine: bollard::Docker,
 }
 
 impl Shelf {

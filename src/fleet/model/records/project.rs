@@ -164,6 +164,9 @@ pub struct Service {
     pub restarted: u64,
     /// The revision of the last command that replaces all containers, even unchanged ones.
     pub recreated: u64,
+    /// The host on which the data of its lost copy was restored, so that the new copy has to run there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_on: Option<String>,
     /// While an update is under way: the service as it has last worked.
     pub previous: Option<Box<Service>>,
     /// Whether a copy of that update has worked. This is only noted if the update changes routes.

@@ -19,6 +19,9 @@ pub struct Upkeep {
     /// `x-heal`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub heals: bool,
+    /// `x-backup`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<crate::backups::Rule>,
 }
 
 /// The number of copies follows the load. Each figure is what one copy should use on average.

@@ -14,6 +14,8 @@ pub enum VolumeChange {
     Try(Intent),
     /// Begins a transfer.
     Begin(Intent),
+    /// Begins a backup for which these services stop, as `PROJECT/SERVICE`, and all users of the volumes.
+    Hold(Intent, BTreeSet<String>),
     /// The command of a backup or a restore is still there.
     Renew(u64),
     /// The archive of a restore has arrived, in the folder with the second number as its inode.

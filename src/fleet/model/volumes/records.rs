@@ -35,8 +35,11 @@ pub struct Transfer {
     pub id: u64,
     /// What it does.
     pub kind: Kind,
-    /// The volumes. Only a move has several.
+    /// The volumes. A restore has only one.
     pub volumes: BTreeSet<String>,
+    /// Further services that count as users, as `PROJECT/SERVICE`, because their data is in no named volume.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub services: BTreeSet<String>,
     /// The host that has them before; `None` for a new volume.
     pub from: Option<String>,
     /// The host that has them afterwards.
@@ -122,7 +125,13 @@ impl Transfer {
 
     /// Its volumes, for a sentence.
     pub fn names(&self) -> String {
-        self.volumes.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+        let names = if self.volumes.is_empty() { &self.services } else { &self.volumes };
+        names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Whether this is one of its further services.
+    pub fn names_service(&self, project: &str, service: &str) -> bool {
+        self.services.iter().any(|name| name.split_once('/') == Some((project, service)))
     }
 }
 

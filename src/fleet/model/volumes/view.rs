@@ -23,6 +23,9 @@ pub struct VolumeView {
     pub users: BTreeSet<String>,
     /// The last transfer from or to this volume.
     pub transfer: Option<Transfer>,
+    /// The time of its last backup in seconds since 1970, and its size then in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<(u64, u64)>,
 }
 
 /// What the data of a volume on one host is good for.
@@ -86,7 +89,16 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
             is_recorded && state.volumes.get(name).map(|record| &record.id) != present;
         let is_host_up = state.standing(host) == Standing::Up && !is_replaced;
         let transfer = transfer.cloned();
-        VolumeView { name: name.clone(), host: host.clone(), is_host_up, role, users, transfer }
+        let backup = crate::backups::last_of_volume(state, name, &users);
+        VolumeView {
+            name: name.clone(),
+            host: host.clone(),
+            is_host_up,
+            role,
+            users,
+            transfer,
+            backup,
+        }
     };
     listed.chain(awaited).collect::<BTreeSet<_>>().into_iter().map(view).collect()
 }

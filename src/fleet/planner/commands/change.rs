@@ -227,6 +227,11 @@ fn up(
         };
         if let Some(old) = &old {
             new.keep_count(old);
+            // The copy for restored data may not exist yet.
+            let has_data = new.placement.stays.is_some() || !new.placement.volumes.is_empty();
+            let keeps_data = has_data && !deployment.recreate.contains(name);
+            new.restored_on =
+                old.restored_on.clone().filter(|_| keeps_data && !working.contains(name.as_str()));
         }
         if deployment.recreate.contains(name) {
             new.recreated = revision;

@@ -38,6 +38,7 @@ fn defined(service: &Service) -> Service {
         started: 0,
         restarted: 0,
         recreated: 0,
+        restored_on: None,
         previous: None,
         has_worked: false,
         is_restoring: false,
@@ -183,6 +184,7 @@ pub(super) fn restore(
             started: project.revision,
             restarted: old.restarted,
             recreated: old.recreated,
+            restored_on: old.restored_on.clone(),
             is_restoring: true,
             ..service.clone()
         };

@@ -126,6 +126,12 @@ fn demanded_host<'a>(
             let (container, host) = (placed.name, placed.host);
             demands.push((host, PinReason::OwnData { container, host, why }));
         }
+        demands.extend(
+            service
+                .restored_on
+                .as_deref()
+                .map(|host| (host, PinReason::Restored { service: name, host })),
+        );
         if let Some(host) = taken_over(view, name).filter(|_| is_together) {
             demands.push((host, PinReason::TakenOver { service: name, host }));
         }

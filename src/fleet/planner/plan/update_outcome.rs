@@ -40,6 +40,7 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
             skipped: service.skipped.clone(),
             started: if is_job { previous.started } else { service.started },
             restarted: service.restarted,
+            restored_on: service.restored_on.clone(),
             rollback: service.rollback,
             is_restoring: true,
             setback: Some(Setback {

@@ -55,11 +55,34 @@ fn views<'a>(state: &'a State, volumes: &BTreeSet<String>) -> Vec<PlanningView<'
     projects.map(|(name, project)| PlanningView::new(state, name, project)).collect()
 }
 
+/// The projects with users of a transfer.
+fn views_of<'a>(state: &'a State, transfer: &Transfer) -> Vec<PlanningView<'a>> {
+    let mut all = views(state, &transfer.volumes);
+    let named = transfer
+        .services
+        .iter()
+        .filter_map(|name| state.projects.get_key_value(name.split_once('/')?.0));
+    for (name, project) in named {
+        if all.iter().all(|view| view.name != name) {
+            all.push(PlanningView::new(state, name, project));
+        }
+    }
+    all
+}
+
+fn is_user(
+    view: &PlanningView<'_>,
+    (name, service): (&str, &Service),
+    transfer: &Transfer,
+) -> bool {
+    transfer.names_service(view.name, name)
+        || uses(view.project, service, |volume| transfer.volumes.contains(volume))
+}
+
 fn users_in<'a>(view: &PlanningView<'a>, transfer: &Transfer) -> Vec<(&'a str, &'a Service)> {
     let project = view.project;
     let all = project.services.iter().map(|(name, service)| (name.as_str(), service));
-    all.filter(|(_, service)| uses(project, service, |volume| transfer.volumes.contains(volume)))
-        .collect()
+    all.filter(|user| is_user(view, *user, transfer)).collect()
 }
 
 /// The containers of a user that a transfer concerns. Each copy of a global service has its own volume.
@@ -78,7 +101,7 @@ fn concerned<'s, 'a>(
 /// The users of a transfer's volumes in all projects.
 pub fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> {
     let mut users = Vec::new();
-    for view in views(state, &transfer.volumes) {
+    for view in views_of(state, transfer) {
         for (name, service) in users_in(&view, transfer) {
             let up = || {
                 concerned(&view, (name, service), transfer)
@@ -106,7 +129,7 @@ pub fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> {
 /// Whether the users' hosts have reported that they have stopped.
 pub(crate) fn have_stopped(state: &State, transfer: &Transfer) -> bool {
     let mut have_stopped = true;
-    for view in views(state, &transfer.volumes) {
+    for view in views_of(state, transfer) {
         for user in users_in(&view, transfer) {
             for placed in concerned(&view, user, transfer) {
                 let Placed { host, instance, report, .. } = *placed;
@@ -151,11 +174,13 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
         return Err(Misfit::HostRemoved(&transfer.to));
     };
     let mut load = Loads::new(state).of(to).clone();
-    for view in views(state, &transfer.volumes) {
+    for view in views_of(state, transfer) {
         let has_one = |service: &Service| !service.placement.volumes.is_disjoint(&transfer.volumes);
-        let groups = groups(&view)
-            .into_iter()
-            .filter(|group| group.iter().any(|(_, service)| has_one(service)));
+        let groups = groups(&view).into_iter().filter(|group| {
+            group
+                .iter()
+                .any(|(name, service)| has_one(service) || transfer.names_service(view.name, name))
+        });
         for (name, service) in groups.flatten() {
             let refusal = |why| Misfit::User { project: view.name, service: name, host: to, why };
             let unfit = |unfit: Unfit<'a>| refusal(UserMisfit::Unfit(unfit.of(to)));
@@ -196,9 +221,7 @@ pub(super) fn hold(
             vacate(placed, draft);
         }
     }
-    let is_its = |transfer: &&Transfer| {
-        uses(view.project, service, |volume| transfer.volumes.contains(volume))
-    };
+    let is_its = |transfer: &&Transfer| is_user(view, (name, service), transfer);
     let Some(first) = transfers.list.iter().filter(|transfer| transfer.holds()).find(is_its) else {
         return false;
     };

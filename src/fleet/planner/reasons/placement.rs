@@ -111,6 +111,8 @@ pub(crate) enum PinReason<'a> {
     OwnData { container: &'a str, host: &'a str, why: &'a str },
     #[error("Docker Compose has run {service} on {host}")]
     TakenOver { service: &'a str, host: &'a str },
+    #[error("the data of {service} was restored on {host}")]
+    Restored { service: &'a str, host: &'a str },
     #[error("volume {0} is created here")]
     NewVolume(&'a str),
     #[error("{service} stays with {other}: {why}")]

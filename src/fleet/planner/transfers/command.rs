@@ -44,6 +44,25 @@ pub fn apply(
             update.transfers.add(transfer.clone());
             return Ok((update, Some(transfer)));
         }
+        VolumeChange::Hold(Intent { volumes, host, .. }, services) => {
+            let (volumes, services, to) =
+                (volumes.clone(), services.clone(), host.clone().unwrap_or_default());
+            volumes.iter().try_for_each(|name| check_volume(state, name))?;
+            let transfer = Transfer {
+                id,
+                kind: Kind::Backup,
+                volumes,
+                services,
+                from: host.clone(),
+                to,
+                began: now,
+                ..Transfer::default()
+            };
+            check_hosts(state, &transfer)?;
+            check_users(state, &transfer)?;
+            update.transfers.add(transfer.clone());
+            return Ok((update, Some(transfer)));
+        }
         VolumeChange::Forget(volume) => {
             return forget(state, volume, update).map(|update| (update, None));
         }

@@ -11,6 +11,7 @@ mod acl;
 mod digest;
 mod entry;
 mod folder;
+mod mirror;
 mod owners;
 mod pack;
 mod read;
@@ -20,6 +21,7 @@ mod unpack;
 mod write;
 
 pub(super) use entry::{ArchiveError, is_portable};
+pub(super) use mirror::{Pass, Stamps, check_room};
 pub(super) use owners::{Owners, has_whole_range};
 pub(super) use pack::{ONLY_FILE, Reading, XATTR_BYTES_MAX, measure, pack, pack_for};
 pub(super) use unpack::{remove_acls, unpack, unpack_upload};

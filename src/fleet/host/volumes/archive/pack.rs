@@ -38,21 +38,21 @@ pub(crate) enum Reading {
 }
 
 /// A file that was found. Its handle can't read, so opening it has no effect on a device.
-struct Found<'a> {
-    path: &'a [u8],
+pub(super) struct Found<'a> {
+    pub path: &'a [u8],
     handle: &'a File,
-    stat: &'a Metadata,
+    pub stat: &'a Metadata,
 }
 
 impl Found<'_> {
     /// A path that leads to this very file, whatever has become of its name.
-    fn fixed_path(&self) -> String {
+    pub(super) fn fixed_path(&self) -> String {
         format!("/proc/self/fd/{}", self.handle.as_raw_fd())
     }
 }
 
 /// Visits the root and all below it, each folder before its content. Returns how many names have vanished.
-fn walk(root: &File, mut visit: impl FnMut(&Found<'_>) -> Result) -> Result<u64> {
+pub(super) fn walk(root: &File, mut visit: impl FnMut(&Found<'_>) -> Result) -> Result<u64> {
     let (mut path, mut vanished) = (Vec::new(), 0);
     let stat = &root.metadata().map_err(at(b""))?;
     if !stat.is_dir() {
@@ -274,7 +274,7 @@ fn fill_at(file: &File, mut buffer: &mut [u8], mut offset: u64) -> io::Result<bo
 }
 
 /// `None` for a socket, which means nothing without its program.
-fn kind_of(
+pub(super) fn kind_of(
     Found { handle, stat, .. }: &Found<'_>,
     file: Option<&File>,
 ) -> io::Result<Option<Kind>> {

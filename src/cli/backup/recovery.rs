@@ -1,0 +1,68 @@
+//! Shows how the services of lost hosts would come back, asks, and brings them back.
+
+use anyhow::Result;
+use model::backups::{BackupCommand, Recovered, age};
+
+use super::client::{ask, await_services};
+use crate::cli::api::Api;
+use crate::cli::columns::shown;
+use crate::cli::console::{Console, DONE};
+use crate::cli::volume::confirm;
+use crate::time::wall_seconds;
+
+/// Shows what a recovery would do after the removal of `host`. Fails unless the user agrees.
+pub(in crate::cli) async fn agree_to_recovery(
+    api: &Api,
+    host: Option<&str>,
+    has_agreed: bool,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    let plan: Vec<Recovered> =
+        ask(api, &BackupCommand::TryRecovery(host.map(str::to_owned).into_iter().collect()))
+            .await?;
+    for item in &plan {
+        console.print(sentence(item, "will get"))?;
+    }
+    if plan.is_empty() {
+        console.print("No service waits for lost data.")?;
+    }
+    match host {
+        _ if has_agreed => Ok(()),
+        Some(host) => confirm(&format!("Remove {host}, and restore its services?"), console),
+        None if plan.is_empty() => Ok(()),
+        None => confirm("Restore these services?", console),
+    }
+}
+
+/// Restores what is lost, and waits until the services have started. The exit code says whether all are back.
+pub(in crate::cli) async fn recover(api: &Api, console: &mut Console<'_>) -> Result<u8> {
+    const AGAIN: &str = "Not all services are back. \"portolan backup restore -lost\" tries again for those that wait";
+    let all: Vec<Recovered> =
+        ask(api, &BackupCommand::Recover).await.map_err(|error| error.context(AGAIN))?;
+    let (back, failed): (Vec<_>, Vec<_>) = all.iter().partition(|item| item.problem.is_none());
+    back.iter().try_for_each(|item| console.print(sentence(item, "has got")))?;
+    failed.iter().try_for_each(|item| console.print_error(sentence(item, "has got")))?;
+    if !failed.is_empty() {
+        return console.fail(AGAIN);
+    }
+    let services =
+        back.iter().filter_map(|item| Some(format!("{}/{}", item.project, item.service.as_ref()?)));
+    await_services(api, &services.collect::<Vec<_>>()).await.map(|()| DONE)
+}
+
+fn sentence(Recovered { project, service, host, time, problem }: &Recovered, verb: &str) -> String {
+    let name = service.as_ref().map_or(project.clone(), |service| format!("{project}/{service}"));
+    shown(&match (problem, host, time) {
+        (Some(why), ..) => format!("{name} can't come back: {why}."),
+        (None, Some(host), _) if service.is_none() => {
+            format!("{name} {verb} the home host {host}.")
+        }
+        (None, Some(host), Some(time)) => {
+            format!("{name} {verb} its backup of {} ago, on {host}.", age(wall_seconds(), *time))
+        }
+        (None, Some(host), None) => {
+            format!("{name} has no backup, and {verb} a new container on {host}.")
+        }
+        (None, None, _) => format!("{name} has no backup, and {verb} empty anonymous volumes."),
+    })
+}

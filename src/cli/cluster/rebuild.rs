@@ -1,0 +1,131 @@
+//! `cluster create -restore`: gives the only host of a new cluster all that a lost cluster has backed up.
+//!
+//! The command can be repeated. The cluster's state is restored only while the new cluster has no projects and no target.
+
+use std::io::IsTerminal as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use base::environment::all_variables;
+use deploy::Fleet;
+use engines::backups::{CLUSTER_TAG, ONLY_NAME, Repository, Restic};
+use model::backups::{BackupCommand, Target, age};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::servers::PAUSE;
+use crate::cli::api::Api;
+use crate::cli::backup::{ask, read_target, recover};
+use crate::cli::console::Console;
+use crate::cli::hosts::remove_all_but;
+use crate::config::decode_text;
+use crate::time::wall_seconds;
+
+/// How long the server may take to get its identity from the restored authority.
+const IDENTITY_MAX: Duration = Duration::from_secs(30);
+
+/// The last backup of a cluster.
+pub(super) struct ClusterBackup {
+    target: Target,
+    archive: Vec<u8>,
+    time: u64,
+}
+
+impl ClusterBackup {
+    /// This changes nothing on the host, so a wrong address or password can be tried again.
+    pub(super) async fn fetch(
+        url: &str,
+        password_file: Option<&Path>,
+        console: &mut Console<'_>,
+    ) -> Result<Self> {
+        let mut target = read_target(url)?;
+        read_password(password_file, console)?.trim().clone_into(&mut target.password);
+        if target.password.is_empty() {
+            bail!(
+                "The password of the backups is needed: in -password-file, in RESTIC_PASSWORD, or on standard input"
+            );
+        }
+        let folder = std::env::temp_dir().join(format!("portolan-{}", uuid::Uuid::new_v4()));
+        std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
+        let read = async {
+            let restic = Restic::open(Repository::of_cluster(&target), &folder).await?;
+            let last = restic
+                .snapshots()
+                .await?
+                .into_iter()
+                .rfind(|snapshot| snapshot.tags == [CLUSTER_TAG]);
+            let (last, content) =
+                (last.context("there is no backup of the cluster")?, restic.scratch().await?);
+            restic.restore(&last.id, &content).await?;
+            anyhow::Ok((std::fs::read(content.join(ONLY_NAME))?, last.time()))
+        };
+        let read = Box::pin(read).await;
+        std::fs::remove_dir_all(folder)?;
+        let (archive, time) = read.with_context(|| format!("Error reading {}", target.url))?;
+        Ok(Self { target, archive, time })
+    }
+
+    pub(super) async fn restore(self, api: &Api, console: &mut Console<'_>) -> Result<u8> {
+        if api.get_json::<Vec<Value>>("agent/members", &[]).await?.len() > 1 {
+            bail!(
+                "This host is in a cluster with others. There, \"portolan node rm -restore\" brings services back"
+            );
+        }
+        if ask::<Option<String>>(api, &BackupCommand::ShowTarget).await?.is_none() {
+            let keys = api.send(reqwest::Method::GET, "kv/", &[("keys", "")], Vec::new()).await?;
+            let has_keys = keys.json::<Vec<String>>().is_ok_and(|keys| !keys.is_empty());
+            if has_keys || !Fleet::new(api.clone(), false).projects().await?.is_empty() {
+                bail!(
+                    "The cluster of this host has projects or keys, which a restore would replace"
+                );
+            }
+            api.put("snapshot", &[], self.archive)
+                .await
+                .context("Error restoring the cluster's state")?;
+            console.print(format_args!(
+                "The cluster has its state of {} ago.",
+                age(wall_seconds(), self.time)
+            ))?;
+        }
+        ask::<()>(api, &BackupCommand::MoveTarget(self.target)).await?;
+        let (agent, deadline) =
+            (api.get_json::<Value>("agent/self", &[]).await?, Instant::now() + IDENTITY_MAX);
+        while let Err(error) =
+            remove_all_but(api, agent["Config"]["NodeID"].as_str().unwrap_or_default()).await
+        {
+            if Instant::now() > deadline {
+                return Err(error);
+            }
+            sleep(PAUSE).await;
+        }
+        ask::<()>(api, &BackupCommand::Rebuild).await?;
+        let code = recover(api, console).await?;
+        console
+            .print("\"portolan cluster token\" prints the line with which other hosts join.")
+            .map(|()| code)
+    }
+}
+
+fn read_password(file: Option<&Path>, console: &mut Console<'_>) -> Result<String> {
+    if let Some(file) = file {
+        let bytes =
+            std::fs::read(file).with_context(|| format!("Error reading {}", file.display()))?;
+        return decode_text(bytes).map_err(anyhow::Error::msg);
+    } else if let Some((_, password)) = all_variables().find(|(name, _)| name == "RESTIC_PASSWORD")
+    {
+        return Ok(password);
+    }
+    let (input, mut line) = (std::io::stdin(), String::new());
+    let usual = input.is_terminal().then(|| tcgetattr(&input)).transpose()?;
+    if let Some(mut hidden) = usual.clone() {
+        console.print_error("The password of the backups:")?;
+        hidden.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&input, OptionalActions::Now, &hidden)?;
+    }
+    let read = input.read_line(&mut line);
+    usual.map(|usual| tcsetattr(&input, OptionalActions::Now, &usual)).transpose()?;
+    Ok(read.map(|_| line)?)
+}

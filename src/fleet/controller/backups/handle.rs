@@ -1,0 +1,92 @@
+//! What all parts of backups need on a server.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use client::{Raw, Record, StoreError, Stored};
+use engines::Engines;
+use engines::volumes::{Result, VolumeError};
+use model::template::Template;
+use model::{State, keys};
+
+use crate::admin::Admin;
+use crate::store;
+
+/// What only the server's own process can do.
+pub trait ThisServer: Send + Sync {
+    /// Its node id.
+    fn id(&self) -> String;
+    /// The names of the hosts that have an identity.
+    fn hosts(&self) -> Vec<String>;
+    /// The full backup of the cluster, as an archive. This blocks.
+    fn archive(&self) -> Vec<u8>;
+    /// A new random secret.
+    fn secret(&self) -> String;
+}
+
+/// Makes and restores backups. Each server has one. Cheap to clone.
+#[derive(Clone)]
+pub struct Backups {
+    /// The store, and this server's name.
+    pub admin: Admin,
+    /// The way to the hosts.
+    pub engines: Arc<dyn Engines>,
+    /// This server.
+    pub server: Arc<dyn ThisServer>,
+    /// A private folder for restic.
+    pub folder: PathBuf,
+}
+
+impl std::fmt::Debug for Backups {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backups").finish_non_exhaustive()
+    }
+}
+
+/// All records at one moment.
+pub(super) struct Records {
+    pub stored: BTreeMap<String, Stored<Raw>>,
+    pub state: State,
+}
+
+impl Records {
+    pub(super) fn template(&self, project: &str, id: &str) -> Option<Template> {
+        Template::decode(&self.stored.get(&format!("{}{project}/{id}", keys::BLOB))?.value.0).ok()
+    }
+}
+
+pub(super) fn failure(why: impl std::fmt::Display) -> VolumeError {
+    VolumeError(why.to_string())
+}
+
+impl Backups {
+    pub(super) async fn read(&self) -> Result<Records> {
+        let stored = store::records::<Raw>(&self.admin.client, "").list().await.map_err(failure)?;
+        let mut state = State {
+            servers: (self.admin.servers)(),
+            now: base::time::wall_seconds(),
+            ..State::default()
+        };
+        for (key, record) in &stored {
+            state.apply(key, Some((&record.value, record.version().0)));
+        }
+        match state.unreadable.first() {
+            Some(key) => Err(failure(format!("a newer version wrote {key}; upgrade this server"))),
+            None => Ok(Records { stored, state }),
+        }
+    }
+
+    /// Changes the record with this name below `prefix`, and creates it if it is missing.
+    pub(super) async fn update<T: Record + Clone + Default, R>(
+        &self,
+        prefix: &str,
+        name: &str,
+        change: impl Fn(&mut T) -> R,
+    ) -> Result<R> {
+        let all = store::records::<T>(&self.admin.client, prefix);
+        Box::pin(all.update(name, &[], |record| Ok::<_, StoreError>(change(record))))
+            .await
+            .map_err(failure)
+    }
+}

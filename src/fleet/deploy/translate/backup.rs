@@ -1,0 +1,159 @@
+//! `x-backup`. It is not in the template, so a change replaces no container.
+
+use std::collections::BTreeMap;
+
+use base::go_format::{millis, parse_bool, parse_duration_nanos};
+use model::backups::{Keep, Method, Rule};
+use model::{OwnData, Placeholders};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::deploy::text;
+use super::draft::{Draft, Result};
+
+const PERIODS: [&str; 6] = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
+const USUAL_KEEP: [(&str, u32); 3] = [("hourly", 24), ("daily", 14), ("last", 10)];
+/// These times are in milliseconds.
+const DAY: u64 = 24 * 3_600_000;
+const EVERY_MIN: u64 = 10_000;
+const USUAL_PAUSE: u64 = 30_000;
+const PAUSE_MAX: u64 = 3_600_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    every: Option<Value>,
+    keep: Option<BTreeMap<String, Value>>,
+    stop: Option<Value>,
+    command: Option<Value>,
+    max_pause: Option<Value>,
+}
+
+impl Draft<'_> {
+    /// This needs the mounts and the number of copies.
+    pub(super) fn add_backup(&mut self) -> Result {
+        let Some((key, value)) = self.extension("x-backup") else { return Ok(()) };
+        let refuse = |why: &str| self.refuse(&key, &format!("x-backup: {why}"));
+        let rule = match parse_bool(&text(value)) {
+            Some(false) => return Ok(()),
+            Some(true) => read(&json!({})),
+            None => read(value),
+        };
+        let rule = rule.map_err(|why| refuse(&why))?;
+        if let Some(why) = self.why_no_backup(&rule) {
+            return Err(refuse(&why));
+        }
+        // Data that is worth a backup is no cache, so its service waits for it.
+        let placement = &mut self.record.placement;
+        placement.stays_for = placement.stays.as_ref().map(|_| OwnData::Named);
+        self.record.upkeep.backup = Some(rule);
+        Ok(())
+    }
+
+    fn why_no_backup(&self, rule: &Rule) -> Option<String> {
+        let (record, placement) = (&self.record, &self.record.placement);
+        if record.is_global || placement.stays.is_some() && record.replicas > 1 {
+            return Some(
+                "each copy has its own data, and a backup is of one; give each its own service"
+                    .to_owned(),
+            );
+        } else if matches!(rule.method, Method::Command(_)) {
+            return record.cron.as_ref().map(|_| {
+                "command needs a running container, which x-cron doesn't keep".to_owned()
+            });
+        }
+        let foreign = self.template.volumes.iter().find(|(name, volume)| {
+            let is_bound = volume.options.get("o").is_some_and(|flags| flags.contains("bind"));
+            !matches!(volume.driver.as_str(), "" | "local")
+                || !volume.options.is_empty() && !is_bound
+                || Placeholders::are_in(name)
+        });
+        if let Some((name, _)) = foreign {
+            return Some(format!("the volume {name} is no plain folder of one host; use command"));
+        }
+        let is_empty =
+            placement.volumes.is_empty() && placement.stays.is_none() && placement.home.is_none();
+        is_empty.then(|| "the service has no volume and no writable path".to_owned())
+    }
+}
+
+fn read(value: &Value) -> std::result::Result<Rule, String> {
+    let Written { every, keep, stop, command, max_pause } = Written::deserialize(value)
+        .map_err(|why| format!("write {{ every: 1h, keep: {{ daily: 14 }} }}; {why}"))?;
+    let every = every.map_or(Some(DAY), |value| duration(&value).filter(|time| *time >= EVERY_MIN));
+    let every = every.ok_or("every must be a time of at least 10s, such as 1h or 2d")? / 1000;
+    let stops = stop
+        .map_or(Some(false), |value| parse_bool(&text(&value)))
+        .ok_or("stop must be true or false")?;
+    let method = match command {
+        Some(_) if stops || max_pause.is_some() => {
+            return Err("command excludes stop and max_pause".to_owned());
+        }
+        Some(Value::String(line)) if !line.trim().is_empty() => {
+            Method::Command(vec!["sh".into(), "-c".into(), line])
+        }
+        Some(Value::Array(words)) if !words.is_empty() => {
+            Method::Command(words.iter().map(text).collect())
+        }
+        Some(_) => {
+            return Err("command must be a line for the shell, or a list of words".to_owned());
+        }
+        None if stops => Method::Stop,
+        None => Method::Pause,
+    };
+    let pause = max_pause.map_or(Some(USUAL_PAUSE), |value| {
+        duration(&value).filter(|time| (1..=PAUSE_MAX).contains(time))
+    });
+    let pause_millis = pause.ok_or("max_pause must be a time of at most 1h, such as 10s")?;
+    let usual = || Ok(USUAL_KEEP.map(|(period, count)| (period.to_owned(), count)).into());
+    Ok(Rule { every, keep: keep.map_or_else(usual, read_keep)?, method, pause_millis })
+}
+
+fn read_keep(written: BTreeMap<String, Value>) -> std::result::Result<Keep, String> {
+    let all = written.into_iter().map(|(period, count)| match text(&count).trim().parse::<u16>() {
+        _ if !PERIODS.contains(&period.as_str()) => {
+            Err(format!("keep takes {}, and not {period}", PERIODS.join(", ")))
+        }
+        Ok(count) => Ok((period, count.into())),
+        Err(_) => Err(format!("{period} must be a number of backups, not {count}")),
+    });
+    all.collect()
+}
+
+/// Milliseconds of a time as Compose writes it, or of whole days.
+fn duration(value: &Value) -> Option<u64> {
+    match text(value).trim() {
+        days if days.ends_with('d') => {
+            Some(u64::from(days.strip_suffix('d')?.parse::<u16>().ok()?) * DAY)
+        }
+        other => parse_duration_nanos(other).ok().filter(|nanos| *nanos > 0).map(millis),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_is_honoured_or_refused() {
+        let rule = read(
+            &json!({"every": "2d", "keep": {"daily": "3"}, "stop": "true", "max_pause": "1m30s"}),
+        );
+        let keep = [("daily".to_owned(), 3)].into();
+        assert_eq!(
+            rule,
+            Ok(Rule { every: 172_800, keep, method: Method::Stop, pause_millis: 90_000 })
+        );
+        for (written, expected) in [
+            (json!({"evry": "1h"}), "unknown field"),
+            (json!({"every": 60}), "at least 10s"),
+            (json!({"every": "-1h"}), "at least 10s"),
+            (json!({"keep": {"days": 3}}), "not days"),
+            (json!({"keep": {"daily": -1}}), "number of backups"),
+            (json!({"command": "dump", "stop": true}), "excludes"),
+            (json!({"command": []}), "list of words"),
+        ] {
+            assert!(read(&written).unwrap_err().contains(expected), "{written}");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The containers that have the data of a service.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use bollard::Docker;
+use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State, MountPoint};
+use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
+use engines::volumes::Result;
+use model::labels;
+
+/// A container of this host.
+pub(super) struct Container(ContainerSummary);
+
+impl Container {
+    pub(super) async fn all(engine: &Docker) -> Result<Vec<Self>> {
+        let all = engine
+            .list_containers(Some(ListContainersOptions { all: true, ..Default::default() }))
+            .await?;
+        Ok(all.into_iter().map(Self).collect())
+    }
+
+    /// The containers that mount these paths, or something in them. Mounts around them count if they are writable.
+    pub(super) async fn using(
+        engine: &Docker,
+        paths: &[PathBuf],
+        counts_readers: bool,
+    ) -> Result<Vec<Self>> {
+        let mut paths: Vec<_> = paths.iter().map(|path| real(path)).collect();
+        // A volume may be bound to one of them.
+        for volume in
+            engine.list_volumes(None::<ListVolumesOptions>).await?.volumes.unwrap_or_default()
+        {
+            let folder = volume
+                .options
+                .get("device")
+                .filter(|device| device.starts_with('/'))
+                .map(|device| real(Path::new(device)));
+            if folder.is_some_and(|folder| {
+                paths.iter().any(|path| folder.starts_with(path) || path.starts_with(&folder))
+            }) {
+                paths.push(volume.mountpoint.into());
+            }
+        }
+        let counts = |mount: &MountPoint| {
+            (counts_readers || mount.rw != Some(false)) && reaches(mount, &paths)
+        };
+        let mut all = Self::all(engine).await?;
+        all.retain(|container| container.0.mounts.iter().flatten().any(counts));
+        Ok(all)
+    }
+
+    /// The services of these containers.
+    pub(super) fn services(all: &[Self]) -> BTreeSet<String> {
+        all.iter().filter_map(Self::service).collect()
+    }
+
+    /// A copy of a service, if possible one that runs.
+    pub(super) async fn of(engine: &Docker, service: &str) -> Result<Option<Self>> {
+        let all = Self::all(engine)
+            .await?
+            .into_iter()
+            .filter(|own| own.label(labels::COMPOSE_ONE_OFF) != Some("True"));
+        Ok(all.filter(|own| own.service().as_deref() == Some(service)).max_by_key(Self::is_alive))
+    }
+
+    pub(super) fn id(&self) -> &str {
+        self.0.id.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn name(&self) -> &str {
+        self.0.names.iter().flatten().next().map_or("", |name| name.trim_start_matches('/'))
+    }
+
+    pub(super) fn label(&self, name: &str) -> Option<&str> {
+        self.0.labels.as_ref()?.get(name).map(String::as_str)
+    }
+
+    /// `PROJECT/SERVICE`, if Portolan has started it.
+    pub(super) fn service(&self) -> Option<String> {
+        Some(format!("{}/{}", self.label(labels::PROJECT)?, self.label(labels::COMPOSE_SERVICE)?))
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        !matches!(self.0.state, Some(State::CREATED | State::EXITED | State::DEAD))
+    }
+
+    /// The names of its anonymous volumes, by their paths in it.
+    pub(super) fn anonymous_volumes(&self) -> BTreeMap<String, String> {
+        let volumes = self
+            .0
+            .mounts
+            .iter()
+            .flatten()
+            .filter_map(|mount| mount.destination.clone().zip(mount.name.clone()));
+        volumes.filter(|(_, name)| engines::files::is_hash(name)).collect()
+    }
+}
+
+fn real(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+fn reaches(mount: &MountPoint, paths: &[PathBuf]) -> bool {
+    // The Engine's list has no source for some volumes.
+    if let Some(name) = mount.name.as_ref().filter(|name| !name.is_empty()) {
+        return paths.iter().any(|path| path.ends_with(format!("{name}/_data")));
+    }
+    let Some(source) = mount.source.as_deref().filter(|source| source.len() > 1) else {
+        return false;
+    };
+    let source = real(Path::new(source));
+    paths.iter().any(|path| {
+        source.starts_with(path) || mount.rw != Some(false) && path.starts_with(&source)
+    })
+}

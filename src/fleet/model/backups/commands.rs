@@ -1,0 +1,63 @@
+//! The commands for backups, as the command line sends them, and their answers.
+
+use serde::{Deserialize, Serialize};
+
+use super::records::{Saved, Target};
+
+/// The body of `PUT /v1/internal/compose/backups`. A service is named `PROJECT/SERVICE`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupCommand {
+    /// The answer is the address of the target, or none.
+    ShowTarget,
+    /// Sets the target. A new one gets a password, which is the answer.
+    SetTarget(Target),
+    /// The answer is a [`ServiceBackup`] for each service with data.
+    Services,
+    /// The answer is each [`Saved`] of a service, the oldest first, and why repositories can't be read.
+    List(String),
+    /// Backs up a service, a project or everything. The answer is the name of each job with its failure, or none.
+    Now(Option<String>),
+    /// Prunes all repositories, and reads all their data. The answer is the same.
+    Check,
+    /// Gives a service the data of the backup with this id. The answer is sentences on where earlier data is.
+    Restore(String, String),
+    /// Says what [`Self::Recover`] would do after the removal of these hosts.
+    TryRecovery(Vec<String>),
+    /// Restores the services of all hosts that have left the fleet. The answer is a list of [`Recovered`].
+    Recover,
+    /// Gives the present target, whose password this must have, another address and other credentials.
+    MoveTarget(Target),
+    /// Lets the only host of a restored cluster forget the others, and get the images and files.
+    Rebuild,
+}
+
+/// A service with data, and its last backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceBackup {
+    /// `PROJECT/SERVICE`.
+    pub name: String,
+    /// The seconds between two backups; `None` without `x-backup`.
+    pub every: Option<u64>,
+    /// The last backup.
+    pub last: Option<Saved>,
+    /// Why the last attempt has failed.
+    pub failure: Option<String>,
+}
+
+/// What becomes of a service or a project whose host is gone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recovered {
+    /// The project.
+    pub project: String,
+    /// The service; `None` if this is about the project's home host.
+    pub service: Option<String>,
+    /// The new host.
+    pub host: Option<String>,
+    /// The time of the backup whose data it gets, in seconds since 1970.
+    pub time: Option<u64>,
+    /// Why it doesn't come back with its data.
+    pub problem: Option<String>,
+}

@@ -1,0 +1,130 @@
+//! What `status`, the alerts and the web interface say of backups (pure).
+
+use std::collections::BTreeSet;
+
+use super::commands::ServiceBackup;
+use super::jobs::{Task, jobs};
+use super::records::Part;
+use crate::problem::Problem;
+use crate::state::State;
+
+/// Maximum number of services with a line in `status`, and of the names in one line.
+const NAMED_MAX: usize = 10;
+
+/// The services with a volume or with `x-backup`.
+pub fn services(state: &State) -> Vec<ServiceBackup> {
+    let mut all = Vec::new();
+    for (project, record) in &state.projects {
+        for (name, service) in record.services.iter().filter(|(_, own)| own.one_off_of.is_none()) {
+            let (every, placement) =
+                (service.upkeep.backup.as_ref().map(|rule| rule.every), &service.placement);
+            if every.is_none() && placement.volumes.is_empty() && placement.stays.is_none() {
+                continue;
+            }
+            let name = format!("{project}/{name}");
+            let last = state.backups.services.get(&name).map(|record| record.last.clone());
+            let last = last
+                .filter(|last| !last.place.keeper.as_ref().is_some_and(|host| host.is_gone(state)));
+            let failure = state
+                .backups
+                .attempts
+                .get(&format!("service/{name}"))
+                .and_then(|all| all.failure.clone());
+            all.push(ServiceBackup { name, every, last, failure });
+        }
+    }
+    all
+}
+
+/// The time of the last backup of a volume with these users, and the volume's size then.
+pub fn last_of_volume(state: &State, volume: &str, users: &BTreeSet<String>) -> Option<(u64, u64)> {
+    let wanted = Part::Volume(volume.to_owned());
+    let all = users.iter().filter_map(|user| {
+        let last = &state.backups.services.get(user)?.last;
+        Some((last.time, last.parts.iter().find(|(part, _)| *part == wanted)?.1))
+    });
+    all.max()
+}
+
+/// The jobs that have failed or are late, each with its name.
+pub fn problems(state: &State, now: u64) -> Vec<(String, Problem)> {
+    let all = jobs(state).into_iter().filter(|(_, job)| !matches!(job.task, Task::Tidy(..)));
+    let problems = all.filter_map(|(name, job)| {
+        let attempts = state.backups.attempts.get(&name)?;
+        let is_wrong = attempts.failure.is_some() || job.is_late(attempts, now);
+        is_wrong.then(|| {
+            (name, Problem::Backup { job: job.task.to_string(), failure: attempts.failure.clone() })
+        })
+    });
+    problems.collect()
+}
+
+/// Sentences on the last backups, and on the data that has none.
+pub fn notes(state: &State) -> Vec<String> {
+    let services = services(state);
+    let saved: Vec<_> =
+        services.iter().filter_map(|own| Some((&own.name, own.last.as_ref()?))).collect();
+    let mut notes = Vec::new();
+    for (name, last) in saved.iter().take(NAMED_MAX) {
+        let parts: Vec<_> =
+            last.parts.iter().map(|(part, bytes)| format!("{part} ({})", size(*bytes))).collect();
+        notes.push(format!(
+            "{name} was backed up {} ago: {}.",
+            age(state.now, last.time),
+            parts.join(", ")
+        ));
+    }
+    if saved.len() > NAMED_MAX {
+        notes.push("\"portolan backup ls\" lists all backups.".to_owned());
+    }
+    if state.backups.settings.target.is_none() && services.iter().any(|own| own.every.is_some()) {
+        let text = "Backups go to other hosts of the fleet, and so share its site. \"portolan backup target set\" chooses another place.";
+        notes.push(text.to_owned());
+    }
+    let covered: Vec<_> =
+        saved.iter().flat_map(|(_, last)| &last.parts).map(|(part, _)| part).collect();
+    let mut lacking = BTreeSet::new();
+    for (project, record) in &state.projects {
+        let paths = state.data_homes.get(project).into_iter().flat_map(|home| &home.paths);
+        let mut parts: Vec<_> = paths.cloned().map(Part::Path).collect();
+        for (name, service) in &record.services {
+            if !saved.iter().any(|(own, _)| own.split_once('/') == Some((project, name))) {
+                let local = service
+                    .placement
+                    .volumes
+                    .iter()
+                    .filter(|volume| state.volumes.contains_key(*volume));
+                parts.extend(local.cloned().map(Part::Volume));
+                lacking
+                    .extend(service.placement.stays.as_ref().map(|_| format!("{project}/{name}")));
+            }
+        }
+        parts.retain(|part| !covered.iter().any(|other| other.covers(part)));
+        lacking.extend(parts.iter().map(Part::to_string));
+    }
+    if !lacking.is_empty() {
+        let more = if lacking.len() > NAMED_MAX { " and more" } else { "" };
+        let names: Vec<_> = lacking.into_iter().take(NAMED_MAX).collect();
+        notes.push(format!("This data has no backup: {}{more}.", names.join(", ")));
+    }
+    notes
+}
+
+/// The time since `then`, as in "12 min".
+pub fn age(now: u64, then: u64) -> String {
+    match now.saturating_sub(then) {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// A number of bytes, as in "48 MB".
+pub fn size(bytes: u64) -> String {
+    match bytes {
+        ..10_000_000 => format!("{} kB", bytes.div_ceil(1000)),
+        10_000_000..10_000_000_000 => format!("{} MB", bytes / 1_000_000),
+        _ => format!("{} GB", bytes / 1_000_000_000),
+    }
+}

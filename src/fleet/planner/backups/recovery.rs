@@ -1,0 +1,296 @@
+//! Chooses the backups and the host with which lost services come back, and changes the records for that (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::backups::{Machine, Part, Recovered, Saved};
+use model::volumes::Transfer;
+use model::{Goal, OwnData, State, VolumeHost};
+
+use super::losses::{Loss, LostService};
+use crate::commands::{Refusal, refuse};
+use crate::plan::check_host;
+
+/// How the services of one [`Loss`] come back.
+#[derive(Clone, Debug)]
+pub struct Recovery<'a> {
+    loss: &'a Loss,
+    /// The backups to restore, in this order, each with only the parts that are taken from it.
+    pub backups: Vec<(&'a LostService, Saved)>,
+    /// The paths that services only read, and that the new host lacks.
+    pub missing_paths: BTreeSet<String>,
+}
+
+impl<'a> Recovery<'a> {
+    /// `newest` has the last backup of each service by its name. Shared data comes from the newest one that has it, unless
+    /// that has only a piece of what another one has of one moment.
+    pub fn new(loss: &'a Loss, newest: &BTreeMap<String, Saved>) -> Self {
+        let found =
+            loss.services.iter().filter_map(|lost| Some((lost, newest.get(&lost.name())?.clone())));
+        let (mut backups, mut taken): (Vec<_>, Vec<Part>) = (found.collect(), Vec::new());
+        let has = |saved: &Saved, part: &Part| saved.parts.iter().any(|(own, _)| own == part);
+        let is_piece = |one: &Saved| {
+            newest.values().any(|other| {
+                other.parts.len() > one.parts.len()
+                    && one.parts.iter().all(|(part, _)| has(other, part))
+            })
+        };
+        backups.sort_by_key(|(_, saved)| (!is_piece(saved), saved.time));
+        for (lost, saved) in backups.iter_mut().rev() {
+            saved.parts.retain(|(part, _)| match part {
+                Part::Anonymous(_) => lost.own_data == Some(OwnData::Named),
+                _ => lost.parts.contains(part) && !taken.iter().any(|newer| newer.covers(part)),
+            });
+            taken.extend(saved.parts.iter().map(|(part, _)| part.clone()));
+        }
+        backups.retain(|(_, saved)| !saved.parts.is_empty());
+        Self { loss, backups, missing_paths: BTreeSet::new() }
+    }
+
+    /// The named volumes that come back.
+    pub fn volumes(&self) -> BTreeSet<String> {
+        let parts = self.backups.iter().flat_map(|(_, saved)| &saved.parts);
+        parts
+            .filter_map(
+                |(part, _)| if let Part::Volume(name) = part { Some(name.clone()) } else { None },
+            )
+            .collect()
+    }
+
+    /// The time of the backup from which a part comes.
+    fn time_of(&self, part: &Part) -> Option<u64> {
+        let with_it = self
+            .backups
+            .iter()
+            .filter(|(_, saved)| saved.parts.iter().any(|(own, _)| own.covers(part)));
+        with_it.map(|(_, saved)| saved.time).max()
+    }
+
+    fn own_time(&self, lost: &LostService) -> Option<u64> {
+        self.backups.iter().find(|(own, _)| own.name() == lost.name()).map(|(_, saved)| saved.time)
+    }
+
+    /// The data that a service doesn't get back.
+    fn lacking(&self, lost: &LostService) -> Vec<String> {
+        let read = lost.read_paths.intersection(&self.missing_paths).cloned().map(Part::Path);
+        let parts =
+            lost.parts.iter().cloned().chain(read).filter(|part| self.time_of(part).is_none());
+        let mut lacking: Vec<_> = parts.map(|part| part.to_string()).collect();
+        if lacking.is_empty()
+            && lost.own_data == Some(OwnData::Named)
+            && self.own_time(lost).is_none()
+        {
+            lacking.push(format!("its data on {}", lost.machine.name));
+        }
+        lacking
+    }
+
+    /// Whether anything changes. A project that would get none of its data back keeps waiting for its home host.
+    pub fn is_useful(&self) -> bool {
+        let lacks_nothing = self.loss.services.iter().all(|lost| self.lacking(lost).is_empty());
+        !self.backups.is_empty() || !self.loss.homes.is_empty() && lacks_nothing
+    }
+
+    /// The hosts on which the services can run, the best first.
+    ///
+    /// # Errors
+    ///
+    /// If there is none.
+    pub fn hosts(&self, state: &State) -> Result<Vec<Machine>, Refusal> {
+        let returning = self.loss.services.iter().filter(|lost| self.lacking(lost).is_empty());
+        let services: BTreeSet<_> = returning.map(LostService::name).collect();
+        let (mut fitting, mut why) = (Vec::new(), "no other host is up".to_owned());
+        let all = state.hosts.keys().filter_map(|name| Machine::named(state, name));
+        for host in all.filter(|host| host.is_ready(state) && !state.is_drained(&host.name)) {
+            let mut after = state.clone();
+            self.apply(&mut after, &host);
+            let transfer = Transfer {
+                services: services.clone(),
+                to: host.name.clone(),
+                ..Transfer::default()
+            };
+            match check_host(&after, &transfer) {
+                Ok(()) => fitting.push(host),
+                Err(misfit) => why = misfit.to_string(),
+            }
+        }
+        fitting.sort_by_cached_key(|host| self.rank(state, &host.name));
+        if fitting.is_empty() { refuse(why) } else { Ok(fitting) }
+    }
+
+    /// First comes the host with the volumes of an interrupted attempt, then the home host, a server, and the emptiest.
+    fn rank(&self, state: &State, host: &str) -> (bool, bool, bool, usize) {
+        let projects = || {
+            self.loss
+                .services
+                .iter()
+                .filter_map(|lost| Some((lost, state.projects.get(&lost.project)?)))
+        };
+        let services = projects().filter_map(|(lost, project)| project.services.get(&lost.service));
+        let has_volume = services
+            .flat_map(|own| &own.placement.volumes)
+            .any(|volume| state.has_volume(host, volume));
+        let is_home = projects().any(|(_, project)| project.home == host);
+        let copies = state
+            .assignments
+            .values()
+            .filter_map(|all| all.get(host))
+            .map(|own| own.instances.len());
+        (
+            !has_volume,
+            !is_home,
+            !self.loss.homes.is_empty() && !state.servers.contains(host),
+            copies.sum(),
+        )
+    }
+
+    /// Makes the records what they are when the data is on this host.
+    pub fn apply(&self, state: &mut State, to: &Machine) {
+        let returning = self.loss.services.iter().filter(|lost| self.lacking(lost).is_empty());
+        for volume in returning.flat_map(|lost| &lost.bound_volumes) {
+            state.volumes.remove(volume);
+        }
+        let former = |volume: &str| {
+            let mut all = self.loss.services.iter();
+            all.find(|lost| lost.parts.contains(&Part::Volume(volume.to_owned())))
+                .map(|lost| &lost.machine.name)
+        };
+        for volume in self.volumes() {
+            if let Some(former) = former(&volume).filter(|former| **former != to.name) {
+                state.transfers.leave(former, [volume.clone()]);
+            }
+            let record: &mut VolumeHost = state.volumes.entry(volume).or_default();
+            (record.host, record.id) = (to.name.clone(), to.id.clone());
+        }
+        let names: BTreeSet<_> =
+            self.loss.services.iter().map(|lost| &lost.project).chain(&self.loss.homes).collect();
+        for name in names {
+            let Some(project) = state.projects.get_mut(name) else { continue };
+            project.revision += 1;
+            let gets_home = self.loss.homes.contains(name);
+            if gets_home {
+                (project.home, project.home_id) = (to.name.clone(), Some(to.id.clone()));
+                project.home_since = Some(project.revision);
+                if let Some(home) = state.data_homes.get_mut(name) {
+                    (home.host, home.id) = (to.name.clone(), to.id.clone());
+                }
+            }
+            for lost in self.loss.services.iter().filter(|lost| lost.project == *name) {
+                let Some(service) = project.services.get_mut(&lost.service) else { continue };
+                let is_whole = self.lacking(lost).is_empty();
+                let is_bound = !lost.bound_volumes.is_empty() && !gets_home;
+                if is_whole && (is_bound || lost.own_data == Some(OwnData::Named)) {
+                    (service.recreated, service.restored_on) =
+                        (project.revision, Some(to.name.clone()));
+                } else if !is_whole && gets_home {
+                    // Nothing else would keep it from starting with empty folders.
+                    service.goal = Goal::Stopped;
+                }
+            }
+        }
+    }
+
+    /// What becomes of each service and project on this host, or why nothing does.
+    pub fn outcome(&self, to: &Result<Option<Machine>, String>) -> Vec<Recovered> {
+        let (host, failure) = (to.clone().ok().flatten().map(|host| host.name), to.clone().err());
+        let mut all = Vec::new();
+        for project in
+            self.loss.homes.iter().filter(|_| host.is_some() || self.loss.services.is_empty())
+        {
+            all.push(Recovered {
+                project: project.clone(),
+                host: host.clone(),
+                problem: failure.clone(),
+                ..Recovered::default()
+            });
+        }
+        for lost in &self.loss.services {
+            let lacking = self.lacking(lost).join(", ");
+            let problem = if failure.is_some() {
+                failure.clone()
+            } else if !lacking.is_empty() {
+                let is_stopped = host.is_some() && self.loss.homes.contains(&lost.project);
+                let fate = if is_stopped {
+                    "is stopped; \"up\" or \"start\" would run it without that"
+                } else {
+                    "waits"
+                };
+                Some(format!("no backup has {lacking}, so it {fate}"))
+            } else if host.is_none() && !self.loss.homes.is_empty() {
+                Some("it waits for \"portolan compose home\"".to_owned())
+            } else {
+                None
+            };
+            let time = lost
+                .parts
+                .iter()
+                .filter_map(|part| self.time_of(part))
+                .chain(self.own_time(lost))
+                .min();
+            all.push(Recovered {
+                project: lost.project.clone(),
+                service: Some(lost.service.clone()),
+                host: host.clone(),
+                time,
+                problem,
+            });
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::template::Template;
+    use serde_json::json;
+
+    use super::*;
+    use crate::backups::losses;
+    use crate::testing::Fleet;
+
+    fn saved(time: u64, paths: &[&str]) -> Saved {
+        Saved {
+            time,
+            parts: paths.iter().map(|path| (Part::Path((*path).into()), 1)).collect(),
+            ..Saved::default()
+        }
+    }
+
+    #[test]
+    fn a_service_gets_all_its_data_of_one_moment_or_does_not_start() {
+        let (mut fleet, at_home) = (Fleet::new(2), json!({"placement": {"home": "mounts a path"}}));
+        fleet.up(&json!({"db": at_home, "shipper": at_home, "wiki": at_home}));
+        let state = &mut fleet.state;
+        state.hosts.remove("h1");
+        // Each id of a template lists its paths.
+        for (service, paths) in state.projects.get_mut("p").unwrap().services.values_mut().zip([
+            "/data /wal",
+            "/wal",
+            "/pages",
+        ]) {
+            paths.clone_into(&mut service.template);
+        }
+        let all = losses(state, |_, paths| {
+            let binds: Vec<_> = paths.split(' ').map(|path| format!("{path}:{path}")).collect();
+            serde_json::from_value::<Template>(json!({"request": {"HostConfig": {"Binds": binds}}}))
+                .ok()
+        });
+        assert!(all.len() == 1 && !Recovery::new(&all[0], &BTreeMap::new()).is_useful());
+
+        let newest = [
+            ("p/db".into(), saved(1, &["/data", "/wal"])),
+            ("p/shipper".into(), saved(2, &["/wal"])),
+        ];
+        let recovery = Recovery::new(&all[0], &newest.clone().into());
+        assert_eq!(
+            recovery.backups.iter().map(|(_, saved)| saved).collect::<Vec<_>>(),
+            [&newest[0].1]
+        );
+        recovery.apply(state, &Machine::named(state, "h2").unwrap());
+        let goals: Vec<_> =
+            state.projects["p"].services.values().map(|service| service.goal).collect();
+        assert_eq!(
+            (state.projects["p"].home.as_str(), goals),
+            ("h2", vec![Goal::Running, Goal::Running, Goal::Stopped])
+        );
+    }
+}

@@ -1,0 +1,84 @@
+//! Without a target, each kind of data is backed up to another host, restored in place, and restored after the loss of its host.
+
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
+
+const APP: &str = "
+x-all: &all
+  {image: 'box:1', command: sleep 1000, stop_signal: KILL, restart: always, deploy: {placement: {constraints: [node.labels.data==yes]}}}
+services:
+  db: {<<: *all, volumes: ['data:/data'], x-backup: {keep: {last: 1}, max_pause: '${PAUSE:-1m}'}}
+  queue: {<<: *all, volumes: [/data], x-backup: {stop: true}}
+  dump: {<<: *all, volumes: ['other:/data'], x-backup: {command: cat /data/row}}
+volumes: {data: {}, other: {}}
+";
+const ROWS: &str =
+    "for service in db queue; do compose exec -T $service cat /data/row; done | xargs";
+
+fn write(app: &Project<'_>, row: &str) {
+    app.shell(&format!("for service in db queue dump; do compose exec -T $service sh -c 'echo {row} >/data/row'; done"));
+}
+
+#[test]
+fn another_host_keeps_the_backups_and_takes_the_services_over() {
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
+    let [h1, h2] = hosts.all();
+    start_cluster(&[h1, h2], 1);
+    let app = Project::new(h1, "app", APP);
+    app.shell("portolan node label h2 data=yes; PAUSE=1ms compose up -d");
+    assert!(h1.try_run("portolan status").contains("no backup: app/queue, app_data, app_other"));
+    app.fails("portolan backup now db", &["the pause has reached its limit of 1ms"]);
+    app.fails("portolan backup now dump", &["the command has exited with code 1"]);
+    app.fails("portolan status", &["the backup of app/db has failed", "share its site"]);
+
+    write(&app, "saved");
+    let started = || h2.run("docker inspect -f '{{.State.StartedAt}}' app-queue-1").stdout;
+    let first = started();
+    app.shell("compose up -d; portolan backup now; portolan backup now db");
+    h1.wait_for_success(
+        "portolan status | grep 'app/db was backed up .* app_data (1 kB)'",
+        seconds(30),
+    );
+    app.wait_for(ROWS, seconds(30));
+    assert_ne!(started(), first, "stop: true");
+    assert_eq!(app.shell("portolan backup ls db | grep -c app/db").stdout, "1");
+
+    restore_in_place(&app, h2);
+    lose_the_host(&app, h2);
+}
+
+fn restore_in_place(app: &Project<'_>, h2: &Host) {
+    write(app, "later");
+    app.fails("portolan backup restore db", &["Nothing has changed", "-yes"]);
+    app.shell("for service in db queue dump; do portolan backup restore -yes $service; done");
+    assert_eq!(app.shell(ROWS).stdout, "saved saved");
+    let old =
+        "docker run --rm -v $(docker volume ls -qf name=app_data.old):/old box:1 cat /old/row";
+    assert_eq!(h2.run(old).stdout, "later");
+    assert_eq!(std::fs::read(h2.file("agent/backups/app-dump.output")).unwrap(), b"saved\n");
+}
+
+fn lose_the_host(app: &Project<'_>, h2: &Host) {
+    app.fails("portolan node rm -restore -yes h2", &["h2 is up"]);
+    h2.power_off();
+    app.fails(
+        "portolan node rm -restore h2",
+        &["app/db can't come back", "node.labels.data", "Nothing has changed"],
+    );
+    app.fails(
+        "portolan node label h1 data=yes; portolan node rm -restore -yes h2",
+        &[
+            "app/db has got its backup",
+            "app/queue has got its backup",
+            "no backup has app_other, so it waits",
+        ],
+    );
+    assert_eq!(app.wait_for(ROWS, seconds(30)).stdout, "saved saved");
+    assert_eq!(running(&[app.host], "dump").len(), 0);
+
+    h2.power_on_with_agent();
+    h2.wait_for_success(
+        "docker volume inspect app_data; test -z \"$(docker ps -aq)\"",
+        seconds(30),
+    );
+}
