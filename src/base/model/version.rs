@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 4;
+pub const SERVER_VERSION: u32 = 5;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -29,6 +29,8 @@ pub enum Feature {
     Identities,
     /// Requests with a token, and those that manage tokens.
     Tokens,
+    /// The scheduler's records and fields for backups.
+    Backups,
 }
 
 impl Feature {
@@ -39,6 +41,7 @@ impl Feature {
             Self::KvChanges => 2,
             Self::Identities => 3,
             Self::Tokens => 4,
+            Self::Backups => 5,
         }
     }
 

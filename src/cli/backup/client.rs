@@ -32,7 +32,9 @@ pub(super) async fn named(api: &Api, name: &str) -> Result<Vec<String>> {
         all.into_iter().filter(|own| own.every.is_some() || own.last.is_some()).map(|own| own.name);
     let found: Vec<_> = all.filter(|own| own.split('/').any(|part| part == name)).collect();
     if found.is_empty() {
-        bail!("No project or service {name} has x-backup; \"portolan backup ls\" lists them");
+        bail!(
+            "No deployed project or service {name} has x-backup. After \"down\", run \"compose create\" first"
+        );
     }
     Ok(found)
 }

@@ -41,6 +41,7 @@ pub(in crate::cli) async fn recover(api: &Api, console: &mut Console<'_>) -> Res
         ask(api, &BackupCommand::Recover).await.map_err(|error| error.context(AGAIN))?;
     let (back, failed): (Vec<_>, Vec<_>) = all.iter().partition(|item| item.problem.is_none());
     back.iter().try_for_each(|item| console.print(sentence(item, "has got")))?;
+    all.iter().flat_map(|item| &item.notes).try_for_each(|note| console.print(shown(note)))?;
     failed.iter().try_for_each(|item| console.print_error(sentence(item, "has got")))?;
     if !failed.is_empty() {
         return console.fail(AGAIN);
@@ -50,7 +51,10 @@ pub(in crate::cli) async fn recover(api: &Api, console: &mut Console<'_>) -> Res
     await_services(api, &services.collect::<Vec<_>>()).await.map(|()| DONE)
 }
 
-fn sentence(Recovered { project, service, host, time, problem }: &Recovered, verb: &str) -> String {
+fn sentence(
+    Recovered { project, service, host, time, problem, .. }: &Recovered,
+    verb: &str,
+) -> String {
     let name = service.as_ref().map_or(project.clone(), |service| format!("{project}/{service}"));
     shown(&match (problem, host, time) {
         (Some(why), ..) => format!("{name} can't come back: {why}."),

@@ -101,6 +101,19 @@ impl ClusterBackup {
             }
             sleep(PAUSE).await;
         }
+        // A lost host with this one's name would keep it out of the catalog for a while.
+        for node in api.get_json::<Vec<Value>>("catalog/nodes", &[]).await? {
+            if node["Node"] == agent["Config"]["NodeName"]
+                && node["ID"] != agent["Config"]["NodeID"]
+            {
+                api.put(
+                    "catalog/deregister",
+                    &[],
+                    serde_json::json!({"Node": node["Node"]}).to_string().into_bytes(),
+                )
+                .await?;
+            }
+        }
         ask::<()>(api, &BackupCommand::Rebuild).await?;
         let code = recover(api, console).await?;
         console

@@ -61,7 +61,24 @@ impl Home {
             return console.print(shown(&view.project.home)).map(|()| DONE);
         };
         let trial = model::api::Manner { is_dry_run: true, timeout: None };
-        let answer = fleet.change(&name, &Change::Home(to.clone()), trial).await?;
+        let answer = fleet.change(&name, &Change::Home(to.clone()), trial).await;
+        let has_travelled_file = view.containers.iter().any(|copy| {
+            let service = view.project.services.get(&copy.instance.service);
+            copy.report.keeps_data.is_some()
+                && service.is_some_and(|own| own.placement.stays.is_none())
+        });
+        if answer.is_err() && has_travelled_file {
+            console.print_error(
+                "A file that an earlier release has deployed can move only after the next \"up\".",
+            )?;
+        }
+        let answer = answer?;
+        if fleet.hosts().await?.hosts.get(to).is_some_and(|host| !host.is_server) {
+            console.print_error(format_args!(
+                "{to} is no server, so commands can't run there, and each \"up\" sends the read-only paths of its own \
+                 machine. \"portolan node promote {to}\" changes that."
+            ))?;
+        }
         let relocation = answer.ok_or_else(|| not_deployed(&name))?.relocation.unwrap_or_default();
         let moving = Moving { invocation, fleet: &fleet, view: &view, to, relocation: &relocation };
         let plan = moving.plan_paths().await?;

@@ -118,10 +118,8 @@ impl<'a> Up<'a> {
         let mut deployment = snapshot.prepare(&self.selected, context, &images, notify).await?;
         self.apply_options(&mut deployment);
         // A server of an earlier release would drop the key. It also drops this field of all hosts from its answer.
-        let hosts = || snapshot.hosts.hosts.values();
-        let is_mixed = hosts().all(|view| view.host.files.is_none())
-            || hosts().any(|view| view.is_server && view.host.files.is_none());
-        if is_mixed && deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
+        let is_old = snapshot.hosts.hosts.values().all(|view| view.host.files.is_none());
+        if is_old && deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
             return Err(DeployError::BackupsUnknown.into());
         }
         if let Some(view) = &snapshot.stored {

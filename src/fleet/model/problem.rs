@@ -172,7 +172,8 @@ impl fmt::Display for Problem {
             Self::HomeDown { project, host } => write!(
                 f,
                 "{host}, the home host of {project}, is down. If it is gone for good, \
-                 \"portolan compose home HOST\" gives the project another one"
+                 \"portolan compose home HOST\" gives the project another one. With x-backup, \
+                 run \"portolan node rm -restore {host}\" instead"
             ),
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;

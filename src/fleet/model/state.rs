@@ -170,6 +170,11 @@ impl State {
             && !self.transfers.is_leftover(host, volume)
     }
 
+    /// The size of a host's volume, if that has measured it.
+    pub fn volume_bytes(&self, host: &str, volume: &str) -> Option<u64> {
+        self.hosts.get(host)?.files.as_ref()?.volume_bytes.get(volume).copied()
+    }
+
     /// Whether the machine that is a project's home host has left the fleet.
     pub fn has_lost_home(&self, project: &Project) -> bool {
         project.has_lost_home(self.hosts.get(&project.home))

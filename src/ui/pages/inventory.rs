@@ -125,6 +125,7 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
             state,
             Cell::link(&volume.host, named("host", &volume.host)),
             Cell::tags(&volume.users),
+            Cell::new(volume.bytes.map(size).unwrap_or_default()),
             volume.backup.map_or_else(
                 || Cell::badge(Tone::Off, "none"),
                 |(time, bytes)| {
@@ -139,7 +140,12 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
     page.list(
         visit,
         "Name or host",
-        Table::paged(visit, &["Volume", "State", "Host", "Used by", "Last backup"], found, row),
+        Table::paged(
+            visit,
+            &["Volume", "State", "Host", "Used by", "Size", "Last backup"],
+            found,
+            row,
+        ),
         none,
     );
     Ok(page)

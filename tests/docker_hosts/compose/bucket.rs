@@ -89,8 +89,10 @@ fn a_database_comes_back_from_a_bucket() {
         assert_eq!(pg.wait_for(BALANCES, seconds(60)).stdout, rows);
         println!("{what}: {:.1?} until the database answers", began.elapsed());
         assert_eq!(
-            pg.shell(&format!("compose exec -T db test -s /site/photo; cd uploads; {LISTING}"))
-                .stdout,
+            pg.shell(&format!(
+                "compose exec -T db cat /site/photo | cmp - site/photo; cd uploads; {LISTING}"
+            ))
+            .stdout,
             files
         );
     };
@@ -101,6 +103,7 @@ fn a_database_comes_back_from_a_bucket() {
     h1.power_off();
     let new = pg.on(h3);
     assert_is_back(&new, "the loss of all hosts", &prepare_rebuild(&new));
+    assert!(new.shell("portolan backup check").contains("the check of the backups of h2"));
     let password = std::fs::read_to_string(password).unwrap();
     for log in hosts.all().iter().map(Host::agent_log) {
         assert!(!log.contains(SECRET) && !log.contains(password.trim()));

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use base::time;
 use client::Raw;
-use engines::backups::{CLUSTER_TAG, ONLY_NAME, Repository, Restic, image_tag, tree_tag};
-use engines::files::{Arrival, Destination, Remote, Source};
+use engines::backups::{
+    CLUSTER_TAG, ONLY_NAME, Repository, Restic, image_tag, original_tag, tree_tag,
+};
+use engines::files::{Arrival, Destination, Remote, Source, delivery_key};
 use engines::images;
-use engines::volumes::{Result, on_thread};
+use engines::volumes::{self, PathFacts, PathRequest, Result, on_thread};
 use model::backups::Machine;
-use model::{Image, State, keys};
+use model::template::{DeliveryKind, Original};
+use model::{Image, Standing, State, keys};
 use tokio::time::sleep;
 
 use super::handle::{Backups, Records, failure};
@@ -24,10 +27,11 @@ const SOURCES_MAX: usize = 8;
 const RETURN_MAX: Duration = Duration::from_mins(2);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Something of a project that only hosts have. It never changes, so it is saved once.
+/// Something of a project that only hosts have. Only the original of a read-only path changes, so the others are saved once.
 enum Asset<'a> {
     Image(&'a Image),
     Tree { id: String, name: String },
+    Original { original: Original, key: String },
 }
 
 /// The assets of all projects by their tags, each with its project.
@@ -43,6 +47,16 @@ fn assets(records: &Records) -> BTreeMap<String, (&str, Asset<'_>)> {
             }
             let deliveries =
                 records.template(project, &service.template).unwrap_or_default().deliveries;
+            for delivery in deliveries.iter().filter(|own| own.kind == DeliveryKind::ReadOnly) {
+                let (Some(original), key) = (delivery.original.clone(), delivery_key(delivery))
+                else {
+                    continue;
+                };
+                all.insert(
+                    original_tag(project, &key),
+                    (project.as_str(), Asset::Original { original, key }),
+                );
+            }
             for (id, name) in deliveries.into_iter().filter_map(|own| Some((own.tree?, own.name))) {
                 all.insert(tree_tag(project, &id), (project.as_str(), Asset::Tree { id, name }));
             }
@@ -65,7 +79,9 @@ impl Backups {
         let archive = on_thread(move || Ok(server.archive())).await?;
         let (mut lacking, mut result) = (assets(records), Ok(()));
         for tag in restic.snapshots().await?.iter().flat_map(|snapshot| &snapshot.tags) {
-            lacking.remove(tag);
+            if !matches!(lacking.get(tag), Some((_, Asset::Original { .. }))) {
+                lacking.remove(tag);
+            }
         }
         for (tag, (project, asset)) in lacking {
             let folder = restic.scratch().await?;
@@ -73,6 +89,8 @@ impl Backups {
                 .await
             {
                 Ok(()) => drop(restic.save(&folder, &[tag]).await?),
+                // The owner may have deleted it, and the containers still have what was deployed.
+                Err(_) if matches!(asset, Asset::Original { .. }) => {}
                 failed => result = failed,
             }
         }
@@ -101,7 +119,15 @@ impl Backups {
             .collect();
         let is_used =
             |host: &str| state.assignments.get(project).is_some_and(|all| all.contains_key(host));
-        hosts.sort_by_key(|host| (host.name != self.admin.name, !is_used(&host.name)));
+        let is_home = |host: &str| {
+            state
+                .projects
+                .get(project)
+                .is_some_and(|own| own.home == host && !state.has_lost_home(own))
+        };
+        hosts.sort_by_key(|host| {
+            (!is_home(&host.name), host.name != self.admin.name, !is_used(&host.name))
+        });
         let mut why = failure("no host that is up has it");
         for Machine { name: host, .. } in hosts.iter().take(SOURCES_MAX) {
             let attempt = match asset {
@@ -109,6 +135,19 @@ impl Backups {
                     async { images::save(&self.engines.connect(host).await?, image, path).await }
                         .await
                         .map_err(failure)
+                }
+                Asset::Original { original, key } => {
+                    let source = if is_home(host) {
+                        Source::Path(original.path.clone())
+                    } else {
+                        Source::Latest(key.clone())
+                    };
+                    self.fetch(
+                        project,
+                        (host, source),
+                        Destination::Empty(path.display().to_string()),
+                    )
+                    .await
                 }
                 Asset::Tree { id, .. } => {
                     self.fetch(
@@ -122,7 +161,9 @@ impl Backups {
             let Err(error) = attempt else { return Ok(()) };
             why = error;
         }
-        let (Asset::Image(Image { name, .. }) | Asset::Tree { name, .. }) = asset;
+        let (Asset::Image(Image { name, .. })
+        | Asset::Tree { name, .. }
+        | Asset::Original { original: Original { path: name, .. }, .. }) = asset;
         Err(failure(format!("it lacks {name} of {project}: {why}")))
     }
 
@@ -134,22 +175,56 @@ impl Backups {
         }
     }
 
+    /// Gives the new home host of a project the read-only paths that it lacks, because the next `up` there would mount empty
+    /// folders. Returns a sentence for each that no host has.
+    pub(super) async fn bring_originals(
+        &self,
+        records: &Records,
+        project: &str,
+        host: &str,
+    ) -> Result<Vec<String>> {
+        let (to, mut notes) = (Remote { engines: &*self.engines, project, host }, Vec::new());
+        let paths = volumes::Remote::new(std::sync::Arc::clone(&self.engines), host);
+        let users = records.state.assignments.get(project).into_iter().flat_map(BTreeMap::keys);
+        let mut sources: Vec<_> = records.state.servers.iter().chain(users).collect();
+        sources.retain(|host| records.state.standing(host) == Standing::Up);
+        'assets: for (of, asset) in assets(records).into_values() {
+            let Asset::Original { original: Original { path, .. }, key } = asset else { continue };
+            if of != project
+                || !paths.ask_path::<PathFacts>(&path, PathRequest::Look).await?.kind.is_free()
+            {
+                continue;
+            }
+            for from in sources.iter().take(SOURCES_MAX) {
+                let fetching = to.fetch(
+                    (from, Source::Latest(key.clone())),
+                    Destination::Empty(path.clone()),
+                    std::future::ready(()),
+                );
+                if matches!(Box::pin(fetching).await, Ok(Arrival::Complete { .. })) {
+                    continue 'assets;
+                }
+            }
+            notes.push(format!("{path} is missing; put it there before the next \"up\""));
+        }
+        Ok(notes)
+    }
+
     /// Only the newest backup keeps its assets. So this makes one first, of the same records.
     pub(super) async fn prune_cluster(&self, records: &Records) -> Result {
         let is_saved = Box::pin(self.save_cluster(records)).await.is_ok();
-        let (restic, needed) = (self.open_cluster(&records.state).await?, assets(records));
+        let (restic, mut needed) = (self.open_cluster(&records.state).await?, assets(records));
         restic
             .forget(CLUSTER_TAG, &KEEP.map(|(period, count)| (period.to_owned(), count)).into())
             .await?;
-        for snapshot in restic.snapshots().await? {
-            if is_saved
-                && snapshot
-                    .tags
-                    .first()
-                    .is_some_and(|tag| tag.contains('=') && !needed.contains_key(tag))
-            {
-                restic.remove(&[&snapshot.id]).await?;
-            }
+        let all = restic.snapshots().await?;
+        let mut is_spare =
+            |tag: &String| is_saved && tag.contains('=') && needed.remove(tag).is_none();
+        let spare =
+            all.iter().rev().filter(|snapshot| snapshot.tags.first().is_some_and(&mut is_spare));
+        let spare: Vec<_> = spare.map(|snapshot| snapshot.id.as_str()).collect();
+        if !spare.is_empty() {
+            restic.remove(&spare).await?;
         }
         restic.prune().await
     }
@@ -182,7 +257,7 @@ impl Backups {
             sleep(PAUSE).await;
         }
         let (restic, mut needed) = (self.open_cluster(&records.state).await?, assets(&records));
-        for snapshot in restic.snapshots().await? {
+        for snapshot in restic.snapshots().await?.into_iter().rev() {
             if let Some((project, asset)) = snapshot.tags.first().and_then(|tag| needed.remove(tag))
             {
                 Box::pin(self.restore_asset(&restic, &snapshot.id, project, &asset)).await?;
@@ -209,6 +284,19 @@ impl Backups {
         let path = folder.join(ONLY_NAME);
         match asset {
             Asset::Image(image) => images::load(&engine, image, &path).await.map_err(failure),
+            Asset::Original { original, key } => {
+                let from = || (self.admin.name.as_str(), Source::Path(path.display().to_string()));
+                // What the owner has put there already stays.
+                if !Path::new(&original.path).exists() {
+                    self.fetch(project, from(), Destination::Empty(original.path.clone())).await?;
+                }
+                self.fetch(
+                    project,
+                    from(),
+                    Destination::Latest { key: key.clone(), copies: Vec::new() },
+                )
+                .await
+            }
             Asset::Tree { .. } => {
                 self.fetch(
                     project,

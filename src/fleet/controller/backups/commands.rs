@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::model::Feature;
 use base::time;
 use client::Raw;
 use engines::backups::{Repository, Restic};
@@ -31,6 +32,7 @@ impl Backups {
     pub async fn prepare_for(&self, change: &Change) -> std::result::Result<(), AdminError> {
         let Change::Up(deployment) = change else { return Ok(()) };
         if deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
+            self.check_servers()?;
             self.store_settings(None)
                 .await
                 .map_err(|error| AdminError::Refused(error.to_string()))?;
@@ -44,7 +46,17 @@ impl Backups {
     ///
     /// If the command fails as a whole.
     pub async fn command(&self, command: BackupCommand) -> std::result::Result<Value, AdminError> {
+        self.check_servers()?;
         Box::pin(self.answer(command)).await.map_err(|error| AdminError::Refused(error.to_string()))
+    }
+
+    fn check_servers(&self) -> std::result::Result<(), AdminError> {
+        let why = "backups need a later release on all servers; finish the upgrade first";
+        if self.admin.client.supports(Feature::Backups) {
+            Ok(())
+        } else {
+            Err(AdminError::Refused(why.to_owned()))
+        }
     }
 
     async fn answer(&self, command: BackupCommand) -> Result<Value> {
@@ -121,15 +133,6 @@ impl Backups {
 
     /// Returns the password if it is new. An address that was used before keeps its password, and gets the new credentials.
     async fn set_target(&self, state: &State, mut target: Target) -> Result<Option<String>> {
-        if state
-            .servers
-            .iter()
-            .any(|name| state.hosts.get(name).is_some_and(|host| host.files.is_none()))
-        {
-            return Err(failure(
-                "backups need a later release on all servers; finish the upgrade first",
-            ));
-        }
         let same = state.backups.settings.target.as_ref().filter(|old| old.url == target.url);
         let known = state.backups.settings.passwords.get(&target.url);
         target.password =
@@ -161,6 +164,10 @@ impl Backups {
             }
         }
         self.store_settings(Some(&target)).await?;
+        // Each gets a backup soon, because its last one may have been in such a repository.
+        for name in state.backups.attempts.keys() {
+            self.update(ATTEMPTS, name, |attempts: &mut Attempts| attempts.basis.clear()).await?;
+        }
         Ok(Some(target.password).filter(|_| known.is_none()))
     }
 

@@ -135,6 +135,9 @@ impl Backups {
             Task::Prune(Some(place)) => {
                 self.on(state, &place.owner)?.at(state, place, Work::Prune).await
             }
+            Task::Check(Some(place)) if place.owner.is_gone(state) => {
+                self.check_orphan(state, place, is_requested).await
+            }
             Task::Check(Some(place)) => {
                 self.on(state, &place.owner)?.at(state, place, Work::Check(is_requested)).await
             }

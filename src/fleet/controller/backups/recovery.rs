@@ -30,6 +30,7 @@ impl Backups {
         for loss in losses(&records.state, |project, id| records.template(project, id)) {
             let newest = Box::pin(self.newest(&records.state, &loss, &mut listings)).await;
             let mut recovery = Recovery::new(&loss, &newest.clone().unwrap_or_default());
+            let mut notes = Vec::new();
             let result = async {
                 newest?;
                 let Some(host) = self.choose_host(&records.state, &loss, &mut recovery).await?
@@ -39,13 +40,16 @@ impl Backups {
                 if removed.is_some() {
                     recovery.apply(&mut records.state, &host);
                 } else {
-                    self.restore(&records, &recovery, &host).await?;
+                    notes = self.restore(&records, &loss, &recovery, &host).await?;
                     records = self.commit(&recovery, &host).await?;
                 }
                 Result::Ok(Some(host))
             };
             let result = Box::pin(result).await.map_err(|error| error.to_string());
             outcomes.extend(recovery.outcome(&result));
+            if let Some(last) = outcomes.last_mut() {
+                last.notes.extend(notes);
+            }
         }
         Ok(outcomes)
     }
@@ -103,7 +107,15 @@ impl Backups {
         Err(why)
     }
 
-    async fn restore(&self, records: &Records, recovery: &Recovery<'_>, host: &Machine) -> Result {
+    /// Returns sentences on other data that the host has had, and on files that it lacks.
+    async fn restore(
+        &self,
+        records: &Records,
+        loss: &Loss,
+        recovery: &Recovery<'_>,
+        host: &Machine,
+    ) -> Result<Vec<String>> {
+        let mut notes = Vec::new();
         let mut worker = self.on(&records.state, host)?;
         worker.stops_services = false;
         if let Some(volume) = recovery
@@ -121,18 +133,20 @@ impl Backups {
                 labels: BTreeMap::new(),
                 ..records.data_of(&lost.project, &lost.service)?
             };
-            for note in worker
-                .at::<Vec<String>>(
-                    &records.state,
-                    &saved.place,
-                    Work::Restore(data, saved.id.clone()),
-                )
-                .await?
-            {
-                tracing::warn!(host = host.name, note, "a restore has met other data");
-            }
+            notes.extend(
+                worker
+                    .at::<Vec<String>>(
+                        &records.state,
+                        &saved.place,
+                        Work::Restore(data, saved.id.clone()),
+                    )
+                    .await?,
+            );
         }
-        Ok(())
+        for project in &loss.homes {
+            notes.extend(self.bring_originals(records, project, &host.name).await?);
+        }
+        Ok(notes.iter().map(|note| format!("On {}, {note}.", host.name)).collect())
     }
 
     /// Lets the services start, and returns the new records.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engines::backups::{ServiceData, Snapshot, Work};
+use engines::backups::{Repository, Restic, ServiceData, Snapshot, Work};
 use engines::volumes::{Remote, Result};
 use model::backups::{
     Machine, Part, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord, data_host,
@@ -61,6 +61,12 @@ fn is_missing(message: &str) -> bool {
     message.contains("does not exist") || message.contains("no such file")
 }
 
+/// Whether its host is gone, and each service that is deployed has a later backup elsewhere.
+fn may_be_deleted(state: &State, place: &Place) -> bool {
+    let mut last = model::backups::services(state).into_iter().filter_map(|service| service.last);
+    place.owner.is_gone(state) && last.all(|saved| saved.place != *place)
+}
+
 /// Where the next backup of a host goes. It stays with the host that keeps its others, as long as that is up.
 fn choose_place(state: &State, owner: &Machine) -> Result<Place> {
     let place = |keeper| Place { owner: owner.clone(), keeper };
@@ -112,7 +118,10 @@ impl Backups {
             self.check_target(state).await?;
             self.update(REPOSITORY, &place.key(), |stored| *stored = record.clone()).await?;
         }
-        let saved: Saved = worker.at(state, &place, Work::Save(data, rule.clone())).await?;
+        let saved: Saved = worker.at(state, &place, Work::Save(data, rule.clone())).await.map_err(|error| {
+            let advice = "If the repository is gone for good, \"portolan backup target set\" begins a new one";
+            if error.0.contains("config file") && is_missing(&error.0) { failure(format!("{error}. {advice}")) } else { error }
+        })?;
         self.check_target(state).await?;
         let note = |record: &mut ServiceRecord| {
             record.last = Saved { place: place.clone(), ..saved.clone() };
@@ -125,6 +134,24 @@ impl Backups {
         removal.map_err(|error| {
             failure(format!("it is stored, but old ones can't be removed: {error}"))
         })
+    }
+
+    /// Checks the repository of a host that is gone. This may take long, so it has another folder than the lists.
+    pub(super) async fn check_orphan(
+        &self,
+        state: &State,
+        place: &Place,
+        reads_all: bool,
+    ) -> Result {
+        let restic = Restic::open(
+            Repository::of_host(&state.backups.settings, place)?,
+            &self.folder.join("cluster"),
+        )
+        .await?;
+        match self.connected(&restic, place, restic.check(reads_all)).await {
+            Err(error) if is_missing(&error.0) && may_be_deleted(state, place) => Ok(()),
+            result => result,
+        }
     }
 
     /// The records must not name what is at an earlier target.
@@ -176,8 +203,15 @@ impl Backups {
                         .filter(|own| own.tags.iter().any(|tag| tag == name))
                         .map(|own| own.saved(place)),
                 ),
-                Err(error) if known.contains(place) || !is_missing(&error.0) => errors
-                    .push(format!("the backups of {} can't be read: {error}", place.owner.name)),
+                Err(error)
+                    if known.contains(place) && !may_be_deleted(state, place)
+                        || !is_missing(&error.0) =>
+                {
+                    errors.push(format!(
+                        "the backups of {} can't be read: {error}",
+                        place.owner.name
+                    ));
+                }
                 Err(_) => {}
             }
         }

@@ -13,6 +13,7 @@ mod wire;
 
 pub use restic::{Repository, Restic};
 pub use snapshot::{
-    CLUSTER_TAG, ONLY_NAME, ORIGIN, Snapshot, folder_of, image_tag, part_tag, tree_tag,
+    CLUSTER_TAG, ONLY_NAME, ORIGIN, Snapshot, folder_of, image_tag, original_tag, part_tag,
+    tree_tag,
 };
 pub use wire::{Event, Request, ServiceData, Work};

@@ -63,7 +63,10 @@ async fn read_messages(
     let (mut lines, mut retries) =
         (BufReader::new(stderr.take(OUTPUT_BYTES_MAX)).split(b'\n'), None);
     while let Some(line) = lines.next_segment().await? {
-        let line = String::from_utf8_lossy(&line);
+        // With `--json`, later versions wrap their messages.
+        let wrapped: serde_json::Value = serde_json::from_slice(&line).unwrap_or_default();
+        let message = wrapped["message"].as_str().or(wrapped["error"]["message"].as_str());
+        let line = message.map_or_else(|| String::from_utf8_lossy(&line), Into::into);
         // The other lines are those of a stack trace.
         if !line.contains(' ') || line.starts_with('\t') {
             continue;

@@ -5,7 +5,8 @@
 //! | a service | `PROJECT/SERVICE`, `origin=HASH`, and `FOLDER=BYTES` for each part | a folder for each part, and `user-range.json` |
 //! | the cluster | `cluster` | `content`, as from `snapshot save` |
 //! | an image that no registry has | `image=ID` | `content`, as from `docker save` |
-//! | a large read-only path | `tree=PROJECT/ID` | `content` |
+//! | a large read-only path as it was deployed | `tree=PROJECT/ID` | `content` |
+//! | a read-only path as it is | `original=PROJECT/KEY` | `content` |
 
 use model::backups::{Part, Place, Saved};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -29,6 +30,11 @@ pub fn image_tag(id: &str) -> String {
 /// The tag for a tree of files.
 pub fn tree_tag(project: &str, id: &str) -> String {
     format!("tree={project}/{id}")
+}
+
+/// The tag for the original of a read-only path.
+pub fn original_tag(project: &str, key: &str) -> String {
+    format!("original={project}/{key}")
 }
 
 /// Where a part is in a snapshot.

@@ -27,9 +27,12 @@ impl Docker {
             Some((inventory, read_at)) if read_at == changes => inventory,
             _ => read(&engine, &self.options.node_id).await?,
         };
-        inventory.files = Some(self.options.files.inventory());
+        let files = inventory.files.insert(self.options.files.inventory());
         inventory.saved_logs = self.options.logs.as_ref().map(LogKeeper::inventory);
         let mut cache = self.cache.lock();
+        if let Some(root) = engine.folders.first() {
+            files.volume_bytes = cache.sizes.of(root, &inventory.volumes);
+        }
         inventory.used = cache.usage.of(inventory.capacity);
         inventory.image_removals = cache.image_removals;
         let overlay = self.options.overlay.as_ref();

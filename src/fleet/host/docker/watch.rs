@@ -28,6 +28,7 @@ use super::runtime::Docker;
 use super::serving::Serving;
 use super::usage::Usage;
 use crate::runtime::{Container, Inventory, RuntimeError};
+use crate::volumes::Sizes;
 
 /// The pause between two looks at what has no events: files, the host's load, and the time.
 const TICK: Duration = Duration::from_secs(3);
@@ -87,6 +88,7 @@ pub(super) struct Cache {
     pub(super) taken_over: BTreeSet<String>,
     files: Changes,
     replaced: Replacements,
+    pub(super) sizes: Sizes,
     /// Whether `changed` has something to report.
     has_news: bool,
     /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
@@ -119,6 +121,7 @@ impl Cache {
             taken_over: BTreeSet::new(),
             files: Changes::default(),
             replaced: Replacements::default(),
+            sizes: Sizes::default(),
             has_news: false,
             has_run: false,
             ticked: time::now(),

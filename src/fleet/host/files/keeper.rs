@@ -81,7 +81,7 @@ impl FileKeeper {
     /// What the host's record says of its files.
     pub(crate) fn inventory(&self) -> HostFiles {
         let list = |name| names(&self.root().join(name)).unwrap_or_default();
-        HostFiles { projects: list(TREES), writable: list(WRITABLE) }
+        HostFiles { projects: list(TREES), writable: list(WRITABLE), ..HostFiles::default() }
     }
 
     fn project(&self, name: &str) -> io::Result<Arc<Project>> {

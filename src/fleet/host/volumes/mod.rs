@@ -10,8 +10,10 @@ mod backups;
 mod keeper;
 mod paths;
 mod shelf;
+mod sizes;
 mod verify;
 
 pub use backups::Backups;
 pub(crate) use backups::Seeds;
 pub use keeper::Keeper;
+pub(crate) use sizes::Sizes;

@@ -60,4 +60,6 @@ pub struct Recovered {
     pub time: Option<u64>,
     /// Why it doesn't come back with its data.
     pub problem: Option<String>,
+    /// Further sentences for the user.
+    pub notes: Vec<String>,
 }

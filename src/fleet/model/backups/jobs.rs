@@ -45,8 +45,12 @@ pub struct Job {
 
 impl fmt::Display for Task {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owner = |place: &Option<Place>| {
-            place.as_ref().map_or("the cluster".to_owned(), |place| place.owner.name.clone())
+        let owner = |place: &Option<Place>| match place {
+            Some(Place { owner, keeper: Some(keeper) }) => {
+                format!("{} on {}", owner.name, keeper.name)
+            }
+            Some(Place { owner, .. }) => owner.name.clone(),
+            None => "the cluster".to_owned(),
         };
         match self {
             Self::Service(project, service) => write!(f, "the backup of {project}/{service}"),
@@ -143,11 +147,11 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
     }
     for (key, record) in &state.backups.repositories {
         let Place { owner, keeper } = &record.place;
-        if owner.is_gone(state) {
-            continue;
-        }
         if !keeper.as_ref().is_some_and(|keeper| keeper.is_gone(state)) {
             repositories.push((key, Some(record.place.clone())));
+        }
+        if owner.is_gone(state) {
+            continue;
         }
         let kept = of_host.get(owner).cloned().unwrap_or_default();
         let (basis, task) = (format!("{kept:?}"), Task::Tidy(owner.clone(), kept));
@@ -157,9 +161,12 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
         );
     }
     for (key, place) in repositories {
-        let worker = place.as_ref().map(|place| place.owner.name.clone());
+        let is_orphan = place.as_ref().is_some_and(|place| place.owner.is_gone(state));
+        let worker = place.as_ref().filter(|_| !is_orphan).map(|place| place.owner.name.clone());
         let job = |task, every| Job { task, worker: worker.clone(), every, basis: String::new() };
-        jobs.insert(format!("prune/{key}"), job(Task::Prune(place.clone()), DAY));
+        if !is_orphan {
+            jobs.insert(format!("prune/{key}"), job(Task::Prune(place.clone()), DAY));
+        }
         jobs.insert(format!("check/{key}"), job(Task::Check(place), 7 * DAY));
     }
     jobs

@@ -51,7 +51,9 @@ pub fn problems(state: &State, now: u64) -> Vec<(String, Problem)> {
     let all = jobs(state).into_iter().filter(|(_, job)| !matches!(job.task, Task::Tidy(..)));
     let problems = all.filter_map(|(name, job)| {
         let attempts = state.backups.attempts.get(&name)?;
-        let is_wrong = attempts.failure.is_some() || job.is_late(attempts, now);
+        // The failure of a service on its former host says nothing of the present one.
+        let has_moved = matches!(job.task, Task::Service(..)) && attempts.basis != job.basis;
+        let is_wrong = attempts.failure.is_some() && !has_moved || job.is_late(attempts, now);
         is_wrong.then(|| {
             (name, Problem::Backup { job: job.task.to_string(), failure: attempts.failure.clone() })
         })
@@ -100,7 +102,11 @@ pub fn notes(state: &State) -> Vec<String> {
             }
         }
         parts.retain(|part| !covered.iter().any(|other| other.covers(part)));
-        lacking.extend(parts.iter().map(Part::to_string));
+        lacking.extend(parts.iter().map(Part::to_string).map(|name| {
+            let bytes =
+                state.volumes.get(&name).and_then(|volume| state.volume_bytes(&volume.host, &name));
+            bytes.map_or(name.clone(), |bytes| format!("{name} ({})", size(bytes)))
+        }));
     }
     if !lacking.is_empty() {
         let more = if lacking.len() > NAMED_MAX { " and more" } else { "" };

@@ -62,6 +62,9 @@ pub struct HostFiles {
     pub projects: BTreeSet<String>,
     /// Its folders with a writable file that has travelled.
     pub writable: BTreeSet<String>,
+    /// Roughly the sizes of its named volumes. They may be some hours old.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_bytes: BTreeMap<String, u64>,
 }
 
 /// What an administrator has said of a host.

@@ -26,6 +26,9 @@ pub struct VolumeView {
     /// The time of its last backup in seconds since 1970, and its size then in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<(u64, u64)>,
+    /// Roughly its size, if its host has measured that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
 }
 
 /// What the data of a volume on one host is good for.
@@ -98,6 +101,7 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
             users,
             transfer,
             backup,
+            bytes: state.volume_bytes(host, name),
         }
     };
     listed.chain(awaited).collect::<BTreeSet<_>>().into_iter().map(view).collect()

@@ -232,6 +232,7 @@ impl<'a> Recovery<'a> {
                 host: host.clone(),
                 time,
                 problem,
+                notes: Vec::new(),
             });
         }
         all

@@ -137,6 +137,7 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
         extensions,
         [
             "x-autoscale",
+            "x-backup",
             "x-cron",
             "x-heal",
             "x-ingress",
