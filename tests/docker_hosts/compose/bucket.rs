@@ -181,7 +181,7 @@ fn measure(pg: &Project<'_>, host: &Host) {
         let output = project.shell(line);
         println!("{what}: {:.1?}\n{}", began.elapsed(), output.stdout);
     };
-    pg.shell("sql CHECKPOINT; restic -qr $URL/peer init; sync");
+    pg.shell("sql CHECKPOINT; restic -q -r $URL/peer init; sync");
     let memory = format!(
         "ps -o rss= -p $(cat {agent}) -C restic | awk '{{ sum += $1 }} END {{ print int(sum / 1024) }}'"
     );
@@ -196,7 +196,7 @@ fn measure(pg: &Project<'_>, host: &Host) {
     time(
         "restic backup",
         &there,
-        "restic -qr $URL/peer backup $(docker volume inspect -f '{{.Mountpoint}}' pg_data); rm /run/sampling",
+        "restic -q -r $URL/peer backup $(docker volume inspect -f '{{.Mountpoint}}' pg_data); rm /run/sampling",
     );
     pg.shell("sql \"UPDATE pgbench_accounts SET filler = 'new' WHERE aid <= (SELECT max(aid) / 100 FROM pgbench_accounts)\"; sql CHECKPOINT");
     time("after 1 % has changed", pg, "portolan backup now db; portolan backup ls");
@@ -211,7 +211,7 @@ fn meet_faults(pg: &Project<'_>, host: &Host, bucket: &Host) {
     let fails_at = |verb: &str, line: &str, cause: &str, fault: &(dyn Fn() + Sync)| {
         let output = std::thread::scope(|scope| {
             scope.spawn(|| {
-                host.run(&format!("until pgrep -f '^restic --quiet {verb}'; do sleep 0.05; done; sleep 0.8; pkill -STOP -x restic"));
+                halt_midway(host, verb);
                 fault();
             });
             pg.try_shell(line)
@@ -231,7 +231,7 @@ fn meet_faults(pg: &Project<'_>, host: &Host, bucket: &Host) {
     let fill =
         "mount -o remount,size=$(($(df -k --output=used /srv/s3 | tail -n 1) + 20000))k /srv/s3";
     grow();
-    fails_at("backup", "portolan backup now db", "minimum free drive threshold", &|| {
+    fails_at("backup", "portolan backup now db", "no space left", &|| {
         at_the_bucket(fill);
     });
     bucket.run("mount -o remount,size=16g /srv/s3");
@@ -244,4 +244,13 @@ fn meet_faults(pg: &Project<'_>, host: &Host, bucket: &Host) {
         assert_eq!(pg.wait_for(BALANCES, seconds(60)).stdout, rows);
     }
     pg.shell("compose exec -T db rm /var/lib/postgresql/data/new; portolan backup check");
+}
+
+/// Halts restic when it has written 20 MB. A pruning writes little, so a few requests after its lock are enough.
+fn halt_midway(host: &Host, verb: &str) {
+    let bytes = if verb == "prune" { 5_500 } else { 20_000_000 };
+    host.run(&format!(
+        "until pid=$(pgrep -f '^restic --quiet {verb}'); do sleep 0.02; done
+         until {{ read -r; read -r _ written; }} </proc/$pid/io || exit; [ $written -gt {bytes} ]; do :; done; kill -STOP $pid"
+    ));
 }
