@@ -186,7 +186,7 @@ impl Backups {
             .map(|owner| Place { owner, keeper: None });
         let (mut all, mut errors) = (Vec::new(), Vec::new());
         for place in known.iter().chain(&likely).collect::<BTreeSet<_>>() {
-            if place.keeper.as_ref().is_some_and(|keeper| keeper.is_gone(state)) {
+            if place.is_lost(state) {
                 continue;
             }
             if !listings.contains_key(place) {

@@ -126,9 +126,11 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
         for (name, service) in &record.services {
             let Some(rule) = &service.upkeep.backup else { continue };
             let host = data_host(state, project, name).unwrap_or_default();
+            let stored = state.backups.services.get(&format!("{project}/{name}"));
+            let is_lost = stored.is_some_and(|stored| stored.last.place.is_lost(state));
             let (task, basis) = (
                 Task::Service(project.clone(), name.clone()),
-                format!("{} {}", host.id, url.unwrap_or_default()),
+                format!("{} {} {is_lost}", host.id, url.unwrap_or_default()),
             );
             jobs.insert(
                 format!("service/{project}/{name}"),
@@ -146,8 +148,8 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
         repositories.push(("cluster", None));
     }
     for (key, record) in &state.backups.repositories {
-        let Place { owner, keeper } = &record.place;
-        if !keeper.as_ref().is_some_and(|keeper| keeper.is_gone(state)) {
+        let owner = &record.place.owner;
+        if !record.place.is_lost(state) {
             repositories.push((key, Some(record.place.clone())));
         }
         if owner.is_gone(state) {

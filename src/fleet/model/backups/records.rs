@@ -126,6 +126,11 @@ pub struct Place {
 }
 
 impl Place {
+    /// Whether the repository has left the fleet with the host that has stored it.
+    pub fn is_lost(&self, state: &State) -> bool {
+        self.keeper.as_ref().is_some_and(|keeper| keeper.is_gone(state))
+    }
+
     /// The name of its record.
     pub fn key(&self) -> String {
         format!("{}/{}", self.owner.id, self.keeper.as_ref().map_or("target", |keeper| &keeper.id))

@@ -23,8 +23,7 @@ pub fn services(state: &State) -> Vec<ServiceBackup> {
             }
             let name = format!("{project}/{name}");
             let last = state.backups.services.get(&name).map(|record| record.last.clone());
-            let last = last
-                .filter(|last| !last.place.keeper.as_ref().is_some_and(|host| host.is_gone(state)));
+            let last = last.filter(|last| !last.place.is_lost(state));
             let failure = state
                 .backups
                 .attempts
@@ -40,7 +39,12 @@ pub fn services(state: &State) -> Vec<ServiceBackup> {
 pub fn last_of_volume(state: &State, volume: &str, users: &BTreeSet<String>) -> Option<(u64, u64)> {
     let wanted = Part::Volume(volume.to_owned());
     let all = users.iter().filter_map(|user| {
-        let last = &state.backups.services.get(user)?.last;
+        let last = &state
+            .backups
+            .services
+            .get(user)
+            .filter(|record| !record.last.place.is_lost(state))?
+            .last;
         Some((last.time, last.parts.iter().find(|(part, _)| *part == wanted)?.1))
     });
     all.max()
@@ -90,15 +94,19 @@ pub fn notes(state: &State) -> Vec<String> {
         let paths = state.data_homes.get(project).into_iter().flat_map(|home| &home.paths);
         let mut parts: Vec<_> = paths.cloned().map(Part::Path).collect();
         for (name, service) in &record.services {
-            if !saved.iter().any(|(own, _)| own.split_once('/') == Some((project, name))) {
+            let last = saved.iter().find(|(own, _)| own.split_once('/') == Some((project, name)));
+            // The output of a command stands for all volumes of its service.
+            if last.is_none_or(|(_, last)| last.parts.iter().all(|(part, _)| *part != Part::Output))
+            {
                 let local = service
                     .placement
                     .volumes
                     .iter()
                     .filter(|volume| state.volumes.contains_key(*volume));
                 parts.extend(local.cloned().map(Part::Volume));
-                lacking
-                    .extend(service.placement.stays.as_ref().map(|_| format!("{project}/{name}")));
+            }
+            if last.is_none() && service.placement.stays.is_some() {
+                lacking.insert(format!("{project}/{name}"));
             }
         }
         parts.retain(|part| !covered.iter().any(|other| other.covers(part)));
