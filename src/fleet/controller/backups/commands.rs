@@ -89,7 +89,11 @@ impl Backups {
             BackupCommand::Check => {
                 let mut outcomes =
                     self.ask_for(state, |task| matches!(task, Task::Check(_))).await?;
-                outcomes.extend(self.ask_for(state, |task| matches!(task, Task::Prune(_))).await?);
+                // A repair may need the data that no backup names.
+                if outcomes.iter().all(|(_, failure)| failure.is_none()) {
+                    outcomes
+                        .extend(self.ask_for(state, |task| matches!(task, Task::Prune(_))).await?);
+                }
                 json!(outcomes)
             }
             BackupCommand::Restore(name, id) => {
@@ -163,11 +167,12 @@ impl Backups {
                     .map_err(failure)?;
             }
         }
-        self.store_settings(Some(&target)).await?;
         // Each gets a backup soon, because its last one may have been in such a repository.
         for name in state.backups.attempts.keys() {
             self.update(ATTEMPTS, name, |attempts: &mut Attempts| attempts.basis.clear()).await?;
         }
+        // This comes last, because a failure after it would keep the password from the user.
+        self.store_settings(Some(&target)).await?;
         Ok(Some(target.password).filter(|_| known.is_none()))
     }
 
