@@ -22,6 +22,7 @@ pub(in crate::cli) async fn agree_to_recovery(
             .await?;
     for item in &plan {
         console.print(sentence(item, "will get"))?;
+        item.notes.iter().try_for_each(|note| console.print(shown(note)))?;
     }
     if plan.is_empty() {
         console.print("No service waits for lost data.")?;

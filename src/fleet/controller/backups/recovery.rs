@@ -37,10 +37,11 @@ impl Backups {
                 else {
                     return Ok(None);
                 };
+                notes = recovery.paths_left_behind(&records.state);
                 if removed.is_some() {
                     recovery.apply(&mut records.state, &host);
                 } else {
-                    notes = self.restore(&records, &loss, &recovery, &host).await?;
+                    notes.extend(self.restore(&records, &loss, &recovery, &host).await?);
                     records = self.commit(&recovery, &host).await?;
                 }
                 Result::Ok(Some(host))

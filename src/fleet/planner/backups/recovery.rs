@@ -84,6 +84,18 @@ impl<'a> Recovery<'a> {
         lacking
     }
 
+    /// A warning for each path of the lost home host that only services have written which are not deployed now.
+    pub fn paths_left_behind(&self, state: &State) -> Vec<String> {
+        let written = self.loss.homes.iter().filter_map(|project| state.data_homes.get(project));
+        let parts = written.flat_map(|home| &home.paths).cloned().map(Part::Path);
+        let mounted = || self.loss.services.iter().flat_map(|lost| &lost.parts);
+        let left = parts.filter(|part| !mounted().any(|own| own.covers(part)));
+        left.map(|path| {
+            format!("{path} is not restored, so a later \"up\" of its service starts without it.")
+        })
+        .collect()
+    }
+
     /// Whether anything changes. A project that would get none of its data back keeps waiting for its home host.
     pub fn is_useful(&self) -> bool {
         let lacks_nothing = self.loss.services.iter().all(|lost| self.lacking(lost).is_empty());
@@ -285,6 +297,11 @@ mod tests {
         assert_eq!(
             recovery.backups.iter().map(|(_, saved)| saved).collect::<Vec<_>>(),
             [&newest[0].1]
+        );
+        state.data_homes.entry("p".into()).or_default().paths =
+            ["/data".into(), "/reports".into()].into();
+        assert!(
+            matches!(&recovery.paths_left_behind(state)[..], [only] if only.starts_with("/reports "))
         );
         recovery.apply(state, &Machine::named(state, "h2").unwrap());
         let goals: Vec<_> =
