@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 5;
+pub const SERVER_VERSION: u32 = 6;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -31,6 +31,8 @@ pub enum Feature {
     Tokens,
     /// The scheduler's records and fields for backups.
     Backups,
+    /// Encrypted traffic, tokens for one project, the rights of local users, and the options of routes.
+    Hardening,
 }
 
 impl Feature {
@@ -42,6 +44,7 @@ impl Feature {
             Self::Identities => 3,
             Self::Tokens => 4,
             Self::Backups => 5,
+            Self::Hardening => 6,
         }
     }
 
