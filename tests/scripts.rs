@@ -11,8 +11,8 @@ use crate::harness::{program, setting, shared_input, skip};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The files of `tests/hosts` that are no scenario: tools, shared functions and benchmarks.
-const NOT_SCENARIOS: [&str; 8] =
-    ["common", "debian", "engines", "functions", "steps", "compose", "scale", "speed"];
+const NOT_SCENARIOS: [&str; 9] =
+    ["common", "debian", "engines", "functions", "machines", "steps", "compose", "scale", "speed"];
 
 /// Defines a test for each script of `tests/hosts`, with the variables that shorten it.
 macro_rules! scenarios {
