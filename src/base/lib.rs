@@ -19,6 +19,7 @@ pub mod proxy;
 pub mod seal;
 pub mod sockets;
 pub mod telemetry;
+pub mod terminal;
 pub mod time;
 
 pub use support::codec;

@@ -2,6 +2,9 @@
 
 /// Formats rows as a table. Two blanks separate the columns, and no line ends with a blank.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
+    // A name with a line break could pass for a further row.
+    let cell = |text: &String| base::terminal::escaped(&text.replace('\n', "\\n"));
+    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));

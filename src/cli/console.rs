@@ -1,8 +1,12 @@
 //! Where a command prints: standard output and standard error, or the buffers of a test.
+//!
+//! Any line may have a name that somebody else has chosen, so control characters are escaped here, for all commands.
+//! Only data and the program's own colours are written to the streams directly.
 
 use std::io::Write;
 
 use anyhow::Result;
+use base::terminal::escaped;
 
 use super::hints::Cause;
 
@@ -18,13 +22,15 @@ pub(super) struct Console<'a> {
     pub(super) out: &'a mut dyn Write,
     /// Standard error.
     pub(super) err: &'a mut dyn Write,
+    /// Whether a person reads the standard output, so that data is escaped too.
+    pub(super) is_terminal: bool,
     /// Why the command has failed, if there is a hint for that.
     pub(super) cause: Option<Cause>,
 }
 
 impl<'a> Console<'a> {
     pub(super) fn new(out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
-        Self { out, err, cause: None }
+        Self { out, err, is_terminal: false, cause: None }
     }
 
     /// Notes why the command fails. The first cause counts.
@@ -35,12 +41,12 @@ impl<'a> Console<'a> {
 
     /// Prints a line on standard output.
     pub(super) fn print(&mut self, line: impl std::fmt::Display) -> Result<()> {
-        Ok(writeln!(self.out, "{line}")?)
+        Ok(self.out.write_all(escaped(&format!("{line}\n")).as_bytes())?)
     }
 
     /// Prints a line on standard error.
     pub(super) fn print_error(&mut self, line: impl std::fmt::Display) -> Result<()> {
-        Ok(writeln!(self.err, "{line}")?)
+        Ok(self.err.write_all(escaped(&format!("{line}\n")).as_bytes())?)
     }
 
     /// Prints an error, and returns the exit code after a failure.

@@ -1,6 +1,7 @@
 //! `kv`: reads, writes and deletes keys. `kv_export.rs` holds the commands that copy many keys.
 
 use anyhow::{Context as _, Result};
+use base::terminal::escaped;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use reqwest::Method;
@@ -185,12 +186,15 @@ impl Get {
                 ("ModifyIndex", pair.modify_index.to_string()),
                 ("Session", session.to_owned()),
             ]);
-            write!(console.out, "{head}\nValue")?;
+            write!(console.out, "{}\nValue", escaped(&head))?;
             if !value.is_empty() {
                 console.out.write_all(b"            ")?;
             }
         } else if self.recurse {
-            write!(console.out, "{}:", pair.key)?;
+            write!(console.out, "{}:", escaped(&pair.key))?;
+        }
+        if console.is_terminal {
+            return console.print(String::from_utf8_lossy(&value));
         }
         console.out.write_all(&value)?;
         console.print("")

@@ -167,6 +167,7 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     };
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     let mut console = Console::new(&mut out, &mut err);
+    console.is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
     if words.is_empty()
         && let Some(environment) = cni_environment()
     {

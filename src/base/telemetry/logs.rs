@@ -14,6 +14,7 @@ use tracing_subscriber::{Registry, fmt, reload};
 
 use super::monitor::{LogMonitor, RETRYING_MODULES, VERBOSE_CRATES};
 use super::rotate::{LogRotation, Rotating};
+use crate::terminal::Escaping;
 
 /// Maximum length of the text of a level, in bytes.
 const LEVEL_BYTES_MAX: usize = 256;
@@ -73,11 +74,14 @@ impl LogHandle {
 pub fn init_logs(options: &LogOptions) -> Result<(LogHandle, LogMonitor), LogError> {
     let (level, handle) = reload::Layer::new(filter(&options.level)?);
     let writer = match (&options.file, options.rotation) {
-        (None, _) => BoxMakeWriter::new(std::io::stderr),
-        (Some(path), None) => BoxMakeWriter::new(Arc::new(open(path)?)),
+        (None, _) => BoxMakeWriter::new(|| Escaping(std::io::stderr())),
+        (Some(path), None) => {
+            let file = Arc::new(open(path)?);
+            BoxMakeWriter::new(move || Escaping(Arc::clone(&file)))
+        }
         (Some(path), Some(rotation)) => {
             let files = Rotating::open(path.clone(), rotation)?;
-            BoxMakeWriter::new(move || files.clone())
+            BoxMakeWriter::new(move || Escaping(files.clone()))
         }
     };
     let lines = fmt::layer().with_ansi(false);

@@ -282,7 +282,7 @@ fn text_line(event: &Event<'_>) -> String {
         written.expect("writing to a string does not fail");
     }
     line.push('\n');
-    line
+    crate::terminal::escaped(&line)
 }
 
 fn json_line(event: &Event<'_>) -> String {
@@ -300,7 +300,7 @@ fn json_line(event: &Event<'_>) -> String {
     for (name, value) in content.fields {
         line.insert(name.to_owned(), value.into());
     }
-    format!("{}\n", serde_json::Value::Object(line))
+    crate::terminal::escaped(&format!("{}\n", serde_json::Value::Object(line)))
 }
 
 #[cfg(test)]

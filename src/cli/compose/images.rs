@@ -108,7 +108,12 @@ impl Quiet {
                     notice.to_string()
                 };
                 // A closed standard error is no reason to abandon a pull or a build.
-                drop(console.borrow_mut().print_error(line));
+                let mut console = console.borrow_mut();
+                match notice {
+                    // The user's own build keeps its colours.
+                    Notice::Output { .. } => drop(writeln!(console.err, "{line}")),
+                    _ => drop(console.print_error(line)),
+                }
             }
         }
     }

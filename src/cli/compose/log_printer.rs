@@ -128,7 +128,8 @@ impl<'a, 'c> Printer<'a, 'c> {
     pub(super) fn exit(&mut self, name: &str, code: i64, restarts: bool) -> Result<()> {
         let more = if restarts { " (restarting)" } else { "" };
         let text = format!("{} exited with code {code}{more}", self.short(name));
-        self.console.print(self.coloured(name, text))
+        let line = self.coloured(name, printable(&text).collect());
+        Ok(writeln!(self.console.out, "{line}")?)
     }
 
     pub(super) fn warn(&mut self, text: impl Display) -> Result<()> {
