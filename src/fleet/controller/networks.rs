@@ -61,7 +61,7 @@ pub(crate) fn preferences(
     networks.iter().map(of).collect()
 }
 
-fn project_of(network: &NetworkRecord) -> Option<String> {
+pub(crate) fn project_of(network: &NetworkRecord) -> Option<String> {
     network.options().labels.remove(PROJECT_LABEL)
 }
 

@@ -149,10 +149,33 @@ impl FleetSnapshot {
         }
         let mut translated = Box::pin(files.send_all(first, context)).await?;
         self.add_former_subnets(&mut translated.deployment).await?;
+        translated.warnings.extend(self.foreign_networks(&project.name, &translated.deployment));
         for warning in &translated.warnings {
             notify(Notice::Warning(warning));
         }
         Ok(Deployment { take_over: self.former_host.clone(), ..translated.deployment })
+    }
+
+    /// A warning for each network that the project would use without having created it. Anybody who creates a
+    /// network chooses its labels, so the project's record must have it too.
+    fn foreign_networks(&self, project: &str, deployment: &Deployment) -> Vec<String> {
+        let is_known = |name| {
+            self.stored.as_ref().is_some_and(|view| view.project.networks.contains_key(name))
+        };
+        let own = deployment.networks.iter().filter(|(_, network)| !network.is_external);
+        own.filter_map(|(name, _)| {
+            let origin = match self.hosts.networks.get(name)?.as_deref() {
+                Some(owner) if owner == project && is_known(name) => return None,
+                Some(owner) if owner == project => "from before this deployment".to_owned(),
+                Some(owner) => format!("and was created for the project {owner}"),
+                None => "and was not created for this project".to_owned(),
+            };
+            Some(format!(
+                "the network {name} exists {origin}. It is used as it is, with its subnet and its other \
+                 containers. Set \"external: true\" if you mean to share it"
+            ))
+        })
+        .collect()
     }
 
     /// Notes the subnets that the networks have, or had, under Docker Compose.

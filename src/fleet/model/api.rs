@@ -320,6 +320,8 @@ pub struct FleetView {
     pub volumes: BTreeMap<String, String>,
     /// The home host of each project that has had writable paths.
     pub data_homes: BTreeMap<String, crate::DataHome>,
+    /// The networks of the cluster, each with the project that its label names.
+    pub networks: BTreeMap<String, Option<String>>,
 }
 
 /// A host that can run containers.

@@ -138,7 +138,13 @@ impl Admin {
     /// See [`Self::state`].
     pub async fn fleet(&self) -> Result<FleetView> {
         let snapshot = self.read(|key| !key.starts_with(keys::STATUS)).await?;
-        Ok(views::fleet(&snapshot.state, &self.name))
+        let mut view = views::fleet(&snapshot.state, &self.name);
+        if let Some(directory) = &self.networks {
+            let all = directory.networks().await?;
+            view.networks =
+                all.iter().map(|found| (found.name.clone(), networks::project_of(found))).collect();
+        }
+        Ok(view)
     }
 
     /// Changes a project, or in a dry run only says what would happen.

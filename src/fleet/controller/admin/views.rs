@@ -106,6 +106,7 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
     });
     let volumes = state.volumes.iter().map(|(name, record)| (name.clone(), record.host.clone()));
     FleetView {
+        networks: [].into(),
         server: server.to_owned(),
         hosts: hosts.collect(),
         volumes: volumes.collect(),
