@@ -84,8 +84,11 @@ async fn round(failed: &mut BTreeSet<String>) -> Result<(), Error> {
             Ok(()) => tracing::info!(container, "started a container that had missed the agent"),
             Err(error) => {
                 if !has_failed {
-                    let why = engine_error(&error);
-                    tracing::warn!(container, why, "cannot start a container; will try again");
+                    tracing::warn!(
+                        container,
+                        why = without_message(&error),
+                        "cannot start a container; will try again"
+                    );
                 }
                 failed.insert(id);
             }
@@ -102,4 +105,12 @@ fn is_refused(container: &ContainerInspectResponse, has_failed: bool) -> bool {
     let error = container.state.as_ref().and_then(|state| state.error.as_deref());
     matches!(policy, Some(ALWAYS | UNLESS_STOPPED | ON_FAILURE))
         && error.is_some_and(|error| error.contains(DRIVER) || (has_failed && !error.is_empty()))
+}
+
+/// The Engine's own message may quote the container's command, and with it a password.
+fn without_message(error: &Error) -> String {
+    match error {
+        Error::DockerResponseServerError { .. } => "\"docker inspect\" shows the error".to_owned(),
+        other => engine_error(other),
+    }
 }

@@ -35,6 +35,7 @@ pub mod overview;
 mod placeholders;
 mod problem;
 mod records;
+pub mod redact;
 mod sample;
 pub mod saved_logs;
 mod state;

@@ -43,7 +43,7 @@ pub struct Summary {
 #[serde(rename_all = "snake_case")]
 pub enum Trouble {
     /// Its host can't carry out the order.
-    #[error("can't start: {0}")]
+    #[error("{mark}{0}", mark = crate::redact::CANT_START)]
     Error(String),
     /// It has exited, and should run.
     #[error("has exited with code {0}")]

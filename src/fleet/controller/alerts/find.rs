@@ -66,7 +66,7 @@ impl Search<'_> {
     /// Of two findings for a subject, the first one counts.
     pub(super) fn add(&mut self, subject: Subject, hold: Duration, cause: &Cause<'_>) {
         self.found.entry(subject).or_insert_with(|| Finding {
-            text: one_line(&cause.to_string(), TEXT_BYTES_MAX),
+            text: one_line(&model::redact::sentence(&cause.to_string()), TEXT_BYTES_MAX),
             hold,
         });
     }

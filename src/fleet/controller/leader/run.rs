@@ -329,7 +329,7 @@ fn log(plan: &Plan) {
             ?action,
             name,
             host,
-            reason,
+            reason = model::redact::sentence(reason),
             "the scheduler decides"
         );
     }

@@ -342,7 +342,13 @@ impl Memory {
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
                 if self.failures == FAILURES_TO_REPORT {
-                    tracing::warn!(key.project, key.name, %error, "the Docker Engine keeps refusing");
+                    let error = model::redact::cause(&error.to_string());
+                    tracing::warn!(
+                        key.project,
+                        key.name,
+                        error,
+                        "the Docker Engine keeps refusing"
+                    );
                 }
                 (self.error, self.retry_at) =
                     (Some(error), Some(time::now() + pause(self.failures)));

@@ -193,7 +193,8 @@ impl Docker {
             let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
             // A hook must not keep a container alive that has to stop.
             if let Err(error) = hooks::run(engine, id, "pre_stop", &all, grace).await {
-                tracing::warn!(container = observed.instance, %error, "a hook has failed");
+                let error = model::redact::cause(&error.to_string());
+                tracing::warn!(container = observed.instance, error, "a hook has failed");
             }
         }
         let client = engine.client.clone().with_timeout(grace + KILL_MAX);

@@ -92,7 +92,7 @@ pub(crate) enum Cause<'a> {
     #[error("it has not started")]
     NotStarted,
     /// This quotes the host's error.
-    #[error("it has not started: {0}")]
+    #[error("it {mark}{0}", mark = model::redact::NOT_STARTED)]
     CantStart(&'a str),
     /// This quotes the reason that an earlier plan has stored with the run.
     #[error("{0}")]
