@@ -303,9 +303,13 @@ impl Identity {
     pub fn founding(&self) -> Option<ClusterRecord> {
         if self.vouching().is_some() && self.claim().is_none() {
             // With a join line, it expects the authority of other servers.
-            let Options { authority, join_file, .. } = &self.inner.options;
+            let Options { authority, join_file, has_log, .. } = &self.inner.options;
             let is_free = authority.is_none() && join_file.is_none();
-            return is_free.then(|| ClusterRecord::new(random_secret(), None));
+            // A cluster that has run before keeps the rights of its users.
+            return is_free.then(|| ClusterRecord {
+                limits_local_users: !has_log,
+                ..ClusterRecord::new(random_secret(), None)
+            });
         }
         let secrets = self.inner.secrets.lock();
         let cluster = ClusterRecord::new(secrets.authority.clone()?, secrets.join.clone());

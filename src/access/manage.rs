@@ -95,8 +95,11 @@ pub fn begin(registry: &Registry, members: &[Arc<Member>], confirmed: &[String])
         let record = HostRecord { name, role, was_server, ..HostRecord::default() };
         (member.id.clone(), HostRecord { state: State::Invited, ..record })
     };
-    let cluster =
-        ClusterRecord { is_converting: true, ..ClusterRecord::new(random_secret(), None) };
+    let cluster = ClusterRecord {
+        is_converting: true,
+        limits_local_users: false,
+        ..ClusterRecord::new(random_secret(), None)
+    };
     Ok(Some(Edit { cluster, hosts: alive.iter().map(invited).collect() }))
 }
 
@@ -115,6 +118,16 @@ pub fn finish(registry: &Registry) -> Option<Edit> {
 /// If the cluster is not secure.
 pub fn rotate_secret(registry: &Registry) -> Plan {
     let cluster = ClusterRecord { join_secret: random_secret(), ..cluster_of(registry)? };
+    Ok(Some(Edit { cluster, hosts: Vec::new() }))
+}
+
+/// Limits the users who may not use Docker, or gives them the rights that Consul would.
+///
+/// # Errors
+///
+/// If the cluster is not secure.
+pub fn limit_local_users(registry: &Registry, limits_local_users: bool) -> Plan {
+    let cluster = ClusterRecord { limits_local_users, ..cluster_of(registry)? };
     Ok(Some(Edit { cluster, hosts: Vec::new() }))
 }
 

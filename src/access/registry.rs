@@ -31,6 +31,10 @@ pub struct ClusterRecord {
     /// Whether `portolan secure -acl` has made tokens count. It stands here so that no restore undoes it.
     #[serde(default)]
     pub needs_tokens: bool,
+    /// Whether a client of the open port needs the right to use Docker to change hosts and networks. A cluster of
+    /// an earlier release gets this from `portolan secure -local-users`.
+    #[serde(default)]
+    pub limits_local_users: bool,
 }
 
 impl ClusterRecord {
@@ -43,6 +47,7 @@ impl ClusterRecord {
             is_converting: false,
             gossip: GossipKey::default(),
             needs_tokens: false,
+            limits_local_users: true,
         }
     }
 

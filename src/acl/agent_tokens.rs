@@ -37,6 +37,8 @@ pub(super) struct Saved {
     pub(super) is_on: bool,
     /// Whether the cluster had a token for DNS then.
     pub(super) has_dns_token: bool,
+    /// Whether it limited the users who may not use Docker.
+    pub(super) limits_local_users: bool,
     /// The tokens that were set through the HTTP API. They overrule those of the configuration.
     pub(super) tokens: AgentTokens,
 }

@@ -27,6 +27,19 @@ pub struct Mode {
     pub expired: u64,
     /// Not 0 while the hosts are asked for their callers.
     pub survey: Index,
+    /// Whether a client without a token needs the right to use Docker to change hosts and networks. `None` comes
+    /// from an earlier release, and from a server whose store has no secure cluster.
+    pub limits_local_users: Option<bool>,
+}
+
+impl Mode {
+    /// Whether an agent with the mode `known` has to get this one. A field that one side lacks is no difference,
+    /// or that agent would ask without a pause.
+    pub fn is_news_to(self, known: Self) -> bool {
+        let limits_local_users =
+            known.limits_local_users.map(|own| self.limits_local_users.unwrap_or(own));
+        Self { limits_local_users, ..self } != known
+    }
 }
 
 /// Finds a policy or a role.
@@ -204,4 +217,18 @@ pub async fn ask(
 /// [`Unavailable::Denied`], or those of any write.
 pub async fn change(client: &Client, change: &Change) -> Result<Answered, Unavailable> {
     decode(&client.acl(Action::Manage(encode(change))).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_that_one_release_lacks_wakes_no_agent() {
+        let old: Mode = serde_json::from_str("{}").unwrap();
+        let [strict, lax] = [true, false].map(|is| Mode { limits_local_users: Some(is), ..old });
+        assert!(strict.is_news_to(lax) && lax.is_news_to(strict));
+        assert!(!strict.is_news_to(old) && !old.is_news_to(strict));
+        assert!(Mode { is_on: true, ..strict }.is_news_to(old));
+    }
 }

@@ -144,7 +144,13 @@ impl Resolver {
         let is_on = settings.is_enabled || saved.is_on;
         let denies = settings.denies() || !settings.is_enabled;
         let known = Known {
-            mode: Mode { is_on, denies, has_dns_token: saved.has_dns_token, ..Mode::default() },
+            mode: Mode {
+                is_on,
+                denies,
+                has_dns_token: saved.has_dns_token,
+                limits_local_users: Some(saved.limits_local_users),
+                ..Mode::default()
+            },
             configured: settings.tokens.clone(),
             set: if settings.keeps_tokens { saved.tokens.clone() } else { AgentTokens::new() },
             ..Known::default()
@@ -170,6 +176,11 @@ impl Resolver {
     pub fn mode(&self) -> Mode {
         let mode = self.0.known.borrow().mode;
         Mode { denies: mode.is_on && (mode.denies || self.0.settings.denies()), ..mode }
+    }
+
+    /// Whether the cluster limits the users who may not use Docker, as far as this agent knows.
+    pub fn limits_local_users(&self) -> bool {
+        self.mode().limits_local_users == Some(true)
     }
 
     /// Whether a request has to carry its credential to the servers: tokens count, or no server has said yet
@@ -410,6 +421,8 @@ impl Resolver {
 
     async fn take(&self, mode: Mode) {
         let Known { mode: old, is_heard, .. } = *self.0.known.borrow();
+        let mode =
+            Mode { limits_local_users: mode.limits_local_users.or(old.limits_local_users), ..mode };
         self.0.known.send_if_modified(|known| {
             let is_new = !is_heard || old != mode;
             (known.mode, known.is_heard) = (mode, true);
@@ -423,7 +436,12 @@ impl Resolver {
             tracing::info!(on = mode.is_on, "access control has changed");
         }
         let mut saved = self.0.saved.lock().await;
-        let new = Saved { is_on: mode.is_on, has_dns_token: mode.has_dns_token, ..saved.clone() };
+        let new = Saved {
+            is_on: mode.is_on,
+            has_dns_token: mode.has_dns_token,
+            limits_local_users: self.limits_local_users(),
+            ..saved.clone()
+        };
         if let Err(error) = self.save(&mut saved, new).await {
             tracing::error!(%error, path = ?self.0.path, "cannot save whether tokens count");
         }

@@ -61,6 +61,13 @@ impl Rights {
         !self.named(resource).any(excepts) && self.decide(resource, "", Reach::Prefix, wanted)
     }
 
+    /// Whether the token may write at least one name of this resource.
+    pub fn writes_any(&self, resource: Resource) -> bool {
+        let ruled = self.named(resource).flat_map(|rules| rules.below(""));
+        let mut all = ruled.chain([("", Reach::Prefix)]);
+        all.any(|(name, reach)| self.decide(resource, name, reach, Level::Write))
+    }
+
     /// Whether the default or any rule may give the token a right to this resource.
     pub fn knows(&self, resource: Resource) -> bool {
         self.by_default || self.named(resource).next().is_some()

@@ -22,6 +22,7 @@ pub struct Table {
     settings: Settings,
     /// Whether `portolan secure -acl` has made tokens count, whatever the configuration says.
     is_enforced: bool,
+    limits_local_users: Option<bool>,
     pub(super) tokens: BTreeMap<String, Arc<KnownToken>>,
     by_secret: HashMap<Secret, Arc<KnownToken>>,
     /// The accessors of the tokens that expire, the first one first.
@@ -53,7 +54,12 @@ impl Table {
     /// Replaces all records with the entries below [`ACL_PREFIX`] at the store's index `now`.
     pub fn reload(&mut self, entries: Vec<Arc<KvEntry>>, now: Index) {
         let (settings, is_enforced) = (self.settings.clone(), self.is_enforced);
-        *self = Self { settings, is_enforced, ..Self::default() };
+        *self = Self {
+            settings,
+            is_enforced,
+            limits_local_users: self.limits_local_users,
+            ..Self::default()
+        };
         for entry in entries {
             self.update(&entry.key, Some(&entry));
         }
@@ -111,6 +117,11 @@ impl Table {
         self.generation += 1;
     }
 
+    /// Sets [`Mode::limits_local_users`].
+    pub fn limit_local_users(&mut self, limits: Option<bool>) {
+        self.limits_local_users = limits;
+    }
+
     /// What [`Self::enforce`] has set.
     pub fn is_enforced(&self) -> bool {
         self.is_enforced
@@ -141,6 +152,7 @@ impl Table {
             epoch: self.epoch,
             expired: expired.map_or(0, |(at, _)| *at),
             survey: self.survey,
+            limits_local_users: self.limits_local_users,
         }
     }
 

@@ -70,6 +70,10 @@ pub(super) async fn own(call: Call) -> Outcome {
     }
     if let Some(acl) = call.common.guards.acl.as_ref() {
         super::acl::describe(&call, acl, &mut shown).await;
+        shown["DebugConfig"]["LimitsLocalUsers"] = acl.limits_local_users().into();
+    }
+    if let Some(warning) = call.common.guards.exposure.lock().clone() {
+        shown["Problems"]["Ports"] = json!([warning]);
     }
     if let Some(authority) = call.common.guards.identity.as_ref().and_then(Identity::authority) {
         shown["Identity"]["Authority"] = tls::pem(&authority).into();

@@ -87,6 +87,7 @@ pub struct Options {
 /// The settings for requests that not every client may send.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Guards {
     /// Further names by which a browser may call a loopback address.
     pub allowed_hosts: Vec<String>,
@@ -96,6 +97,10 @@ pub struct Guards {
     pub is_admin_socket: bool,
     /// Whether the listener serves HTTPS.
     pub is_tls: bool,
+    /// Whether each client of HTTPS needs a certificate.
+    pub verifies_clients: bool,
+    /// The warning about what other machines may do at this agent's ports without a token.
+    pub exposure: Arc<parking_lot::Mutex<Option<String>>>,
     /// The certificates of this agent, whose warnings it shows.
     pub certificates: Vec<tls::Credentials>,
     /// The replica of this process, on a server.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::call::{Call, Outcome, Output};
-use super::caller::{Admitted, Right, admit};
+use super::caller::{Admitted, Right, admit, needs_operator, require_operator};
 use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
 use super::head::{self, Browsers, RequestLog, path};
@@ -224,7 +224,21 @@ fn dispatch(
         answer_memory: Mutex::new(None),
         body: Mutex::new(body),
     };
+    if needs_operator(&call, right, &head.method) {
+        let running = run_for_operator((handler, right), call, head.method);
+        return Dispatched::Running(route, extras, Box::pin(running));
+    }
     start((handler, right), call, extras, &head.method)
+}
+
+/// Looks up the caller before the handler starts.
+async fn run_for_operator(route: (Handler, Right), call: Call, method: Method) -> Outcome {
+    require_operator(&call).await?;
+    match start(route, call, Extras::default(), &method) {
+        Dispatched::Outcome(.., outcome) => outcome,
+        Dispatched::Running(.., running) => running.await,
+        Dispatched::Response(..) => unreachable!("the request has a route"),
+    }
 }
 
 /// Refuses what a web page or an image makes a program of this host send.

@@ -72,6 +72,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "undoes that",
     ),
     fleet(
+        PUT,
+        "/v1/internal/secure-local-users",
+        Async(|call| Box::pin(nodes::limit_local_users(call, true))),
+        "limits the users who may not use Docker",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/secure-local-users",
+        Async(|call| Box::pin(nodes::limit_local_users(call, false))),
+        "undoes that",
+    ),
+    fleet(
         GET,
         "/v1/internal/join-line",
         Async(|call| Box::pin(nodes::join_line(call, false))),

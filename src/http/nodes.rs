@@ -85,6 +85,12 @@ pub(super) async fn require_tokens(call: Call, is_required: bool) -> Outcome {
     Ok(call.json(&true))
 }
 
+/// `PUT /v1/internal/secure-local-users`, and `DELETE`.
+pub(super) async fn limit_local_users(call: Call, is_limited: bool) -> Outcome {
+    replica(&call)?.limit_local_users(is_limited).await?;
+    Ok(call.json(&true))
+}
+
 /// `GET /v1/internal/join-line`, and `PUT`, which first replaces the join secret.
 pub(super) async fn join_line(call: Call, rotate: bool) -> Outcome {
     let invitation = replica(&call)?.invitation(rotate).await?;

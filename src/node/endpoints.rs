@@ -14,6 +14,7 @@ use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket, UnixListener};
 
 use super::NodeError;
+use super::exposure::OpenPorts;
 use super::kept_ports::{KeptPorts, keep};
 use super::listen::{bind, new_socket, tcp, udp};
 use super::local::LocalNode;
@@ -54,6 +55,7 @@ pub(super) struct Servers {
     pub(super) backends: Backends,
     pub(super) dns: DnsServer,
     pub(super) own_api: OwnAddresses,
+    pub(super) open_ports: OpenPorts,
     pub(super) credentials: tls::Credentials,
     pub(super) handshake_timeout: Duration,
 }
@@ -147,7 +149,16 @@ impl Servers {
     ) -> Self {
         let (own_api, credentials) = (OwnAddresses::default(), local.certificates.https.clone());
         let handshake_timeout = local.config.tls.handshake_timeout;
-        Self { http, guards, backends, dns, own_api, credentials, handshake_timeout }
+        Self {
+            http,
+            guards,
+            backends,
+            dns,
+            own_api,
+            open_ports: OpenPorts::default(),
+            credentials,
+            handshake_timeout,
+        }
     }
 
     /// Answers administrators until the shutdown of `tasks`. Watches never learn of this socket.
@@ -167,6 +178,7 @@ impl Servers {
         match sockets {
             Sockets::Dns(udp, tcp) => self.dns.serve(udp, tcp, tasks),
             Sockets::Tls(OverTls::Https, socket) => {
+                let port = (!self.guards.verifies_clients).then(|| self.open_ports.add(&socket));
                 let (credentials, handshake_timeout) =
                     (self.credentials.clone(), self.handshake_timeout);
                 let listener = TlsListener { socket, credentials, handshake_timeout };
@@ -174,6 +186,7 @@ impl Servers {
                 let (guards, serving) = (self.guards.clone(), tasks.clone());
                 tasks.spawn(async move {
                     http::serve_tls(listener, options, guards, backends, &serving).await;
+                    drop(port);
                 });
             }
             Sockets::Tls(protocol, socket) => {
@@ -184,11 +197,15 @@ impl Servers {
             }
             Sockets::Http(listener, file) => {
                 let address = self.own_api.add(&listener);
+                let port = match &listener {
+                    Listener::Tcp(socket) => Some(self.open_ports.add(socket)),
+                    Listener::Unix(_) => None,
+                };
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
                 let (guards, serving) = (self.guards.clone(), tasks.clone());
                 tasks.spawn(async move {
                     http::serve_guarded(listener, options, guards, backends, &serving).await;
-                    drop((file, address));
+                    drop((file, address, port));
                 });
             }
         }

@@ -161,7 +161,8 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         ("build", format!("{CONSUL_VERSION}:portolan")),
         ("portolan", env!("CARGO_PKG_VERSION").to_owned()),
         (NETWORKS_TAG, NETWORKS_FORMAT.to_owned()),
-        (IDENTITY_TAG, "1".to_owned()),
+        // Version 2 can limit local users.
+        (IDENTITY_TAG, "2".to_owned()),
         ("vsn", "2".to_owned()),
         ("vsn_min", "2".to_owned()),
         ("vsn_max", "3".to_owned()),

@@ -390,6 +390,8 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
     http::Guards {
         is_admin_socket: false,
         is_tls: false,
+        verifies_clients: local.config.tls.https.verify_incoming,
+        exposure: Arc::default(),
         certificates: local.certificates.all(),
         is_dev: local.config.dev,
         scheduler: None,

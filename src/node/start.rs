@@ -118,6 +118,7 @@ impl Core {
         let tls = local.certificates.for_checks(config);
         let agent = Agent::start_with(options, tls, client.clone(), size(members.clone()), &tasks)
             .map_err(|error| NodeError::Config(error.to_string()))?;
+        tokens::guard_check_outputs(acl.clone(), agent.clone(), &tasks);
         tasks.spawn_until_shutdown(super::secure::publish_problem(identity.clone(), agent.clone()));
         if !config.disable_coordinates {
             let (name, size, source) =
@@ -313,6 +314,7 @@ fn serve_clients(
         tracing::info!("serving {endpoint}");
         endpoints.push(endpoint);
     }
+    super::exposure::start(&servers, tasks);
     if let Some(sockets) = endpoints::for_watches(&local.config, &local.data_dir) {
         servers.serve(sockets, tasks);
     }

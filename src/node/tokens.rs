@@ -4,6 +4,7 @@ use acl::Resolver;
 
 use super::NodeError;
 use super::local::LocalNode;
+use crate::agent::Agent;
 use crate::client::Client;
 use crate::dns::DnsServer;
 use crate::lifecycle::Tasks;
@@ -19,6 +20,19 @@ pub(super) fn start(
     local.certificates.acl.get_or_init(|| acl.clone());
     tasks.spawn_until_shutdown(acl.clone().follow());
     Ok(acl)
+}
+
+/// Keeps the outputs of containers' checks out of the catalog while the cluster limits its local users, from before
+/// this returns.
+pub(super) fn guard_check_outputs(acl: Resolver, agent: Agent, tasks: &Tasks) {
+    agent.hide_container_output(acl.limits_local_users());
+    tasks.spawn_until_shutdown(async move {
+        loop {
+            let changed = acl.changed();
+            agent.hide_container_output(acl.limits_local_users());
+            changed.await;
+        }
+    });
 }
 
 /// Makes DNS read with its present credential, from before this returns. It forgets its cached answers whenever

@@ -86,12 +86,15 @@ pub(crate) struct Agent {
 pub(crate) struct OwnProblems {
     pub(crate) tokens: Vec<String>,
     pub(crate) certificates: Vec<String>,
+    pub(crate) ports: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct AgentConfig {
     pub(crate) datacenter: String,
+    #[serde(default)]
+    pub(crate) node_name: String,
 }
 
 impl Member {

@@ -8,6 +8,7 @@ mod answers;
 mod cause;
 mod facts;
 mod identity;
+mod openness;
 mod problems;
 mod report;
 

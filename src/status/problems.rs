@@ -7,6 +7,7 @@ use base::model::PROBLEM_META;
 use super::agent_texts::is_certificate_refused;
 use super::answers::Member;
 use super::cause::Cause;
+use super::openness::is_of_ports;
 use super::report::Report;
 
 /// How urgent a problem is. The value is the exit code.
@@ -82,6 +83,7 @@ impl Report {
         }
         problems.extend(self.problems_of_cluster());
         problems.extend(reported_warnings(&self.of_certificates));
+        problems.extend(self.open_ports().map(warning));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.urgency));
         problems
     }
@@ -190,8 +192,11 @@ impl Report {
         let alive = self.members.iter().filter(|member| member.is_alive());
         let alive: BTreeSet<_> = alive.map(|member| &member.name).collect();
         self.nodes.iter().filter(move |node| alive.contains(&node.name)).flat_map(|node| {
-            let reported =
-                node.meta.iter().flatten().filter(|(key, _)| key.starts_with(PROBLEM_META));
+            let reported = node
+                .meta
+                .iter()
+                .flatten()
+                .filter(|(key, _)| key.starts_with(PROBLEM_META) && !is_of_ports(key));
             reported.map(|(_, text)| Cause::Host { name: node.name.clone(), text: text.clone() })
         })
     }

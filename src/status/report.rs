@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
 use super::cause::Cause;
 use super::identity::OwnIdentity;
+use super::openness::Openness;
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -70,6 +71,8 @@ pub struct Report {
     pub(crate) runs_scripts: bool,
     /// What the agent finds wrong with access control.
     pub(crate) of_tokens: Vec<String>,
+    /// What callers without a token may do at the agent.
+    pub(crate) openness: Openness,
 }
 
 impl Report {
@@ -121,6 +124,7 @@ impl Report {
                 (Some(Vec::new()), Summary::default())
             };
         Ok(Self {
+            openness: Openness::of(&agent),
             of_networks,
             of_projects,
             deployments,

@@ -26,7 +26,7 @@ const NETWORK_ROUTES: [&str; 4] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 23] = [
+pub(crate) const FLEET_ROUTES: [&str; 24] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -35,6 +35,7 @@ pub(crate) const FLEET_ROUTES: [&str; 23] = [
     "/v1/internal/secure",
     "/v1/internal/secure-survey",
     "/v1/internal/secure-acl",
+    "/v1/internal/secure-local-users",
     "/v1/internal/join-line",
     "/v1/internal/compose/volumes",
     "/v1/internal/compose/alerts",

@@ -68,6 +68,8 @@ pub const CONTAINER_META: &str = "docker-container";
 
 /// How the keys of a node's metadata begin under which its agent reports a problem of its host.
 pub const PROBLEM_META: &str = "portolan-problem-";
+/// The kind of problem that is a warning about a port which needs no token.
+pub const PORT_PROBLEM: &str = "open-port";
 
 /// An instance of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

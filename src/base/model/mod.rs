@@ -34,7 +34,7 @@ pub use autopilot::{Autopilot, ServerHealth};
 pub use backup::Backup;
 pub use catalog::{
     CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
-    PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
+    PORT_PROBLEM, PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
 };
 pub use command::{
     COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,

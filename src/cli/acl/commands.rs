@@ -14,6 +14,9 @@ use crate::cli::input::read_input;
 use crate::cli::path::ApiPath;
 use crate::cli::target::Servers;
 
+const NOT_REQUIRED: &str = "Tokens don't count yet: every client of an HTTP or HTTPS port may read and write all \
+    keys and services. Run \"portolan secure -acl\" before you open a port.";
+
 /// The kinds of an agent's tokens, as the command and as the API name them.
 const AGENT_TOKENS: [(&str, &str); 7] = [
     ("default", "default"),
@@ -76,6 +79,7 @@ pub(super) struct Agent {
 
 impl Acl {
     pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let creator = if let Self::Token(token) = &self { token.creator() } else { None };
         let text = match self {
             Self::Bootstrap(bootstrap) => bootstrap.run().await,
             Self::Policy(policy) => policy.run().await,
@@ -85,6 +89,12 @@ impl Acl {
         }?;
         if !text.is_empty() {
             console.print(text)?;
+        }
+        if let Some(api) = creator
+            && let Ok(agent) = api.get_json::<serde_json::Value>("agent/self", &[]).await
+            && agent["DebugConfig"]["ACLsEnabled"] == false
+        {
+            console.print_error(NOT_REQUIRED)?;
         }
         Ok(DONE)
     }

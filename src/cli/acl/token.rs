@@ -192,6 +192,11 @@ struct Merge {
 }
 
 impl Command {
+    /// The agent at which this command creates a token, if it does.
+    pub(super) fn creator(&self) -> Option<Api> {
+        if let Self::Create(create) = self { create.agent.open().ok() } else { None }
+    }
+
     /// Runs the command, and returns what it prints.
     pub(super) async fn run(self) -> Result<String> {
         match self {

@@ -1,6 +1,7 @@
 //! `node` and `secure`: the commands with which an administrator manages the hosts of a cluster.
 
 mod list;
+mod local_users;
 mod node;
 mod remove;
 mod secure;

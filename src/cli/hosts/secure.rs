@@ -7,6 +7,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::list::Hosts;
+use super::local_users;
 use super::tokens::{self, Asking};
 use crate::cli::api::Api;
 use crate::cli::columns::printable;
@@ -43,6 +44,13 @@ pub(in crate::cli) struct Secure {
     /// Stop requiring tokens. The tokens, policies and roles stay.
     #[arg(long = "no-acl", conflicts_with = "acl")]
     no_acl: bool,
+    /// Also limit the users who may not use Docker, as a new cluster does: they can't change hosts and networks,
+    /// and read neither the gossip key nor the output of containers' health checks.
+    #[arg(long = "local-users", conflicts_with = "no_acl")]
+    local_users: bool,
+    /// Give these rights to every client of the HTTP port again.
+    #[arg(long = "no-local-users", conflicts_with_all = ["local_users", "acl", "no_acl"])]
+    no_local_users: bool,
     /// Only show what would change.
     #[arg(long = "dry-run")]
     dry_run: bool,
@@ -63,12 +71,18 @@ impl Secure {
         if self.no_acl {
             return tokens::stop_requiring(&api, asking, console).await;
         }
+        if self.no_local_users {
+            return local_users::stop_limiting(&api, asking, console).await;
+        }
         let hosts = Hosts::read(&api).await.context("Error listing the hosts")?;
-        let code = if self.acl && hosts.stage == "secure" {
+        let mut code = if (self.acl || self.local_users) && hosts.stage == "secure" {
             DONE
         } else {
             self.secure(&api, hosts, console).await?
         };
+        if code == DONE && self.local_users {
+            code = local_users::limit(&api, asking, console).await?;
+        }
         if code == DONE && self.acl {
             tokens::require(&api, asking, console).await
         } else {

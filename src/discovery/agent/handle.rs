@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::lifecycle::Tasks;
 use base::limits::META_VALUE_BYTES_MAX;
-use base::model::{Check, Event, Node, PROBLEM_META, Service};
+use base::model::{Check, Event, Node, PORT_PROBLEM, PROBLEM_META, Service};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -48,6 +48,11 @@ impl Agent {
     /// Sets whether new outputs of checks are discarded. Existing outputs stay.
     pub fn discard_output(&self, discard: bool) {
         self.state.registry().discard_output = discard;
+    }
+
+    /// Sets whether the outputs of the programs that check containers stay out of the catalog.
+    pub fn hide_container_output(&self, hides: bool) {
+        self.state.hide_container_output(hides);
     }
 
     /// A sentence about each kind of changed option that the last reload could not apply.
@@ -97,15 +102,22 @@ impl Agent {
 
     /// Replaces the problems of this host, each of which is a kind and a sentence. They are metadata
     /// of the node, under [`PROBLEM_META`]. If they are new, waits for the push like
-    /// [`Agent::register_service`]. The problem of the identity stays.
+    /// [`Agent::register_service`]. The problems of the identity and of open ports stay.
     pub async fn set_problems(&self, problems: Vec<(&str, String)>) {
-        self.replace_problems(|kind| kind != IDENTITY_PROBLEM, problems).await;
+        self.replace_problems(|kind| ![IDENTITY_PROBLEM, PORT_PROBLEM].contains(&kind), problems)
+            .await;
     }
 
     /// Sets or ends the problem that this host has no identity in its secure cluster.
     pub async fn set_identity_problem(&self, what: Option<String>) {
         let problems = what.map(|what| (IDENTITY_PROBLEM, what)).into_iter().collect();
         self.replace_problems(|kind| kind == IDENTITY_PROBLEM, problems).await;
+    }
+
+    /// Sets or ends the warning that other machines need no token at a port of this host.
+    pub async fn set_port_problem(&self, what: Option<String>) {
+        let problems = what.map(|what| (PORT_PROBLEM, what)).into_iter().collect();
+        self.replace_problems(|kind| kind == PORT_PROBLEM, problems).await;
     }
 
     async fn replace_problems(&self, is_replaced: fn(&str) -> bool, problems: Vec<(&str, String)>) {

@@ -31,6 +31,8 @@ pub(super) struct Registry {
     pub(super) output_max: usize,
     /// Whether outputs are discarded.
     pub(super) discard_output: bool,
+    /// Whether the outputs of the programs that check containers are replaced by a hint.
+    pub(super) hides_container_output: bool,
     pub(super) services: BTreeMap<String, ServiceEntry>,
     pub(super) checks: BTreeMap<String, CheckEntry>,
     /// The ids of the checks of each service. Contains exactly the checks that have a service.
@@ -100,6 +102,7 @@ impl Registry {
             output_interval,
             output_max: limits::CHECK_OUTPUT_BYTES_MAX,
             discard_output: false,
+            hides_container_output: false,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
             of_service: BTreeMap::new(),

@@ -19,6 +19,7 @@ use super::disk::CheckResult;
 use super::error::AgentError;
 use super::plan::{output_max, span};
 use super::registry::{CheckEntry, Registry};
+use super::spec::HEALTH_STARTING;
 
 /// What a new result has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +103,12 @@ impl Registry {
 
     /// Records a result, and marks it as pending or schedules its push.
     fn apply_result(&mut self, id: &str, mut result: CheckResult, when: When) -> ResultChange {
+        if self.hides_container_output
+            && !matches!(result.output.as_str(), "" | HEALTH_STARTING)
+            && let Some(hint) = self.checks.get(id).and_then(|entry| entry.spec.output_hint())
+        {
+            hint.clone_into(&mut result.output);
+        }
         let fits = result.output.floor_char_boundary(bounds::CHECK_WORDS_BYTES_MAX);
         result.output.truncate(if self.discard_output { 0 } else { fits });
         let entry = self.checks.get_mut(id).expect("the caller looked it up");
@@ -128,6 +135,21 @@ impl Registry {
         }
         self.wake_aliases(&service);
         change
+    }
+
+    /// Sets whether the outputs of containers' checks are hidden. Those that the catalog has are replaced at once.
+    pub(super) fn hide_container_output(&mut self, hides: bool, when: When) -> ResultChange {
+        if std::mem::replace(&mut self.hides_container_output, hides) || !hides {
+            return ResultChange::Same;
+        }
+        let private = self.checks.iter().filter(|(_, entry)| entry.spec.output_hint().is_some());
+        let private: Vec<_> = private.map(|(id, entry)| (id.clone(), entry.result())).collect();
+        for (id, result) in private {
+            self.apply_result(&id, result, when);
+            self.pending.results.insert(id);
+            self.generation += 1;
+        }
+        ResultChange::Output
     }
 
     /// The result of a TTL check, which must be written to disk. `None` for all other checks.

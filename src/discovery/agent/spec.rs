@@ -67,7 +67,28 @@ pub struct CheckRun {
     pub is_direct: bool,
 }
 
+/// What follows the id of a service in the id of the check that mirrors its container's `HEALTHCHECK`.
+pub(crate) const HEALTH_SUFFIX: &str = ":health";
+/// The output of that check until the Engine has one.
+pub(crate) const HEALTH_STARTING: &str = "the container's health check has not passed yet";
+
 impl CheckSpec {
+    /// What stands in place of an output that only users of Docker may read. `None` for other checks: every user
+    /// can connect to a container's port.
+    pub(super) fn output_hint(&self) -> Option<&'static str> {
+        match self.check.kind {
+            _ if !self.how.is_direct => None,
+            CheckKind::Docker | CheckKind::Script => {
+                Some("its output is not shown, because it may have secrets")
+            }
+            _ => self
+                .check
+                .id
+                .ends_with(HEALTH_SUFFIX)
+                .then_some("\"docker inspect\" on its host shows the output"),
+        }
+    }
+
     /// Whether a container has asked for this check, which runs a program in that container.
     pub(super) fn is_container_command(&self) -> bool {
         self.check.kind == CheckKind::Docker && self.how.is_direct

@@ -124,6 +124,12 @@ impl LocalState {
         Ok(change)
     }
 
+    /// See [`Registry::hide_container_output`].
+    pub(super) fn hide_container_output(&self, hides: bool) {
+        let change = self.registry().hide_container_output(hides, When::now());
+        self.wake_if_changed(change);
+    }
+
     fn wake_if_changed(&self, change: ResultChange) {
         match change {
             ResultChange::Same => {}

@@ -191,7 +191,7 @@ fn health(health: &Health) -> Option<(CheckStatus, String)> {
     let last = health.log.iter().flatten().next_back();
     let output = last.and_then(|result| result.output.clone());
     let starting = health.status == Some(HealthStatusEnum::STARTING);
-    let text = if starting { "the container's health check has not passed yet" } else { "" };
+    let text = if starting { crate::agent::HEALTH_STARTING } else { "" };
     Some((status, output.filter(|output| !output.is_empty()).unwrap_or_else(|| text.to_owned())))
 }
 

@@ -232,7 +232,7 @@ impl<'a> Port<'a> {
             }
         }
         if let Some((status, output)) = container.health.clone() {
-            let (check, first) = (format!("{id}:health"), status.as_str());
+            let (check, first) = ([id, crate::agent::HEALTH_SUFFIX].concat(), status.as_str());
             checks.push(set_by_agent(&check, "Docker", first));
             results.push(KnownResult { check, status, output });
         }

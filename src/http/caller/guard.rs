@@ -19,7 +19,7 @@ const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip
 
 /// Why a caller may not change containers.
 #[derive(Debug, Error)]
-enum Denied {
+pub(super) enum Denied {
     #[error(
         "only a client that connects to 127.0.0.1 may attach containers: add that address to -client"
     )]
@@ -37,14 +37,12 @@ enum Denied {
 
 /// Fails with 403 unless the caller is root, or may use the socket of the Docker Engine.
 pub(in crate::http) async fn require_docker_user(call: &Call) -> Result<(), Failure> {
-    let decided = decide(call).await;
+    let is_local = call.quota.address.to_canonical().is_loopback();
+    let decided = if is_local { decide(call).await } else { Err(Denied::Remote) };
     decided.map_err(|denied| Failure::new(StatusCode::FORBIDDEN, denied.to_string()))
 }
 
-async fn decide(call: &Call) -> Result<(), Denied> {
-    if !call.quota.address.to_canonical().is_loopback() {
-        return Err(Denied::Remote);
-    }
+pub(super) async fn decide(call: &Call) -> Result<(), Denied> {
     if is_check(&call.headers) || OF_PROXIES.iter().any(|name| call.headers.contains_key(*name)) {
         return Err(Denied::Indirect);
     }

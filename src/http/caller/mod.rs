@@ -5,9 +5,11 @@
 //! A request that changes containers gives the caller what Docker's socket would give. So it is
 //! accepted from the same users. The kernel names the user at the other end of a connection
 //! (`owner`), and the permissions of the socket decide (`permission`). Start reading at `guard`.
+//! A cluster that limits its local users treats changes of hosts and networks alike (`operator`).
 
 mod admission;
 mod guard;
+mod operator;
 mod owner;
 mod permission;
 mod rights;
@@ -15,4 +17,5 @@ mod token;
 
 pub(super) use admission::{Admitted, admit};
 pub(super) use guard::require_docker_user;
+pub(super) use operator::{needs_operator, require_operator};
 pub(super) use rights::Right;

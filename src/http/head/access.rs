@@ -48,9 +48,22 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether any other machine may write.
+    pub(crate) fn has_remote_writers(&self) -> bool {
+        let is_loopback = |Network { address, bits }: &Network| {
+            address.is_loopback() && *bits >= if address.is_ipv4() { 8 } else { 128 }
+        };
+        self.writers.is_empty() || !self.writers.iter().all(is_loopback)
+    }
+
+    /// Whether the path is blocked.
+    pub(crate) fn blocks(&self, path: &str) -> bool {
+        self.blocked.iter().any(|blocked| path.starts_with(blocked.as_str()))
+    }
+
     /// Fails if the path is blocked.
     pub(in crate::http) fn path(&self, path: &str) -> Result<(), Failure> {
-        if self.blocked.iter().any(|blocked| path.starts_with(blocked.as_str())) {
+        if self.blocks(path) {
             let text = "Endpoint is blocked by agent configuration";
             return Err(Failure::new(StatusCode::FORBIDDEN, text));
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use access::manage::{self, ManageError, Restorer};
 use access::{HostRecord, Registry, Stage, State};
 use base::model::{
-    Backup, Command, Deregistration, Index, KvOp, KvVerb, Member, MemberStatus, SCHEDULER_PREFIX,
-    Server, TxnOp, Unavailable,
+    Backup, Command, Deregistration, Feature, Index, KvOp, KvVerb, Member, MemberStatus,
+    SCHEDULER_PREFIX, Server, TxnOp, Unavailable,
 };
 use base::time;
 use client::{Role, Secret};
@@ -129,6 +129,19 @@ impl Replica {
         self.write(&Command::Kv(planted)).await?;
         let members = self.announced();
         self.inner.edit(|registry| manage::begin(registry, &members, confirmed)).await
+    }
+
+    /// Limits the users who may not use Docker on all hosts, or no longer.
+    ///
+    /// # Errors
+    ///
+    /// If the cluster is not secure, if a server runs an earlier release, or if the store can't be reached.
+    pub async fn limit_local_users(&self, is_limited: bool) -> Result<()> {
+        if !self.inner.supports(Feature::Hardening) {
+            let why = "a server runs an earlier release; upgrade all servers first";
+            return Err(ManageError::Refused(why.to_owned()));
+        }
+        self.inner.edit(|registry| manage::limit_local_users(registry, is_limited)).await
     }
 
     /// The parts of the join line. With `rotate`, the join secret is replaced first.

@@ -59,6 +59,8 @@ impl Access {
         self.apply_to_identities(changes);
         let is_enforced = self.registry.borrow().cluster().is_some_and(|it| it.needs_tokens);
         self.tokens.apply(&self.view, changes, is_enforced);
+        let limits = self.registry.borrow().cluster().map(|cluster| cluster.limits_local_users);
+        self.tokens.limit_local_users(limits);
     }
 
     fn apply_to_identities(&self, changes: &[Topic]) {

@@ -88,6 +88,14 @@ impl Tokens {
         self.index.send_if_modified(|known| std::mem::replace(known, index) != index);
     }
 
+    /// Passes on to the agents what the cluster's record says about local users.
+    pub(super) fn limit_local_users(&self, limits: Option<bool>) {
+        if self.mode.borrow().limits_local_users != limits {
+            self.table.write().limit_local_users(limits);
+            self.mode.send_modify(|mode| mode.limits_local_users = limits);
+        }
+    }
+
     /// Whether tokens count.
     pub(in crate::replica) fn is_on(&self) -> bool {
         self.table.read().is_on()
@@ -105,7 +113,7 @@ impl Tokens {
                 let table = self.table.read();
                 (table.mode(now), table.next_expiry(now))
             };
-            if mode != *known {
+            if mode.is_news_to(*known) {
                 return;
             }
             let round = expiry.map_or(Duration::MAX, |at| Duration::from_millis(at - now));
