@@ -62,10 +62,17 @@ impl Docker {
         let all = template.deliveries.iter().enumerate();
         let all = all.map(|(index, delivery)| (folders.copy(service, index, delivery), delivery));
         let copies = all.filter(|(copy, _)| mounted.contains(copy));
-        let copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
+        let mut copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
         let (hooks, hooks_path) = (template.pre_stop.clone(), folders.hooks());
         if copies.is_empty() && hooks.is_empty() {
             return Ok(());
+        }
+        let is_exempt =
+            template.request.get("HostConfig").is_some_and(|host| host["UsernsMode"] == "host");
+        if let Some(root) = self.engine().await?.remapped_root.filter(|_| !is_exempt) {
+            for (_, delivery) in &mut copies {
+                remap_owners(delivery, root);
+            }
         }
         let (keeper, project) = (self.options.files.clone(), project.to_owned());
         self.on_disk("write the container's files", move || {
@@ -134,6 +141,19 @@ impl Docker {
             }
         }
         Ok(())
+    }
+}
+
+/// Gives a secret or a config the owners that the container shall see. The copy of a mounted path keeps those of
+/// its original, and so does a file whose owner is in a range already.
+fn remap_owners(delivery: &mut Delivery, (uid, gid): (u32, u32)) {
+    if is_sent(delivery) || delivery.kind == DeliveryKind::Writable {
+        return;
+    }
+    let remap =
+        |id: u32, first: u32| if id > u32::from(u16::MAX) { id } else { id.saturating_add(first) };
+    for entry in &mut delivery.entries {
+        (entry.uid, entry.gid) = (remap(entry.uid, uid), remap(entry.gid, gid));
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::runtime::RuntimeError;
+use crate::volumes::{remapped_root, remaps_users};
 
 pub(super) type Result<T = ()> = std::result::Result<T, RuntimeError>;
 
@@ -32,6 +33,8 @@ pub(super) struct Engine {
     pub(super) is_local: bool,
     /// The folders with its data.
     pub(super) folders: Vec<PathBuf>,
+    /// With `userns-remap`, the user and the group that root in a container is on the host.
+    pub(super) remapped_root: Option<(u32, u32)>,
     /// Its default driver for logs, and that one's options once they are known.
     pub(super) log_driver: String,
     pub(super) log_options: OnceCell<HashMap<String, String>>,
@@ -50,6 +53,7 @@ impl Engine {
             client,
             is_local,
             folders,
+            remapped_root: remapped_root(&info).filter(|_| remaps_users(&info)),
             log_driver: info.logging_driver.unwrap_or_default(),
             log_options: OnceCell::new(),
             api: api.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX),

@@ -16,4 +16,5 @@ mod verify;
 pub use backups::Backups;
 pub(crate) use backups::Seeds;
 pub use keeper::Keeper;
+pub(crate) use shelf::{remapped_root, remaps_users};
 pub(crate) use sizes::Sizes;

@@ -145,24 +145,21 @@ impl Shelf {
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    /// An Engine with `userns-remap` keeps its data in a folder with the name `UID.GID`.
     pub(super) async fn user_range(&self) -> Result<UserRange> {
         let info = self.engine.info().await?;
-        if !info.security_options.iter().flatten().any(|option| option == "name=userns") {
+        if !remaps_users(&info) {
             return Ok(UserRange::default());
         }
-        let root = info.docker_root_dir.unwrap_or_default();
-        let range = root.rsplit('/').next().and_then(|name| {
-            let (uid, gid) = name.split_once('.')?;
-            let (uid, gid) = (uid.parse().ok()?, gid.parse().ok()?);
+        let root = info.docker_root_dir.as_deref().unwrap_or_default();
+        let range = remapped_root(&info).map(|(uid, gid)| {
             let is_whole = |file, id| {
                 std::fs::read_to_string(file).is_ok_and(|text| has_whole_range(&text, id))
             };
-            Some(UserRange {
+            UserRange {
                 uid,
                 gid,
                 is_split: !is_whole("/etc/subuid", uid) || !is_whole("/etc/subgid", gid),
-            })
+            }
         });
         range.ok_or_else(|| {
             VolumeError(format!("the Engine remaps users, but {root} names no range"))
@@ -255,4 +252,15 @@ impl Shelf {
         }
         self.discard(&incoming).await
     }
+}
+
+/// Whether the Engine runs with `userns-remap`.
+pub(crate) fn remaps_users(info: &bollard::models::SystemInfo) -> bool {
+    info.security_options.iter().flatten().any(|option| option == "name=userns")
+}
+
+/// Such an Engine keeps its data in a folder with the name `UID.GID`.
+pub(crate) fn remapped_root(info: &bollard::models::SystemInfo) -> Option<(u32, u32)> {
+    let (uid, gid) = info.docker_root_dir.as_ref()?.rsplit('/').next()?.split_once('.')?;
+    uid.parse().ok().zip(gid.parse().ok())
 }
