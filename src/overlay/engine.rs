@@ -4,6 +4,7 @@
 //! the `docker` module reads the Engine's own lists, and reports here what it has found.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(super) struct EngineState {
     returning: Mutex<BTreeMap<u32, Instant>>,
     /// Notified when the connections shall be compared with those of the Engine at once.
     doubt: Notify,
+    /// Whether containers wait for the gateway bridge.
+    pub(super) lacks_gateway: AtomicBool,
 }
 
 impl Overlay {

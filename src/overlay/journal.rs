@@ -11,7 +11,7 @@ use base::model::SessionId;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::balance::LocalCopy;
+use super::balance::{Bindings, LocalCopy};
 use super::ipv6;
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
@@ -52,6 +52,12 @@ pub(super) struct State {
     /// The containers that are copies of services, by their short ids.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) copies: BTreeMap<String, LocalCopy>,
+    /// How these copies have bound their ports, if that is not the usual way.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) bindings: BTreeMap<String, Bindings>,
+    /// The options that the container engine gives to new bridges.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) bridge_defaults: BTreeMap<String, String>,
     /// The session that is this host's lease.
     pub(super) lease: Option<SessionId>,
 }

@@ -9,6 +9,8 @@
 //! (`plugin`, corrected by `engine`). `host` remembers them in a file (`journal`), so the Engine gets its
 //! answers also without the store. `kernel` moves the packets. `cni` serves other runtimes.
 //!
+//! `defaults` and `firewall` fit containers and their ports to the host's own settings.
+//!
 //! `lease` publishes what this host has, and `follow` changes the kernel when other hosts have changed;
 //! `plan` decides for both. `leftovers` forgets what no container uses. `surroundings` finds clashes with what hosts have, and
 //! `check` tests whether all hosts reach each other. `balance` gives services their addresses. Start reading at `host`.
@@ -18,9 +20,11 @@ mod balance;
 mod blocks;
 mod check;
 mod cni;
+mod defaults;
 mod directory;
 mod engine;
 mod filter;
+mod firewall;
 mod follow;
 mod host;
 mod ipv6;
@@ -39,9 +43,10 @@ mod singles;
 mod subnets;
 mod surroundings;
 
-pub use balance::{CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
+pub use balance::{Bindings, CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
 pub use balance::{WantedService, WantedServices, service_id, split_service_id};
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
+pub use defaults::HOST_BINDING;
 pub use directory::{Directory, DirectoryError, Members, NewNetwork};
 pub use host::{Options, Overlay};
 pub use ipv6::free_prefix as free_ipv6_prefix;

@@ -165,6 +165,7 @@ impl Overlay {
         if let Err(error) = self.inner.kernel.keep_filter().await {
             problems.push(filter::problem(self.host(), &error.kind().to_string()));
         }
+        problems.extend(self.inner.balancing.firewall_problems.lock().clone());
         problems.truncate(ITEMS_MAX);
         let networks = networks.into_iter().take(ITEMS_MAX).collect();
         let value = Surroundings { routes: routes(), networks, problems };

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 /// The file that exists while an Engine with default options runs.
 const PID_FILE: &str = "/run/docker.pid";
@@ -18,6 +19,11 @@ const LISTENS: &str = "00010000";
 /// Whether an Engine with default options runs, and has not begun to stop.
 pub fn engine_runs() -> bool {
     fs::read_to_string(PID_FILE).is_ok_and(|process| has_socket(process.trim()).unwrap_or(true))
+}
+
+/// When such an Engine has started.
+pub(super) fn engine_start() -> Option<SystemTime> {
+    fs::metadata(PID_FILE).and_then(|file| file.modified()).ok()
 }
 
 /// Whether this process has the Engine's socket open. `None` if that can't be seen.

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::choose::View;
 use super::forward::PortView;
-use super::records::{COPIES, CopyRecord, CopyState, OFFERS, OfferRecord};
+use super::records::{Bindings, COPIES, CopyRecord, CopyState, OFFERS, OfferRecord};
+use crate::check::Problem;
 use crate::host::Overlay;
 use crate::journal::{LocalEndpoint, State};
 use crate::kernel::HostPort;
@@ -55,6 +56,8 @@ pub(crate) struct Balancing {
     /// Since when each of these networks is followed.
     pub(super) followed: Mutex<BTreeMap<u32, Instant>>,
     pub(super) ports: watch::Sender<PortView>,
+    /// What the firewall of this host does to its published ports.
+    pub(crate) firewall_problems: Mutex<Vec<Problem>>,
 }
 
 impl Balancing {
@@ -112,6 +115,16 @@ impl Overlay {
             self.note(|state| state.copies = copies);
         }
         self.inner.balancing.is_listed.send_if_modified(|it| !std::mem::replace(it, true));
+    }
+
+    /// Sets how the copies have bound their ports, by the ids of their containers. Call it before [`Self::set_copies`].
+    pub fn set_bindings<'a>(&self, all: impl Iterator<Item = (&'a str, &'a Bindings)>) {
+        let unusual = all.filter(|(_, bindings)| !bindings.is_usual());
+        let unusual: BTreeMap<_, _> =
+            unusual.map(|(id, bindings)| (short(id).to_owned(), bindings.clone())).collect();
+        if self.inner.state.lock().bindings != unusual {
+            self.note(|state| state.bindings = unusual);
+        }
     }
 
     /// Whether the store has this copy as it was last set.
@@ -189,9 +202,15 @@ impl Overlay {
         let (host, address) = (self.host(), self.inner.options.address);
         let copies = state.copy_records();
         let copies = copies.map(|(id, at, it)| (format!("{COPIES}{at}/{host}/{id}"), Raw::of(&it)));
-        let offers = state.copies.values().filter(|it| !it.ports.is_empty()).filter_map(|copy| {
-            let offer =
-                OfferRecord { address, ports: copy.ports.clone(), state: copy.present_state()? };
+        let offers = state.copies.iter().filter(|(_, copy)| !copy.ports.is_empty());
+        let offers = offers.filter_map(|(id, copy)| {
+            let bindings = state.bindings.get(id).cloned().unwrap_or_default();
+            let offer = OfferRecord {
+                address,
+                ports: copy.ports.clone(),
+                state: copy.present_state()?,
+                bindings,
+            };
             Some((format!("{OFFERS}{}/{host}", copy.service), offer))
         });
         // An old copy and a new one with other ports may run together, and the better one comes last.

@@ -2,6 +2,7 @@
 //!
 //! Copies publish their ports through Docker. While another host has a better copy than this one, the
 //! kernel forwards the port there. A port that something else uses on this host is never forwarded.
+//! Neither is one that the Engine of either host limits to its default address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -16,12 +17,16 @@ use client::Watcher;
 use futures::future::OptionFuture;
 pub use netspec::PortProblems;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::choose::best;
 use super::copies::LocalCopy;
-use super::records::{CopyState, OFFERS, OfferRecord, PORTS, PortRecord, split_service_id};
+use super::records::{
+    Bindings, CopyState, OFFERS, OfferRecord, PORTS, PortRecord, split_service_id,
+};
+use crate::firewall::{Traffic, find_problems};
 use crate::host::Overlay;
 use crate::kernel::{Forwarder, Forwards, HostPort, Transport};
 
@@ -65,6 +70,8 @@ struct Facts<'a> {
     own: &'a [LocalCopy],
     /// The ports on which a program of this host listens.
     used: BTreeSet<HostPort>,
+    /// Whether this host's Engine limits ports that name no address to a single one.
+    has_default_address: bool,
 }
 
 /// When each port was last seen to be free, or to belong to its service.
@@ -86,12 +93,18 @@ impl Facts<'_> {
             if owner == service && (state.is_some() || !self.used.contains(&port)) {
                 last_free.insert(port, now);
             }
-            let patience = if own.count() > 0 { START_MAX } else { Duration::ZERO };
+            let has_copy = own.count() > 0;
+            let patience = if has_copy { START_MAX } else { Duration::ZERO };
             let why = if owner != service {
                 let (project, name) = split_service_id(owner);
                 format!("port {port} belongs to {name} of project {project}")
             } else if last_free.get(&port).is_none_or(|at| now > *at + patience) {
                 format!("port {port} is in use by another program")
+            } else if !has_copy && self.is_limited(service, port) {
+                format!(
+                    "port {port} is not forwarded, because Docker's default host_binding_ipv4 limits it to one \
+                     address; name an address in the file, such as 127.0.0.1 or 0.0.0.0"
+                )
             } else {
                 forwards.insert(port, self.targets(service, port, state));
                 continue;
@@ -103,10 +116,30 @@ impl Facts<'_> {
         (forwards, problems)
     }
 
+    fn offers_of(
+        &self,
+        service: &str,
+        port: HostPort,
+    ) -> impl Iterator<Item = &(&OfferRecord, bool)> {
+        let offers = self.offers.get(service).into_iter().flatten();
+        offers.filter(move |(offer, _)| offer.ports.contains(&port))
+    }
+
+    fn may_forward(&self, offer: &OfferRecord, port: HostPort) -> bool {
+        let Bindings { public, limited } = &offer.bindings;
+        !limited.contains(&port) && (!self.has_default_address || public.contains(&port))
+    }
+
+    /// Whether other hosts have copies, and the port may lead to none of them.
+    fn is_limited(&self, service: &str, port: HostPort) -> bool {
+        let mut offers = self.offers_of(service, port).peekable();
+        offers.peek().is_some() && !offers.any(|(offer, _)| self.may_forward(offer, port))
+    }
+
     /// The hosts with the best copies, unless the `own` copy is as good.
     fn targets(&self, service: &str, port: HostPort, own: Option<CopyState>) -> BTreeSet<Ipv4Addr> {
-        let offers = self.offers.get(service).into_iter().flatten();
-        let offers = offers.filter(|(offer, _)| offer.ports.contains(&port));
+        let offers =
+            self.offers_of(service, port).filter(|(offer, _)| self.may_forward(offer, port));
         let ranked: Vec<_> =
             offers.map(|(it, is_silent)| ((*is_silent, it.state), it.address)).collect();
         let better =
@@ -123,6 +156,7 @@ struct Ports {
     offers: Option<Watcher<OfferRecord>>,
     last_free: LastFree,
     forwarder: Arc<Mutex<Forwarder>>,
+    traffic: watch::Sender<Traffic>,
     compare_at: Instant,
     last_problem: LastProblem,
 }
@@ -139,6 +173,26 @@ impl Overlay {
     }
 
     pub(super) async fn forward_ports(self) {
+        let (sender, receiver) = watch::channel(Traffic::default());
+        tokio::join!(self.keep_ports(sender), self.read_firewall(receiver));
+    }
+
+    /// This has a loop of its own, so that a large firewall delays no change of a port.
+    async fn read_firewall(&self, mut traffic: watch::Receiver<Traffic>) {
+        loop {
+            drop(timeout(COMPARE_INTERVAL, traffic.changed()).await);
+            let (host, traffic) = (self.host().to_owned(), *traffic.borrow());
+            let found =
+                spawn_blocking(move || find_problems(&host, traffic)).await.unwrap_or_default();
+            let mut known = self.inner.balancing.firewall_problems.lock();
+            if *known != found {
+                *known = found;
+                self.compare_networks(); // this publishes them
+            }
+        }
+    }
+
+    async fn keep_ports(&self, traffic: watch::Sender<Traffic>) {
         // Until then, the rules of the last process are better than any that this one could write.
         drop(self.inner.balancing.is_listed.subscribe().wait_for(|it| *it).await);
         let mut ports = Ports {
@@ -147,6 +201,7 @@ impl Overlay {
             offers: None,
             last_free: LastFree::new(),
             forwarder: Arc::default(),
+            traffic,
             compare_at: time::now(),
             last_problem: LastProblem::default(),
         };
@@ -202,6 +257,7 @@ impl Ports {
         let wanted = wanted.into_iter().map(|(id, stored)| (id.as_str(), &stored.value)).collect();
         let (mut facts, mut view) =
             (Facts { wanted, own, ..Facts::default() }, PortView::default());
+        facts.has_default_address = self.overlay.default_address().is_some();
         let silent = balancing.silent.borrow().clone();
         for (name, stored) in self.offers.iter().flat_map(Watcher::records) {
             let Some((service, at)) = name.split_once('/').filter(|it| it.1 != host) else {
@@ -228,6 +284,10 @@ impl Ports {
         if is_thorough {
             self.compare_at = time::now() + COMPARE_INTERVAL;
         }
+        let traffic = Traffic {
+            to_containers: own.iter().any(|copy| copy.state.is_some()),
+            to_other_hosts: forwards.values().any(|hosts| !hosts.is_empty()),
+        };
         let forwarder = Arc::clone(&self.forwarder);
         let kept = spawn_blocking(move || forwarder.lock().keep(&forwards, is_thorough)).await;
         let error = kept.unwrap_or_else(|error| Err(error.into())).err();
@@ -242,6 +302,7 @@ impl Ports {
         if *balancing.ports.borrow() != view {
             balancing.ports.send_replace(view);
         }
+        self.traffic.send_if_modified(|known| std::mem::replace(known, traffic) != traffic);
         let soon = (must_look || error.is_some()).then(|| time::now() + LOOK_INTERVAL);
         soon.or((!facts.wanted.is_empty()).then_some(self.compare_at))
     }
@@ -270,16 +331,44 @@ mod tests {
         }
     }
 
+    fn offer(bindings: Bindings) -> OfferRecord {
+        OfferRecord { address: [10, 0, 0, 2].into(), ports: [PORT].into(), state: Ready, bindings }
+    }
+
+    #[test]
+    fn the_default_address_of_either_host_keeps_a_port_from_being_forwarded() {
+        let wanted = PortRecord { ports: [PORT].into(), host: None };
+        for (has_default_address, bindings, is_forwarded) in [
+            (true, Bindings::default(), false),
+            (true, Bindings { public: [PORT].into(), ..Bindings::default() }, true),
+            (false, Bindings { limited: [PORT].into(), ..Bindings::default() }, false),
+        ] {
+            let offer = offer(bindings);
+            let facts = Facts {
+                wanted: vec![("shop:web", &wanted)],
+                offers: [("shop:web", vec![(&offer, false)])].into(),
+                has_default_address,
+                ..Facts::default()
+            };
+            let (_, problems) = facts.plan(&mut LastFree::new(), time::now());
+            assert_eq!(problems.is_empty(), is_forwarded, "{offer:?}");
+            assert_eq!(
+                facts.targets("shop:web", PORT, Some(Leaving)).len(),
+                usize::from(is_forwarded)
+            );
+        }
+    }
+
     /// Plans for a service with a ready copy on another host. Returns the number of targets, or the problem.
     fn outcome(own: &[LocalCopy], is_used: bool, last_free: &mut LastFree, now: Instant) -> String {
         let wanted = PortRecord { ports: [PORT].into(), host: None };
-        let offer =
-            OfferRecord { address: [10, 0, 0, 2].into(), ports: [PORT].into(), state: Ready };
+        let offer = offer(Bindings::default());
         let facts = Facts {
             wanted: vec![("shop:web", &wanted)],
             offers: [("shop:web", vec![(&offer, false)])].into(),
             own,
             used: is_used.then_some(PORT).into_iter().collect(),
+            has_default_address: false,
         };
         let (forwards, problems) = facts.plan(last_free, now);
         let targets = forwards.values().map(|hosts| hosts.len().to_string());

@@ -21,5 +21,6 @@ pub(crate) use choose::{ServiceView, View};
 pub(crate) use copies::Balancing;
 pub use copies::LocalCopy;
 pub use forward::{PortProblems, PortReport};
+pub use records::Bindings;
 pub(crate) use records::service_of_owner;
 pub use records::{CopyState, PortRecord, service_id, split_service_id};

@@ -78,4 +78,22 @@ pub(super) struct OfferRecord {
     pub(super) address: Ipv4Addr,
     pub(super) ports: BTreeSet<HostPort>,
     pub(super) state: CopyState,
+    #[serde(default, skip_serializing_if = "Bindings::is_usual")]
+    pub(super) bindings: Bindings,
+}
+
+/// How a copy has bound its ports. The usual port names no address, and is open on all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Bindings {
+    /// The ports that name `0.0.0.0`, so that no host's default address applies to them.
+    pub public: BTreeSet<HostPort>,
+    /// The ports that are open only on the default address of the copy's host.
+    pub limited: BTreeSet<HostPort>,
+}
+
+impl Bindings {
+    pub(super) fn is_usual(&self) -> bool {
+        self.public.is_empty() && self.limited.is_empty()
+    }
 }

@@ -51,6 +51,21 @@ impl Kernel {
         inside.change(Change::Update, vec![RouteNetlinkMessage::SetLink(on.build())]).await
     }
 
+    /// Gives both ends of a new connection this MTU. The tunnel and other containers keep theirs.
+    pub(crate) async fn limit_mtu(&self, number: u32, endpoint: &str, mtu: u32) -> io::Result<()> {
+        let network = self.0.namespaces.open(number)?.ok_or(io::ErrorKind::NotFound)?;
+        for namespace in [&self.0.host, &network] {
+            let mut netlink = Netlink::open(namespace).await?;
+            let end = links::find(&mut netlink, &port_name(endpoint)).await?;
+            let limited =
+                LinkUnspec::new_with_index(end.ok_or(io::ErrorKind::NotFound)?.index).mtu(mtu);
+            netlink
+                .change(Change::Update, vec![RouteNetlinkMessage::SetLink(limited.build())])
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Whether the container has an interface with this name.
     ///
     /// # Errors

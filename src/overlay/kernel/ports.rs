@@ -5,15 +5,12 @@
 //! firewalls with `nft list ruleset`.
 //!
 //! Docker makes iptables drop what the host forwards, and no other table can overrule that. So the
-//! connections get a mark, and a rule at the end of the chain `FORWARD` accepts it. The administrator's
-//! rules in `DOCKER-USER` come first, as for Docker's own ports. This rule is the only thing for which a
-//! program is run: the one that Docker itself needs.
+//! connections get a mark, which a rule of the module `firewall` accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::process::{Command, Stdio};
-use std::{fs, io};
 
 use base::netlink::{Connection, Subsystem};
 use base::nftables::Step::{
@@ -27,12 +24,12 @@ use base::nftables::{
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 pub use netspec::{HostPort, Transport};
 
+use crate::firewall::FORWARDED_PORTS;
+
 const TABLE: &CStr = c"portolan-ports";
 const PORTS: &CStr = c"ports";
 /// The bit that marks a forwarded connection.
 const FORWARDED: u32 = 0x2000;
-const ACCEPTANCE: &str =
-    "FORWARD -m connmark --mark 0x2000/0x2000 -m comment --comment portolan-ports -j ACCEPT";
 const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
 /// The first byte of the destination, which is 127 on loopback.
 const DESTINATION_NETWORK: Field = Field::new(PayloadBase::NetworkHeader, 16, 1);
@@ -69,7 +66,7 @@ impl Forwarder {
         } else {
             self.writer.keep(&table(wanted))?;
             if is_thorough || present.is_empty() {
-                accept_forwarded()?;
+                FORWARDED_PORTS.keep()?;
             }
         }
         release_flows(&present, wanted)?;
@@ -83,35 +80,8 @@ pub(super) fn remove_forwards() -> io::Result<()> {
     if !has_table(TABLE) {
         return Ok(());
     }
-    for program in programs() {
-        drop(iptables(program, "-D")); // it fails if there is no such rule
-    }
+    FORWARDED_PORTS.remove();
     remove_table(TABLE)
-}
-
-fn accept_forwarded() -> io::Result<()> {
-    programs().try_for_each(|program| {
-        match iptables(program, "-C").or_else(|_| iptables(program, "-A")) {
-            // Without the program, Docker has no rules in iptables either.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        }
-    })
-}
-
-/// The older kind of iptables counts if the host uses it, whichever kind `iptables` is.
-fn programs() -> impl Iterator<Item = &'static str> {
-    let tables = fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
-    let legacy = tables.lines().any(|table| table == "filter").then_some("iptables-legacy");
-    ["iptables"].into_iter().chain(legacy)
-}
-
-fn iptables(program: &str, verb: &str) -> io::Result<()> {
-    let mut command = Command::new(program);
-    command.args(["--wait", "2", verb]).args(ACCEPTANCE.split(' ')).stdin(Stdio::null());
-    let output = command.output()?;
-    let why = || format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    if output.status.success() { Ok(()) } else { Err(io::Error::other(why())) }
 }
 
 /// Lets the datagrams of a client choose anew if their port leads elsewhere now.

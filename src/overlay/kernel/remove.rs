@@ -13,6 +13,7 @@ use super::namespaces::{Namespaces, OWN_NAMESPACE};
 use super::netlink::Netlink;
 use super::placeholders::hold_places;
 use super::ports::remove_forwards;
+use crate::firewall::HAIRPIN;
 
 /// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
 /// stay, and the filter of their tunnels with them. Forwarded ports are closed in any case. No agent
@@ -41,6 +42,11 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
         namespaces.remove(number)?;
     }
     if namespaces.list()?.is_empty() {
+        host.run(|| {
+            HAIRPIN.remove();
+            Ok(())
+        })
+        .await?;
         host.run(|| remove_table(filter::TABLE)).await?;
     }
     Ok(())

@@ -69,6 +69,7 @@ impl Overlay {
         };
         let mac = given.unwrap_or_else(|| mac::of(address));
         self.wait_for_name(&request.network).await?;
+        self.wait_for_gateway().await;
         self.change(|state| {
             let network = match state.engine_networks.get(&request.network) {
                 Some(number) => state.network(*number),
@@ -142,6 +143,11 @@ impl Overlay {
         let connected = self.inner.kernel.connect(network, &endpoint).await;
         let interface =
             connected.map_err(|error| format!("cannot connect the container: {error}"))?;
+        let options = self.with_defaults(options);
+        if let Some(mtu) = options.mtu().filter(|mtu| *mtu < network.mtu) {
+            let limited = self.inner.kernel.limit_mtu(network.number, &endpoint.id, mtu).await;
+            limited.map_err(|error| format!("cannot set Docker's default MTU {mtu}: {error}"))?;
+        }
         Ok(json!({
             "InterfaceName": {"SrcName": interface, "DstPrefix": options.interface_prefix()},
             "StaticRoutes": routes,

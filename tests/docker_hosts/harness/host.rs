@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::agent::Agent;
 use super::hosts::ENGINES;
-use super::{Output, wait_until};
+use super::{Engine, Output, wait_until};
 use crate::harness::setting;
 
 /// How long one command may take, in the notation of `timeout`.
@@ -96,6 +96,14 @@ impl Host {
             "back",
             &["--before=mount -o loop $FOLDER/xfs $FOLDER/data", "--", "--dns=192.0.2.53"],
         );
+    }
+
+    /// Boots the host again with these options of `dockerd`. A line of bash runs before that starts.
+    pub(crate) fn boot_again(&self, engine: Engine, before: &str, options: &[&str]) {
+        let (engine, before) =
+            (format!("--engine={}", engine.version()), format!("--before={before}"));
+        self.control("kill", &[]);
+        self.control("back", &[&[engine.as_str(), &before, "--"], options].concat());
     }
 
     /// A path in the folder that `engines` keeps for this host.

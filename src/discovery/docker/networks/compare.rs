@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use overlay::{DRIVER, DirectoryError, NETWORK_OPTION, NetworkRecord, Overlay, Problem};
 use tokio::time::Instant;
 
+use super::daemon::Daemon;
 use super::follow::{COMPARE_INTERVAL, RETRY_PAUSE, ask};
 use super::plan::{Origin, Present, Step, plan};
 use super::stopped::{connect_again, containers_of};
@@ -41,6 +42,7 @@ pub(super) struct Networks {
     unlisted: BTreeMap<Unlisted, Instant>,
     /// What the log has already.
     problems: Vec<Problem>,
+    daemon: Daemon,
 }
 
 /// Asks the Engine for the networks of our driver.
@@ -62,7 +64,8 @@ impl Networks {
         }
         let found = ask(engine.list_networks(None)).await?;
         let numbers = overlay.engine_networks();
-        let present: Vec<_> = found.into_iter().map(|it| read(it, &numbers, overlay)).collect();
+        let present: Vec<_> = found.iter().map(|it| read(it.clone(), &numbers, overlay)).collect();
+        problems.extend(Box::pin(self.daemon.apply(engine, overlay, &found)).await);
         // The list of the cluster must be the newer one, or a new network would be removed again.
         let Ok(records) = overlay.directory().networks().await else { return Ok(RETRY_PAUSE) };
         let (mut missing, round) = (Vec::new(), Round { engine, overlay });

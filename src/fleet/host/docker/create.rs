@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::time;
-use bollard::models::{ContainerInspectResponse, NetworkConnectRequest, VolumeCreateRequest};
+use bollard::models::{
+    ContainerCreateBody, ContainerInspectResponse, NetworkConnectRequest, VolumeCreateRequest,
+};
 use bollard::query_parameters::CreateContainerOptions;
 use engines::found;
 use model::template::{Endpoint, NamedVolume, Template};
@@ -15,7 +17,7 @@ use super::engine::{Engine, Result, ask, failure, is_conflict};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
-use super::{files, request};
+use super::{bindings, files, request};
 use crate::runtime::{Creation, RuntimeError};
 use crate::volumes::Seeds;
 
@@ -92,6 +94,7 @@ impl Docker {
         }
         self.wait_for_files(&folders, project, template, &findings.sources).await?;
         let mut body = request::build(creation, &findings, &placeholders)?;
+        self.bind_ports(template, &mut body);
         Box::pin(self.add_log_id(project, &mut body)).await;
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
@@ -105,6 +108,15 @@ impl Docker {
             join_networks(&engine, &created, template).await?;
         }
         Ok(id)
+    }
+
+    fn bind_ports(&self, template: &Template, body: &mut ContainerCreateBody) {
+        let networks: Vec<_> =
+            template.endpoints.iter().map(|endpoint| endpoint.network.as_str()).collect();
+        let overlay = self.options.overlay.as_ref();
+        if let Some(address) = overlay.and_then(|overlay| overlay.address_for_ports(&networks)) {
+            bindings::set_default(body, address);
+        }
     }
 
     /// Returns the container that an earlier attempt has created, or else cleans up and fails.

@@ -7,10 +7,12 @@
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
 //! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
 //! `save_log` keeps the end of one. `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
+//! `bindings` has the addresses of published ports.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
 
+mod bindings;
 mod cgroup;
 mod create;
 mod deliver;

@@ -11,7 +11,6 @@ use base::sockets::{tcp_clients, tcp_listeners};
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use model::{Health, Phase, labels};
-use overlay::kernel::HostPort;
 use overlay::{CopyState, LocalCopy, service_id};
 use tokio::time::Instant;
 
@@ -33,6 +32,7 @@ const OWN_KERNELS: [&str; 2] = ["runsc", "kata"];
 pub(super) struct Wiring {
     /// What the balancer needs, without a state. The container of `run` is no copy.
     pub(super) copy: Option<LocalCopy>,
+    bindings: overlay::Bindings,
     /// The folder that describes its network namespace, while it runs.
     pub(super) sockets: PathBuf,
     /// The TCP ports that it publishes, or else those that it exposes.
@@ -53,8 +53,7 @@ impl Wiring {
         let (host, network) = (found.host_config.as_ref(), found.network_settings.as_ref());
         let bindings = host.iter().flat_map(|config| config.port_bindings.iter().flatten());
         let tcp = |port: &String| port.strip_suffix("/tcp")?.parse().ok();
-        let mut declared: BTreeSet<_> =
-            bindings.clone().filter_map(|(port, _)| tcp(port)).collect();
+        let mut declared: BTreeSet<_> = bindings.filter_map(|(port, _)| tcp(port)).collect();
         let is_published = !declared.is_empty();
         if !is_published {
             let exposed =
@@ -63,12 +62,7 @@ impl Wiring {
         }
         let mode = host.and_then(|config| config.network_mode.as_deref()).unwrap_or_default();
         let runtime = host.and_then(|config| config.runtime.as_deref()).unwrap_or_default();
-        let ports = bindings.flat_map(|(inside, all)| {
-            all.iter().flatten().filter_map(move |binding| {
-                let (address, number) = (binding.host_ip.as_deref(), binding.host_port.as_deref()?);
-                HostPort::of_binding(address.unwrap_or_default(), number, inside.split_once('/')?.1)
-            })
-        });
+        let (ports, bindings) = super::bindings::read(found);
         let endpoints = network.iter().flat_map(|settings| settings.networks.iter().flatten());
         let endpoints = endpoints.filter_map(|(_, endpoint)| endpoint.endpoint_id.clone());
         let sandbox = network
@@ -80,11 +74,12 @@ impl Wiring {
             state: None,
             endpoints: endpoints.filter(|id| !id.is_empty()).collect(),
             sandbox: sandbox.map(PathBuf::from),
-            ports: ports.collect(),
+            ports,
         };
         let process = found.state.as_ref().and_then(|state| state.pid).unwrap_or_default();
         Self {
             copy: (text(labels::COMPOSE_ONE_OFF) != "True").then_some(copy),
+            bindings,
             sockets: format!("/proc/{process}/net").into(),
             declared,
             is_published,
@@ -238,6 +233,9 @@ impl Docker {
     /// Tells the balancer the state of all copies. The cache must have all containers.
     pub(super) fn announce(&self, cache: &Cache) {
         let Some(overlay) = &self.options.overlay else { return };
+        overlay.set_bindings(
+            cache.containers.iter().map(|(id, observed)| (id.as_str(), &observed.wiring.bindings)),
+        );
         overlay.set_copies(cache.containers.iter().filter_map(|(id, observed)| {
             let state = cache.serving.state(observed);
             Some((id.as_str(), LocalCopy { state, ..observed.wiring.copy.clone()? }))
