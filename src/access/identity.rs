@@ -255,6 +255,11 @@ impl Identity {
         Some((own.into(), self.inner.key.for_tls()))
     }
 
+    /// The private key with which this host encrypts the traffic of its containers.
+    pub fn for_traffic(&self) -> [u8; 32] {
+        self.inner.key.for_traffic()
+    }
+
     /// The stage of the cluster, as far as this host knows it by itself.
     pub fn stage(&self) -> Stage {
         match &*self.inner.current.borrow() {

@@ -57,6 +57,13 @@ impl PrivateKey {
         BASE64.encode(self.pair.public_key())
     }
 
+    /// A key for WireGuard, which reveals nothing of this one.
+    pub(super) fn for_traffic(&self) -> [u8; 32] {
+        let derived =
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.seed), b"portolan traffic 1");
+        derived.as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+
     pub(super) fn for_tls(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from([&PKCS8_HEAD[..], &self.seed].concat()).into()
     }

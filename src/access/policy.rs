@@ -72,7 +72,7 @@ enum Writers {
 
 /// The reserved keys that hosts read, with their writers. The first prefix that matches counts.
 /// Source: `overlay::records`.
-const KINDS: [(&str, Writers); 13] = [
+const KINDS: [(&str, Writers); 16] = [
     ("networks", Writers::All),
     ("check", Writers::All),
     ("request/", Writers::All),
@@ -81,6 +81,9 @@ const KINDS: [(&str, Writers); 13] = [
     ("revision/", Writers::NamedAfter(0)),
     ("surroundings/", Writers::NamedAfter(0)),
     ("found/", Writers::NamedAfter(0)),
+    ("traffic/stage", Writers::Servers),
+    ("traffic/peer/", Writers::NamedAfter(0)),
+    ("traffic/report/", Writers::NamedAfter(0)),
     ("name/silent/", Writers::NamedAfter(1)),
     ("name/address/", Writers::NamedAfter(2)),
     ("name/service/", Writers::Servers),

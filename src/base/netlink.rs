@@ -35,6 +35,8 @@ pub enum Subsystem {
     Sockets = 4,
     /// nftables and connection tracking.
     Netfilter = 12,
+    /// The parts that are found by their names, such as WireGuard.
+    Generic = 16,
 }
 
 /// A connection that concerns the network namespace of the thread that has opened it.
@@ -119,18 +121,21 @@ pub fn nest(message: &mut Vec<u8>, kind: u16, fill: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// The value of an attribute. Each further part of `path` leads into the value of the last one.
-pub fn find<'a>(mut attributes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
-    for wanted in path {
-        attributes = loop {
-            let length = usize::from(u16::from_ne_bytes(bytes_at(attributes, 0)?));
-            let value = attributes.get(4..length)?;
-            if u16::from_ne_bytes(bytes_at(attributes, 2)?) & TYPE_BITS == *wanted {
-                break value;
-            }
-            attributes = attributes.get(length.next_multiple_of(4)..)?;
-        };
-    }
-    Some(attributes)
+pub fn find<'a>(attributes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
+    path.iter().try_fold(attributes, |attributes, wanted| {
+        items(attributes).find_map(|(kind, value)| (kind == *wanted).then_some(value))
+    })
+}
+
+/// The type and the value of each attribute.
+pub fn items(mut attributes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let length = usize::from(u16::from_ne_bytes(bytes_at(attributes, 0)?));
+        let kind = u16::from_ne_bytes(bytes_at(attributes, 2)?) & TYPE_BITS;
+        let value = attributes.get(4..length)?;
+        attributes = attributes.get(length.next_multiple_of(4)..).unwrap_or_default();
+        Some((kind, value))
+    })
 }
 
 /// The bytes at an offset, if there are so many.

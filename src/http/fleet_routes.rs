@@ -84,6 +84,18 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "undoes that",
     ),
     fleet(
+        PUT,
+        "/v1/internal/secure-traffic",
+        Async(|call| Box::pin(super::network::switch_traffic(call, true))),
+        "goes one stage towards encrypted traffic between hosts; repeat it until `IsDone`",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/secure-traffic",
+        Async(|call| Box::pin(super::network::switch_traffic(call, false))),
+        "goes one stage towards plain traffic between hosts; repeat it until `IsDone`",
+    ),
+    fleet(
         GET,
         "/v1/internal/join-line",
         Async(|call| Box::pin(nodes::join_line(call, false))),

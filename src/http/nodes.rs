@@ -100,6 +100,7 @@ pub(super) async fn join_line(call: Call, rotate: bool) -> Outcome {
         "Key": invitation.gossip_key,
         "Authority": invitation.authority,
         "Secret": invitation.secret,
+        "NeedsWireguard": call.backends.networks.is_encrypted().await.unwrap_or_default(),
     })))
 }
 

@@ -276,6 +276,12 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(network::problems(call))),
         "what hosts report to be wrong with the networks",
     ),
+    operator(
+        GET,
+        "/v1/internal/network-encryption",
+        Async(|call| Box::pin(network::is_encrypted(call))),
+        "whether the traffic of containers is encrypted between hosts",
+    ),
     open(
         PUT,
         "/v1/internal/network-attach/",

@@ -18,11 +18,8 @@ use crate::config::Config;
 use crate::model::{
     COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus, SERVER_VERSION, VERSION_TAG,
 };
+use crate::overlay::{ENCRYPTING_FORMAT, NETWORKS_TAG};
 use crate::time;
-
-/// The tag with the format of networks that a member knows. Those with the first format have none.
-pub(super) const NETWORKS_TAG: &str = "networks";
-const NETWORKS_FORMAT: &str = "2";
 
 /// The file of the node id in the data folder. Consul uses the same name.
 const NODE_ID_FILE: &str = "node-id";
@@ -160,7 +157,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         ("segment", String::new()),
         ("build", format!("{CONSUL_VERSION}:portolan")),
         ("portolan", env!("CARGO_PKG_VERSION").to_owned()),
-        (NETWORKS_TAG, NETWORKS_FORMAT.to_owned()),
+        (NETWORKS_TAG, ENCRYPTING_FORMAT.to_string()),
         // Version 2 can limit local users.
         (IDENTITY_TAG, "2".to_owned()),
         ("vsn", "2".to_owned()),

@@ -15,7 +15,6 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use super::certificates::Certificates;
 use super::definitions::Definitions;
 use super::endpoints::{self, Endpoint, Servers, Sockets};
-use super::identity::NETWORKS_TAG;
 use super::local::LocalNode;
 use super::role::Role;
 use super::tunnels::Tunnels;
@@ -270,6 +269,7 @@ fn start_networking(
     });
     if let Some(overlay) = &overlay {
         overlay.start(tasks);
+        overlay.encrypt_traffic(local.identity.for_traffic(), tasks);
         overlay.observe_hosts(names::gossip_ports(core.gossip.clone()), tasks);
         tasks.spawn(docker::follow_networks(overlay.clone(), tasks.shutdown()));
         tasks.spawn(docker::restart_refused(overlay.clone(), tasks.shutdown()));
@@ -297,7 +297,10 @@ fn outdated(gossip: Gossip) -> impl Fn() -> Vec<String> + Send + Sync + 'static 
     move || {
         let members = gossip.members();
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
-        alive.filter(|it| !it.tags.contains_key(NETWORKS_TAG)).map(|it| it.name.clone()).collect()
+        alive
+            .filter(|it| !it.tags.contains_key(overlay::NETWORKS_TAG))
+            .map(|it| it.name.clone())
+            .collect()
     }
 }
 

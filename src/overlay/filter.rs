@@ -34,11 +34,13 @@ impl Overlay {
     }
 
     /// Passes the networks and the hosts on to the filter.
-    fn admit(&self) {
-        let networks = self.state().all_networks().map(|network| network.number).collect();
+    pub(super) fn admit(&self) {
+        // The lock keeps an older state from following a newer one.
+        let state = self.inner.state.lock();
+        let networks = state.all_networks().map(|network| network.number).collect();
         let hosts = self.inner.hosts.borrow();
         let hosts = hosts.as_ref().map(|all| all.values().map(|host| host.address).collect());
-        self.inner.kernel.admit(networks, hosts);
+        self.inner.kernel.admit(networks, hosts, state.traffic);
     }
 
     async fn keep_filter(self, mut shutdown: Shutdown) {

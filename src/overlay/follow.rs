@@ -6,6 +6,7 @@
 //!
 //! While the store can't be reached, everything stays as it was last seen.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,8 +18,9 @@ use client::Change;
 use tokio::time::{Instant, timeout_at};
 
 use super::host::Overlay;
+use super::kernel::{ContainerEnd, Kernel};
 use super::plan::{self, Reaction};
-use super::records::{HostRecord, ONLY};
+use super::records::{HostRecord, NetworkRecord, ONLY};
 
 /// How often the kernel is read and compared with what it should have, if nothing changes.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
@@ -44,7 +46,8 @@ impl Overlay {
         self.start_filter(tasks);
         self.start_balancing(tasks);
         let shutdown = || tasks.shutdown();
-        // Both may be dropped: the next start reads the store and the kernel anew.
+        // These may be dropped: the next start reads the store and the kernel anew.
+        tasks.spawn_until_shutdown(self.clone().follow_stage());
         tasks.spawn_until_shutdown(self.clone().follow_hosts());
         tasks.spawn_until_shutdown(self.clone().follow_networks());
         tasks.spawn(self.clone().keep_kernel(shutdown()));
@@ -68,6 +71,7 @@ impl Overlay {
     }
 
     async fn follow_hosts(self) {
+        self.await_stage().await;
         let mut watcher = self.directory().host_records().watch();
         loop {
             let changes = watcher.next().await;
@@ -141,14 +145,29 @@ impl Overlay {
         let mtu = self.inner.kernel.mtu().await?;
         let _lock = self.inner.kernel_lock.lock().await;
         let changes = self.inner.kernel.reconcile(&self.wanted(mtu)).await?;
+        self.inner.kernel.resize(&self.container_ends()).await;
         tracing::debug!(?changes, "compared the networks in the kernel");
         forgotten.map(|()| Some(Compared { mtu, next: Instant::now() + COMPARE_INTERVAL }))
+    }
+
+    fn container_ends(&self) -> BTreeMap<String, ContainerEnd> {
+        let state = self.state();
+        let limit =
+            |network: &NetworkRecord| (network.number, self.with_defaults(network.options()).mtu());
+        let limits: BTreeMap<_, _> = state.all_networks().map(limit).collect();
+        let ends = state.endpoints.into_iter().filter_map(|(id, endpoint)| {
+            let end =
+                ContainerEnd { sandbox: endpoint.sandbox?, limit: *limits.get(&endpoint.network)? };
+            Some((Kernel::interface(&id), end))
+        });
+        ends.collect()
     }
 
     /// Passes a change on to the kernel, and brings the next comparison forward.
     async fn update(&self, last: Compared) -> io::Result<Compared> {
         let _lock = self.inner.kernel_lock.lock().await;
         let changes = self.inner.kernel.update(&self.wanted(last.mtu)).await?;
+        self.inner.kernel.resize(&self.container_ends()).await;
         tracing::debug!(?changes, "updated the networks in the kernel");
         let soon = Instant::now() + COMPARE_DELAY + jitter(COMPARE_DELAY, 1, random());
         Ok(Compared { next: last.next.min(soon), ..last })

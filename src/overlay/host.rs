@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
+use super::admission::Standing;
 use super::balance::Balancing;
 use super::cni;
 use super::directory::{Directory, DirectoryError};
@@ -59,6 +60,9 @@ pub(super) struct Inner {
     pub(super) networks_changed: Notify,
     /// Whether the networks in `state` were read from the store since the start.
     pub(super) has_read: AtomicBool,
+    /// The same for the stage of the encryption.
+    pub(super) knows_stage: watch::Sender<bool>,
+    pub(super) standing: watch::Sender<Standing>,
     /// Notified after each change of `state`.
     pub(super) changed: Notify,
     pub(super) names: Names,
@@ -86,6 +90,8 @@ impl Overlay {
             kernel_lock: tokio::sync::Mutex::default(),
             networks_changed: Notify::new(),
             has_read: AtomicBool::new(false),
+            knows_stage: watch::Sender::new(false),
+            standing: watch::Sender::new(Standing::Member),
             changed: Notify::new(),
             names: Names::default(),
             balancing: Balancing::default(),
@@ -221,6 +227,7 @@ impl Overlay {
         let others = hosts.iter().flatten().filter(|(name, _)| *name != self.host());
         let others: Vec<_> = others.map(|(_, host)| host).collect();
         let mtu = hosts.iter().flatten().map(|(_, host)| host.mtu).fold(mtu, u32::min);
+        let mtu = state.traffic.mtu(mtu);
         let used: BTreeSet<u32> = state.endpoints.values().map(|it| it.network).collect();
         let networks = used.iter().filter_map(|number| state.network(*number));
         networks

@@ -15,6 +15,7 @@ use super::balance::{Bindings, LocalCopy};
 use super::ipv6;
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
+use super::traffic::Stage;
 
 /// The number of the format. The first one has no number, and lacks what concerns single addresses.
 const FORMAT: u32 = 2;
@@ -60,6 +61,8 @@ pub(super) struct State {
     pub(super) bridge_defaults: BTreeMap<String, String>,
     /// The session that is this host's lease.
     pub(super) lease: Option<SessionId>,
+    /// How far the cluster encrypts its traffic, as this host last saw it.
+    pub(super) traffic: Stage,
 }
 
 /// The connection of a container to a network.

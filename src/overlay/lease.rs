@@ -5,8 +5,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
+use base::model::SessionId;
 use base::telemetry::LastProblem;
-use client::{Lease, LeaseError, LeaseOptions, Raw, Stored};
+use client::{Collection, Lease, LeaseError, LeaseOptions, Raw, Record, StoreError, Stored};
 use tokio::time::{interval, sleep, timeout};
 use uuid::Uuid;
 
@@ -16,6 +17,7 @@ use super::host::{Overlay, text};
 use super::journal::State;
 use super::plan::{self, Records, Step};
 use super::records::{BlockRecord, HOSTS, HostRecord, NAMES, NetworkRecord};
+use super::traffic::Stage;
 
 /// Half of the time for which the lease lasts without a renewal. It is shorter than that of any
 /// session of a client, so each renewal counts.
@@ -64,14 +66,36 @@ impl Overlay {
         drop(timeout(time, published).await); // without the store, the names follow later
     }
 
+    /// Writes the record of this host in `records` under its lease, if it differs. Returns whether the store has it.
+    pub(super) async fn publish_own<T: Record + PartialEq>(
+        &self,
+        records: &Collection<T>,
+        value: &T,
+        lease: SessionId,
+    ) -> bool {
+        match records.get(self.host()).await {
+            Ok(Some(found)) if found.value == *value && found.lease() == Some(lease) => {
+                return true;
+            }
+            Err(StoreError::Unavailable(_)) => return false,
+            _ => {}
+        }
+        // An earlier lease may still hold the record.
+        let operations = [records.remove(self.host()), records.hold(self.host(), value, lease)];
+        self.directory().transact(operations.into()).await.unwrap_or_default()
+    }
+
     /// Holds one lease until it ends or the store can't be reached.
     async fn hold_lease(&self) -> Result<Infallible, String> {
         // A host without containers in networks needs no lease, but it takes part as soon as a
-        // network exists, so that the others know its address.
+        // network exists or the traffic is encrypted, so that the others know its address.
         loop {
             let changed = self.inner.changed.notified();
             let state = self.state();
-            if state.all_networks().next().is_some() || !state.copies.is_empty() {
+            if state.all_networks().next().is_some()
+                || !state.copies.is_empty()
+                || state.traffic != Stage::Off
+            {
                 break;
             }
             changed.await;

@@ -13,9 +13,11 @@
 //!
 //! `lease` publishes what this host has, and `follow` changes the kernel when other hosts have changed;
 //! `plan` decides for both. `leftovers` forgets what no container uses. `surroundings` finds clashes with what hosts have, and
-//! `check` tests whether all hosts reach each other. `balance` gives services their addresses. Start reading at `host`.
+//! `check` tests whether all hosts reach each other. `balance` gives services their addresses, and `traffic` encrypts between hosts.
+//! Start reading at `host`.
 
 mod addresses;
+mod admission;
 mod balance;
 mod blocks;
 mod check;
@@ -42,7 +44,9 @@ mod records;
 mod singles;
 mod subnets;
 mod surroundings;
+mod traffic;
 
+pub use admission::Standing;
 pub use balance::{Bindings, CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
 pub use balance::{WantedService, WantedServices, service_id, split_service_id};
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
@@ -57,6 +61,7 @@ pub use names::Connection;
 pub use options::NetworkOptions;
 pub use plugin::{AGENT_SOCKET, ENGINE_SOCKET, handshake, open_socket};
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};
-pub use records::{BlockRecord, HostRecord, NetworkRecord};
+pub use records::{BlockRecord, ENCRYPTING_FORMAT, HostRecord, NETWORKS_TAG, NetworkRecord};
 pub use subnets::overlap;
 pub use surroundings::{DOCKERS_GATEWAY, routes};
+pub use traffic::TrafficSwitch;

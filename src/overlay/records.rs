@@ -11,6 +11,11 @@ use serde_json::{Map, Value};
 
 use super::directory::Directory;
 
+/// The tag with the format of networks that a member knows. Those with the first format have none.
+pub const NETWORKS_TAG: &str = "networks";
+/// The first format of members that can encrypt their traffic.
+pub const ENCRYPTING_FORMAT: u32 = 3;
+
 /// A network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkRecord {

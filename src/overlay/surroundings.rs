@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::net::Ipv4Addr;
 
-use client::{Collection, StoreError};
+use client::Collection;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
@@ -110,10 +110,10 @@ impl Directory {
     /// If the store can't be reached.
     pub async fn problems(&self) -> Result<Vec<Problem>> {
         let networks = self.networks().await?;
+        let mut problems = self.traffic_problems().await?;
         if networks.is_empty() {
-            return Ok(Vec::new());
+            return Ok(problems);
         }
-        let mut problems = Vec::new();
         for (host, found) in self.surroundings().await? {
             problems.extend(found.problems);
             problems.extend(networks.iter().filter_map(|it| clash(it, &host, &found.routes)));
@@ -169,17 +169,7 @@ impl Overlay {
         problems.truncate(ITEMS_MAX);
         let networks = networks.into_iter().take(ITEMS_MAX).collect();
         let value = Surroundings { routes: routes(), networks, problems };
-        let (records, host) = (self.directory().surroundings_records(), self.host());
-        match records.get(host).await {
-            Ok(Some(found)) if found.value == value && found.lease() == Some(session) => {
-                return true;
-            }
-            Err(StoreError::Unavailable(_)) => return false,
-            _ => {}
-        }
-        // An earlier lease may still hold the record.
-        let operations = [records.remove(host), records.hold(host, &value, session)];
-        self.directory().transact(operations.into()).await.unwrap_or_default()
+        self.publish_own(&self.directory().surroundings_records(), &value, session).await
     }
 }
 

@@ -19,14 +19,15 @@ pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 /// Routes that Consul does not have.
 const OWN_ROUTES: [&str; 3] = ["/metrics", "/ui/", "/v1/internal/state"];
 /// The routes of the networks. Consul doesn't have them either, but they have requests.
-const NETWORK_ROUTES: [&str; 4] = [
+const NETWORK_ROUTES: [&str; 5] = [
     "/v1/internal/network/",
     "/v1/internal/network-check",
     "/v1/internal/network-problems",
+    "/v1/internal/network-encryption",
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 24] = [
+pub(crate) const FLEET_ROUTES: [&str; 25] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -36,6 +37,7 @@ pub(crate) const FLEET_ROUTES: [&str; 24] = [
     "/v1/internal/secure-survey",
     "/v1/internal/secure-acl",
     "/v1/internal/secure-local-users",
+    "/v1/internal/secure-traffic",
     "/v1/internal/join-line",
     "/v1/internal/compose/volumes",
     "/v1/internal/compose/alerts",

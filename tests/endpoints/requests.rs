@@ -513,6 +513,11 @@ const NETWORKS: &[Request] = &[
         "/v1/internal/network-problems",
         "Lists the problems that hosts have found without a test, each with `Problem` and `Cure`.",
     ),
+    get(
+        "/v1/internal/network-encryption",
+        "/v1/internal/network-encryption",
+        "Says whether the traffic of containers is encrypted between hosts.",
+    ),
     put(
         "/v1/internal/network-check",
         "/v1/internal/network-check",

@@ -30,6 +30,12 @@ const ROUTE_TYPE: u32 = 3;
 const TYPE_LOCAL: u32 = 2;
 /// `NFT_REG32_00`: the first four bytes of the register.
 const FIRST_WORD: u32 = 8;
+const CONNECTION_STATE: u32 = 0;
+const CONNECTION_DIRECTION: u32 = 1;
+const STATE_NEW: u32 = 8;
+const TCP_OPTION: u32 = 1;
+/// The option of TCP with the maximum segment size. Source: RFC 9293, section 3.2.
+const SEGMENT_SIZE: u8 = 2;
 const CONNECTION_MARK: u32 = 3;
 const RANDOM: u32 = 1;
 
@@ -82,6 +88,14 @@ pub enum Step<'a> {
     Mark(u32),
     /// Ends the rule unless the mark of the connection has one of these bits.
     HasMark(u32),
+    /// Sets these bits in the mark of the packet, which routing rules can read.
+    MarkPacket(u32),
+    /// Ends the rule if the connection has had an answer.
+    IsNew,
+    /// Ends the rule unless the packet goes back to the side that began the connection, or, with `false`, comes from it.
+    IsAnswer(bool),
+    /// Lowers the length of the segments that the first packets of TCP ask for.
+    LimitSegments(u16),
 }
 
 /// A part of a key.
@@ -220,20 +234,32 @@ pub fn encode<P: Pusher>(
     rule
 }
 
-/// Appends the steps that the library can't encode. The numbers are those of the attributes.
+/// Appends an expression that the library can't encode. Each number comes with that of its attribute.
+fn expression(
+    rule: &mut Vec<u8>,
+    name: &CStr,
+    numbers: &[(u16, u32)],
+    more: &dyn Fn(&mut Vec<u8>),
+) {
+    nest(rule, 1, |expression| {
+        put(expression, 1, name.to_bytes_with_nul());
+        nest(expression, 2, |to| {
+            for (kind, number) in numbers {
+                put(to, *kind, &number.to_be_bytes());
+            }
+            more(to);
+        });
+    });
+}
+
+fn value(to: &mut Vec<u8>, kind: u16, bytes: &[u8]) {
+    nest(to, kind, |data| put(data, 1, bytes));
+}
+
 fn encode_for_nat(rule: &mut Vec<u8>, step: Step<'_>) {
     let mut add = |name: &CStr, numbers: &[(u16, u32)], more: &dyn Fn(&mut Vec<u8>)| {
-        nest(rule, 1, |expression| {
-            put(expression, 1, name.to_bytes_with_nul());
-            nest(expression, 2, |to| {
-                for (kind, number) in numbers {
-                    put(to, *kind, &number.to_be_bytes());
-                }
-                more(to);
-            });
-        });
+        expression(rule, name, numbers, more);
     };
-    let value = |to: &mut Vec<u8>, kind, bytes: &[u8]| nest(to, kind, |data| put(data, 1, bytes));
     match step {
         Step::LoadPart(at, Part::Field(Field { base, offset, length, .. })) => {
             let numbers = [(1, FIRST_WORD + at), (2, base as u32), (3, offset), (4, length)];
@@ -269,19 +295,50 @@ fn encode_for_nat(rule: &mut Vec<u8>, step: Step<'_>) {
             add(c"nat", &[(1, kind), (2, family.number.into()), (3, REGISTER)], &|_| {});
         }
         Step::Masquerade => add(c"masq", &[], &|_| {}),
-        Step::Mark(bits) | Step::HasMark(bits) => {
-            let sets = matches!(step, Step::Mark(_));
-            let (kept, flipped) = if sets { (!bits, bits) } else { (bits, 0) };
-            add(c"ct", &[(1, REGISTER), (2, CONNECTION_MARK)], &|_| {});
-            add(c"bitwise", &[(1, REGISTER), (2, REGISTER), (3, 4)], &|to| {
-                value(to, 4, &kept.to_ne_bytes());
-                value(to, 5, &flipped.to_ne_bytes());
+        other => encode_for_connections(rule, other),
+    }
+}
+
+fn encode_for_connections(rule: &mut Vec<u8>, step: Step<'_>) {
+    let load =
+        |rule: &mut _, name, key| expression(rule, name, &[(1, REGISTER), (2, key)], &|_| {});
+    let mask = |rule: &mut _, kept: u32, flipped: u32| {
+        expression(rule, c"bitwise", &[(1, REGISTER), (2, REGISTER), (3, 4)], &|to| {
+            value(to, 4, &kept.to_ne_bytes());
+            value(to, 5, &flipped.to_ne_bytes());
+        });
+    };
+    let compare = |rule: &mut _, how: CmpOps, bytes: &[u8]| {
+        expression(rule, c"cmp", &[(1, REGISTER), (2, how as u32)], &|to| value(to, 3, bytes));
+    };
+    let has_bits = |rule: &mut _, key, bits| {
+        load(rule, c"ct", key);
+        mask(rule, bits, 0);
+        compare(rule, CmpOps::Neq, &[0; 4]);
+    };
+    match step {
+        Step::HasMark(bits) => has_bits(rule, CONNECTION_MARK, bits),
+        Step::IsNew => has_bits(rule, CONNECTION_STATE, STATE_NEW),
+        Step::Mark(bits) => {
+            load(rule, c"ct", CONNECTION_MARK);
+            mask(rule, !bits, bits);
+            expression(rule, c"ct", &[(4, REGISTER), (2, CONNECTION_MARK)], &|_| {});
+        }
+        Step::MarkPacket(bits) => {
+            load(rule, c"meta", MetaKeys::Mark as u32);
+            mask(rule, !bits, bits);
+            expression(rule, c"meta", &[(3, REGISTER), (2, MetaKeys::Mark as u32)], &|_| {});
+        }
+        Step::IsAnswer(is_answer) => {
+            load(rule, c"ct", CONNECTION_DIRECTION);
+            compare(rule, CmpOps::Eq, &[u8::from(is_answer)]);
+        }
+        Step::LimitSegments(bytes) => {
+            expression(rule, c"immediate", &[(1, REGISTER)], &|to| {
+                value(to, 2, &bytes.to_be_bytes());
             });
-            if sets {
-                add(c"ct", &[(4, REGISTER), (2, CONNECTION_MARK)], &|_| {});
-            } else {
-                add(c"cmp", &[(1, REGISTER), (2, CmpOps::Neq as u32)], &|to| value(to, 3, &[0; 4]));
-            }
+            let numbers = [(7, REGISTER), (3, 2), (4, 2), (6, TCP_OPTION)];
+            expression(rule, c"exthdr", &numbers, &|to| put(to, 2, &[SEGMENT_SIZE]));
         }
         _ => {}
     }

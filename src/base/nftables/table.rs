@@ -16,6 +16,8 @@ const PRIORITY: i32 = -300;
 /// The priorities for translations, each a little before that of Docker's rules.
 const DESTINATION_PRIORITY: i32 = -110;
 const SOURCE_PRIORITY: i32 = 90;
+/// The kernel translates all destinations at -100, whichever priority their chains have.
+const ROUTING_PRIORITY: i32 = -90;
 /// How many elements one request adds. Its list can have 64 KiB, and an element takes 16 bytes.
 const ELEMENTS_MAX: usize = 2000;
 
@@ -75,6 +77,14 @@ pub enum Hook {
     NewOutput,
     /// The first packet of each connection that leaves. Rules may translate its source.
     NewLeaving,
+    /// The same, before the chains of [`Self::NewLeaving`].
+    NewLeavingFirst,
+    /// All packets that arrive, after the translation of their destination. Marks choose their route.
+    RoutingArriving,
+    /// The same for the packets of the host itself.
+    RoutingOutput,
+    /// All packets that leave, when their route is final.
+    Postrouting,
 }
 
 impl Hook {
@@ -86,6 +96,10 @@ impl Hook {
             Self::NewArriving => (c"nat", 0, DESTINATION_PRIORITY),
             Self::NewOutput => (c"nat", 3, DESTINATION_PRIORITY),
             Self::NewLeaving => (c"nat", 4, SOURCE_PRIORITY),
+            Self::NewLeavingFirst => (c"nat", 4, SOURCE_PRIORITY - 1),
+            Self::RoutingArriving => (c"filter", 0, ROUTING_PRIORITY),
+            Self::RoutingOutput => (c"route", 3, ROUTING_PRIORITY),
+            Self::Postrouting => (c"filter", 4, PRIORITY),
         }
     }
 }

@@ -9,6 +9,7 @@ use super::place::{KeyRefused, Membership, Place, Role, print_join, start_servic
 use super::rebuild::ClusterBackup;
 use super::servers::{release, take_lock, wait_until_server};
 use super::token::{ClusterToken, Invitation};
+use super::traffic;
 use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE, FAILED};
 use crate::cli::hints::Cause;
@@ -33,6 +34,9 @@ pub(in crate::cli) struct Create {
     /// Name of the datacenter.
     #[arg(long, value_name = "name", default_value = "dc1")]
     datacenter: String,
+    /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.
+    #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with = "restore")]
+    traffic: Option<bool>,
     /// Rebuild a cluster whose hosts are all gone, with its services, from its target for backups.
     #[arg(long, value_name = "url")]
     restore: Option<String>,
@@ -74,7 +78,9 @@ impl Create {
         if let Some(url) = &self.restore {
             return Box::pin(self.rebuild(url, console)).await;
         }
-        let Membership { token, bind, .. } = self.create().await?;
+        traffic::check_choice(self.traffic, &self.place)?;
+        let Membership { mut token, bind, .. } = self.create().await?;
+        token.needs_wireguard = traffic::begin(self.traffic, &self.place, console).await?;
         if self.place.no_start {
             return self.place.print_start(console, &token);
         }
@@ -147,6 +153,9 @@ impl Join {
             Ok(token) => token,
             Err(why) => return console.because(Cause::InvalidToken).fail(why),
         };
+        if token.needs_wireguard {
+            traffic::check_before_join(&self.place)?;
+        }
         // A host may try again if it did not reach the cluster, also through another member.
         let earlier = self.place.is_server_with(&token)?;
         match earlier {
@@ -229,7 +238,7 @@ impl Join {
                 console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
             }
         }
-        Ok(DONE)
+        traffic::check_after_join(&self.place, &api).await.map(|()| DONE)
     }
 
     async fn become_server(

@@ -37,6 +37,8 @@ struct JoinLine {
     key: String,
     authority: String,
     secret: Secret,
+    #[serde(default)]
+    needs_wireguard: bool,
 }
 
 impl Token {
@@ -80,7 +82,10 @@ impl Token {
             )?;
         }
         let (address, datacenter) = (config.bind_addr, config.datacenter);
-        print_join(console, &ClusterToken { address, datacenter, key, invitation })
+        print_join(
+            console,
+            &ClusterToken { address, datacenter, key, invitation, needs_wireguard: false },
+        )
     }
 
     async fn ask(&self, api: &Api) -> Result<ClusterToken> {
@@ -90,13 +95,14 @@ impl Token {
         } else {
             api.get(route, &[]).await
         };
-        let JoinLine { address, datacenter, key, authority, secret } =
+        let JoinLine { address, datacenter, key, authority, secret, needs_wireguard } =
             answer.context("Error asking for the join line")?.json()?;
         Ok(ClusterToken {
             address,
             datacenter,
             key,
             invitation: Some(Invitation { authority, secret }),
+            needs_wireguard,
         })
     }
 }

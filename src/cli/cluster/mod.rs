@@ -12,6 +12,7 @@ mod place;
 mod rebuild;
 mod servers;
 mod token;
+mod traffic;
 
 pub(super) use commands::Cluster;
 pub(super) use token::hide_token;

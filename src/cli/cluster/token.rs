@@ -17,8 +17,10 @@ use crate::config::SecureOptions;
 
 /// Maximum number of bytes that are read in search of a token.
 const INPUT_BYTES_MAX: u64 = 4096;
+/// The end of the line of a cluster that encrypts its traffic.
+const WIREGUARD: &str = ",wireguard";
 
-/// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY[,AUTHORITY.SECRET]`.
+/// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY[,AUTHORITY.SECRET][,wireguard]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClusterToken {
     /// The address of a member.
@@ -27,6 +29,8 @@ pub(super) struct ClusterToken {
     /// The gossip key in base64.
     pub(super) key: String,
     pub(super) invitation: Option<Invitation>,
+    /// Whether the cluster encrypts the traffic of its containers.
+    pub(super) needs_wireguard: bool,
 }
 
 /// What lets a host into a secure cluster without approval.
@@ -80,7 +84,8 @@ impl ClusterToken {
 impl fmt::Display for ClusterToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{},{},{}", self.address, self.datacenter, self.key)?;
-        self.invitation.iter().try_for_each(|it| write!(f, ",{}.{}", it.authority, it.secret.0))
+        self.invitation.iter().try_for_each(|it| write!(f, ",{}.{}", it.authority, it.secret.0))?;
+        f.write_str(if self.needs_wireguard { WIREGUARD } else { "" })
     }
 }
 
@@ -89,7 +94,7 @@ impl FromStr for ClusterToken {
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
         let text = text.trim();
-        let parts: Vec<_> = text.split(',').collect();
+        let parts: Vec<_> = text.strip_suffix(WIREGUARD).unwrap_or(text).split(',').collect();
         let [address, datacenter, key, rest @ ..] = parts.as_slice() else {
             return Err(
                 "the join line has three parts or four, with commas between them; copy all of it",
@@ -116,6 +121,7 @@ impl FromStr for ClusterToken {
             datacenter: (*datacenter).to_owned(),
             key: (*key).to_owned(),
             invitation,
+            needs_wireguard: text.ends_with(WIREGUARD),
         })
     }
 }

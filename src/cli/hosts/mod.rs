@@ -7,7 +7,9 @@ mod remove;
 mod secure;
 mod settings;
 mod tokens;
+mod traffic;
 
 pub(super) use node::Node;
 pub(super) use remove::remove_all_but;
 pub(super) use secure::Secure;
+pub(super) use traffic::encrypt_traffic;

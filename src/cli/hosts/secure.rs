@@ -51,6 +51,10 @@ pub(in crate::cli) struct Secure {
     /// Give these rights to every client of the HTTP port again.
     #[arg(long = "no-local-users", conflicts_with_all = ["local_users", "acl", "no_acl"])]
     no_local_users: bool,
+    /// Also encrypt the traffic of containers between hosts, with WireGuard. `-traffic=false` ends that.
+    #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(conflicts_with_all = ["no_acl", "no_local_users"])]
+    traffic: Option<bool>,
     /// Only show what would change.
     #[arg(long = "dry-run")]
     dry_run: bool,
@@ -75,11 +79,12 @@ impl Secure {
             return local_users::stop_limiting(&api, asking, console).await;
         }
         let hosts = Hosts::read(&api).await.context("Error listing the hosts")?;
-        let mut code = if (self.acl || self.local_users) && hosts.stage == "secure" {
-            DONE
-        } else {
-            self.secure(&api, hosts, console).await?
-        };
+        let wants_more = self.acl || self.local_users || self.traffic == Some(true);
+        let is_needless = if wants_more { hosts.stage == "secure" } else { self.traffic.is_some() };
+        let mut code = if is_needless { DONE } else { self.secure(&api, hosts, console).await? };
+        if let Some(to_on) = self.traffic.filter(|_| code == DONE) {
+            code = super::traffic::run(&api, to_on, asking, console).await?;
+        }
         if code == DONE && self.local_users {
             code = local_users::limit(&api, asking, console).await?;
         }

@@ -195,6 +195,7 @@ impl Overlay {
     async fn keep_ports(&self, traffic: watch::Sender<Traffic>) {
         // Until then, the rules of the last process are better than any that this one could write.
         drop(self.inner.balancing.is_listed.subscribe().wait_for(|it| *it).await);
+        self.await_stage().await;
         let mut ports = Ports {
             wanted: self.directory().collection(PORTS).watch(),
             overlay: self.clone(),

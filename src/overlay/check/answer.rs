@@ -13,7 +13,7 @@ use super::names;
 use super::records::{Finding, Request};
 use crate::directory::Directory;
 use crate::host::Overlay;
-use crate::kernel::{CHECK_NUMBER, Host, Network};
+use crate::kernel::{CHECK_NUMBER, Network};
 use crate::records::ONLY;
 
 /// The pause after an error.
@@ -97,14 +97,7 @@ impl CheckedHost {
             return Err(why);
         };
         let hosts = request.hosts.iter().map(|host| host.address);
-        let network = Network {
-            number: CHECK_NUMBER,
-            subnet: ipnet::Ipv4Net::default(), // all addresses
-            ipv6: None,
-            mtu: request.mtu,
-            endpoints: Vec::new(),
-            hosts: hosts.map(|address| Host { address, blocks: vec![address.into()] }).collect(),
-        };
+        let network = Network::of_hosts(CHECK_NUMBER, request.mtu, hosts);
         let mut last = None;
         for _ in 0..ATTEMPTS {
             let opened = async {

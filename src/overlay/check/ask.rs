@@ -14,6 +14,7 @@ use super::report::CheckReport;
 use crate::directory::{Directory, DirectoryError, refused};
 use crate::lease::lease_options;
 use crate::records::ONLY;
+use crate::traffic::Stage;
 
 type Result<T> = std::result::Result<T, DirectoryError>;
 
@@ -51,12 +52,14 @@ impl Directory {
                 format!("{} hosts are too many for a check; it can test {HOSTS_MAX}", hosts.len());
             return Err(DirectoryError::Refused(why));
         }
-        let mtu = hosts.iter().map(|(_, host)| host.mtu).min().unwrap_or_default();
+        let stage = self.stage().await?;
+        let mtu = stage.mtu(hosts.iter().map(|(_, host)| host.mtu).min().unwrap_or_default());
         let hosts = hosts.into_iter().map(|(name, host)| Peer { name, address: host.address });
         let hosts = hosts.collect();
         let lease = Lease::create(self.client(), lease_options("check of the networks", host));
         let lease = lease.await.map_err(without_lease)?;
-        let request = Request { lease: lease.id(), mtu, hosts };
+        let request =
+            Request { lease: lease.id(), mtu, hosts, is_encrypted: stage >= Stage::Sending };
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive).count();
         let findings = self.run(&request, &lease, alive).await;
         // All records of the check disappear with its lease, which also ends by itself.

@@ -11,10 +11,9 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::records::Request;
-use crate::kernel::VXLAN_BYTES;
 
 /// The port of all hosts. No other program is in the network of a check.
-const PORT: u16 = 4789;
+pub(crate) const PORT: u16 = 4789;
 /// How long a host waits for packets. Others may see the request later.
 pub(super) const EXCHANGE_MAX: Duration = Duration::from_secs(5);
 /// How often packets are repeated. Each length in [`LINK_MTUS`] is sent at least once in
@@ -24,14 +23,14 @@ const _: () = assert!(REPEAT_INTERVAL.as_millis() * 16 < EXCHANGE_MAX.as_millis(
 /// The headers of IPv4 and UDP.
 const HEADER_BYTES: u32 = 28;
 /// The length of a packet that passes everywhere.
-const SHORT: u32 = 100;
+pub(crate) const SHORT: u32 = 100;
 /// Common limits for the length of packets: those of Ethernet, of tunnels, and of clouds. If packets of
 /// full length get lost, these show how long they may be.
 const LINK_MTUS: [u32; 15] =
     [8900, 8500, 1500, 1492, 1480, 1476, 1460, 1450, 1440, 1420, 1400, 1380, 1350, 1300, 1280];
 
 /// Opens the socket of this host in the network of a check. The network exists as long as the socket.
-pub(super) async fn open(namespace: &Namespace, address: Ipv4Addr) -> io::Result<UdpSocket> {
+pub(crate) async fn open(namespace: &Namespace, address: Ipv4Addr) -> io::Result<UdpSocket> {
     let bind = move || {
         let socket = std::net::UdpSocket::bind((address, PORT))?;
         socket.set_nonblocking(true)?;
@@ -45,7 +44,7 @@ pub(super) async fn send(socket: &UdpSocket, request: &Request, own: usize) -> I
     let mut packet = vec![0; payload(request.mtu).max(payload(SHORT))];
     let id = request.lease.0.as_bytes();
     packet[..id.len()].copy_from_slice(id);
-    let between = lengths_between(request.mtu);
+    let between = lengths_between(request.mtu, request.overhead());
     let mut between = between.iter().cycle();
     let mut ticks = interval(REPEAT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -90,14 +89,14 @@ pub(super) async fn receive(
 }
 
 /// The number of bytes that a packet of this length carries.
-fn payload(length: u32) -> usize {
+pub(crate) fn payload(length: u32) -> usize {
     let length = length.clamp(SHORT, u16::MAX.into()) - HEADER_BYTES;
     usize::try_from(length).unwrap_or_default()
 }
 
 /// The lengths of packets that may pass where one of length `mtu` doesn't.
-fn lengths_between(mtu: u32) -> Vec<u32> {
-    let lengths = LINK_MTUS.iter().map(|link| link - VXLAN_BYTES);
+fn lengths_between(mtu: u32, overhead: u32) -> Vec<u32> {
+    let lengths = LINK_MTUS.iter().map(|link| link - overhead);
     lengths.filter(|length| *length < mtu).collect()
 }
 
@@ -109,8 +108,8 @@ mod tests {
     fn packets_have_sensible_lengths() {
         assert_eq!(payload(1450), 1422);
         assert_eq!((payload(0), payload(u32::MAX)), (72, 65_507));
-        assert_eq!(lengths_between(1450).first(), Some(&1442));
-        assert_eq!(lengths_between(8951).first(), Some(&8850));
-        assert!(lengths_between(1000).is_empty());
+        assert_eq!(lengths_between(1450, 50).first(), Some(&1442));
+        assert_eq!(lengths_between(8951, 50).first(), Some(&8850));
+        assert!(lengths_between(1000, 50).is_empty());
     }
 }

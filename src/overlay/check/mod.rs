@@ -18,5 +18,7 @@ mod records;
 mod report;
 
 pub use answer::{CheckedHost, answer_checks};
+pub(super) use exchange::{PORT, SHORT, open, payload};
 pub(super) use names::TEST_NAME;
 pub use report::{CheckReport, HostReport, Problem};
+pub(super) use report::{culprits, list};

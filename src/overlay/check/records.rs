@@ -8,6 +8,8 @@ use client::Collection;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::Directory;
+use crate::kernel::VXLAN_BYTES;
+use crate::traffic::WIREGUARD_BYTES;
 
 /// The request that starts a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +20,16 @@ pub(super) struct Request {
     pub(super) mtu: u32,
     /// The hosts that test their ways to each other.
     pub(super) hosts: Vec<Peer>,
+    /// Whether the packets go through WireGuard.
+    #[serde(default)]
+    pub(super) is_encrypted: bool,
+}
+
+impl Request {
+    /// How much longer a packet is between hosts.
+    pub(super) fn overhead(&self) -> u32 {
+        VXLAN_BYTES + if self.is_encrypted { WIREGUARD_BYTES } else { 0 }
+    }
 }
 
 /// A host that takes part in a check.

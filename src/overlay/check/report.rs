@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::records::{Finding, Request};
 use crate::filter;
-use crate::kernel::VXLAN_BYTES;
+use crate::kernel::{VXLAN_PORT, WIREGUARD_PORT};
 
 /// How many hosts are named in one sentence.
 const NAMED_MAX: usize = 5;
@@ -60,9 +60,17 @@ type Losses = BTreeSet<(usize, usize)>;
 
 /// A host that explains losses: all of them are on its way from or to others.
 #[derive(Debug, PartialEq, Eq)]
-struct Culprit {
-    host: usize,
+pub(crate) struct Culprit {
+    pub(crate) host: usize,
     losses: Losses,
+}
+
+impl Culprit {
+    /// The hosts at the other end.
+    pub(crate) fn others(&self) -> impl Iterator<Item = usize> {
+        let all = self.losses.iter().flat_map(|(from, to)| [*from, *to]);
+        all.filter(|host| *host != self.host).collect::<BTreeSet<_>>().into_iter()
+    }
 }
 
 impl CheckReport {
@@ -88,7 +96,7 @@ impl CheckReport {
         let (hosts, mtu) = (hosts.collect(), request.mtu);
         let mut report = Self { mtu, hosts, problems: Vec::new(), notes: Vec::new() };
         report.explain_silence(findings, members);
-        report.explain_losses();
+        report.explain_losses(request);
         report.explain_names();
         report.explain_filters(findings);
         report
@@ -148,7 +156,7 @@ impl CheckReport {
         }
     }
 
-    fn explain_losses(&mut self) {
+    fn explain_losses(&mut self, request: &Request) {
         let (mut blocked, mut shortened) = (Losses::new(), Losses::new());
         for (to, host) in self.hosts.iter().enumerate() {
             for (from, received) in host.received.iter().enumerate() {
@@ -162,53 +170,57 @@ impl CheckReport {
             }
         }
         for culprit in culprits(blocked) {
-            self.explain_block(&culprit);
+            self.explain_block(&culprit, request.is_encrypted);
         }
         for culprit in culprits(shortened) {
-            self.explain_mtu(&culprit);
+            self.explain_mtu(&culprit, request.overhead());
         }
     }
 
     /// The names of the hosts at the other end.
     fn others(&self, culprit: &Culprit) -> String {
-        let others = culprit.losses.iter().flat_map(|(from, to)| [*from, *to]);
-        let others: BTreeSet<_> = others.filter(|host| *host != culprit.host).collect();
-        let names: Vec<_> = others.iter().map(|host| self.hosts[*host].name.as_str()).collect();
+        let names: Vec<_> = culprit.others().map(|host| self.hosts[host].name.as_str()).collect();
         list(&names)
     }
 
-    fn explain_block(&mut self, culprit: &Culprit) {
+    fn explain_block(&mut self, culprit: &Culprit, is_encrypted: bool) {
+        let port = if is_encrypted { WIREGUARD_PORT } else { VXLAN_PORT };
         let HostReport { name, address, .. } = &self.hosts[culprit.host];
         let others = self.others(culprit);
         let (problem, cure) = if culprit.losses.iter().all(|(_, to)| *to == culprit.host) {
             (
                 format!("{name} receives nothing from {others}."),
                 format!(
-                    "Let UDP port 4789 in, in the firewall of {name} and in those on the way. With \
-                     iptables: iptables -I INPUT -p udp --dport 4789 -j ACCEPT"
+                    "Let UDP port {port} in, in the firewall of {name} and in those on the way. With \
+                     iptables: iptables -I INPUT -p udp --dport {port} -j ACCEPT"
                 ),
             )
         } else if culprit.losses.iter().all(|(from, _)| *from == culprit.host) {
             (
                 format!("Nothing from {name} arrives at {others}."),
                 format!(
-                    "Let UDP port 4789 out, in the firewall of {name} and in those on the way. With \
-                     iptables: iptables -I OUTPUT -p udp --dport 4789 -j ACCEPT"
+                    "Let UDP port {port} out, in the firewall of {name} and in those on the way. With \
+                     iptables: iptables -I OUTPUT -p udp --dport {port} -j ACCEPT"
                 ),
             )
         } else {
             (
                 format!("Nothing arrives between {name} and {others}."),
                 format!(
-                    "Allow UDP port 4789 in both directions, in the firewall of {name} and in those on \
+                    "Allow UDP port {port} in both directions, in the firewall of {name} and in those on \
                      the way, and make sure that the others reach {name} as {address} (-advertise)."
                 ),
             )
         };
-        self.add(problem, cure);
+        let inside = if is_encrypted {
+            "The hosts need UDP port 4790, and 4789 on the interface portolan-wg. "
+        } else {
+            ""
+        };
+        self.add(problem, format!("{inside}{cure}"));
     }
 
-    fn explain_mtu(&mut self, culprit: &Culprit) {
+    fn explain_mtu(&mut self, culprit: &Culprit, overhead: u32) {
         let HostReport { name, address, .. } = &self.hosts[culprit.host];
         let passing = culprit.losses.iter().map(|(from, to)| self.hosts[*to].received[*from]);
         let passing = passing.min().unwrap_or_default();
@@ -221,9 +233,9 @@ impl CheckReport {
         let cure = format!(
             "Something on the way has a smaller MTU than the hosts. Raise it there to {}. Or set the MTU \
              of the interface with {address} on {name} to {} (ip link set dev INTERFACE mtu {1}), and \
-             restart the agent there, then all containers in networks.",
-            self.mtu + VXLAN_BYTES,
-            passing + VXLAN_BYTES
+             restart the agent there.",
+            self.mtu + overhead,
+            passing + overhead
         );
         self.add(problem, cure);
     }
@@ -258,7 +270,7 @@ impl CheckReport {
 
 /// Finds few hosts that explain all losses: first the one with the most, then that of the rest. If two
 /// have the same number, it is the one that receives less, because most firewalls let everything out.
-fn culprits(mut losses: Losses) -> Vec<Culprit> {
+pub(crate) fn culprits(mut losses: Losses) -> Vec<Culprit> {
     let mut found = Vec::new();
     loop {
         let mut counts = BTreeMap::<usize, (usize, usize)>::new();
@@ -275,7 +287,7 @@ fn culprits(mut losses: Losses) -> Vec<Culprit> {
 }
 
 /// Lists names in a sentence.
-fn list(names: &[&str]) -> String {
+pub(crate) fn list(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [one] => (*one).to_owned(),
@@ -304,7 +316,8 @@ mod tests {
         let name = |host: usize| format!("h{host}");
         let peer = |host| Peer { name: name(host), address: Ipv4Addr::new(10, 0, 0, 1) };
         let lease = SessionId(Uuid::nil());
-        let request = Request { lease, mtu: MTU, hosts: (0..count).map(peer).collect() };
+        let request =
+            Request { lease, is_encrypted: false, mtu: MTU, hosts: (0..count).map(peer).collect() };
         let findings = (0..count).map(|to| {
             let length = |from| {
                 let lost = losses.iter().find(|lost| (lost.0, lost.1) == (from, to));
@@ -358,7 +371,12 @@ mod tests {
     fn silent_hosts_are_not_blamed_on_the_network() {
         let peer = |name: &str| Peer { name: name.to_owned(), address: Ipv4Addr::LOCALHOST };
         let lease = SessionId(Uuid::nil());
-        let request = Request { lease, mtu: MTU, hosts: ["a", "b", "c"].map(peer).into() };
+        let request = Request {
+            lease,
+            is_encrypted: false,
+            mtu: MTU,
+            hosts: ["a", "b", "c"].map(peer).into(),
+        };
         let finding =
             |received: &[u32]| Finding { received: received.into(), ..Finding::default() };
         let mut findings = BTreeMap::from([("a".to_owned(), finding(&[0, 0, 0]))]);

@@ -5,7 +5,8 @@
 //!
 //! - that come from no host of the cluster, which includes all that containers of this host send;
 //! - that have the address of a host, but arrive over an interface that doesn't lead to it;
-//! - that a program of this host sends, because other hosts can't tell them from those of the kernel.
+//! - that a program of this host sends, because other hosts can't tell them from those of the kernel;
+//! - that arrive or leave without WireGuard, while the encryption is on.
 //!
 //! The rules see a packet before it is routed, so they also see those that this host would forward and
 //! give its own address. A host can still be the router between two others. Packets with other numbers
@@ -22,7 +23,7 @@ use std::{fmt, io};
 use base::nftables::Step::{
     Accept, Differs, Drop, Equals, Goto, IsForInterface, IsIn, IsNotIn, IsOnWayBack, Load, Meta,
 };
-use base::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Table, TableWriter};
+use base::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Step, Table, TableWriter};
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 use parking_lot::Mutex;
 
@@ -30,10 +31,14 @@ use super::entries::Entries;
 use super::links::{self, TUNNEL, VXLAN_PORT};
 use super::netlink::Netlink;
 use super::networks::{Kernel, Shared};
+use super::wireguard::INTERFACE;
+use crate::traffic::Stage;
 
 /// The number of the network in which hosts test their ways. Networks of containers have higher ones,
 /// and those of Docker Swarm are far lower.
 pub(crate) const CHECK_NUMBER: u32 = 0x0f_ffff;
+/// The number of the network in which hosts watch their encrypted ways.
+pub(crate) const PROBE_NUMBER: u32 = CHECK_NUMBER - 1;
 
 pub(super) const TABLE: &CStr = c"portolan-tunnel";
 const NETWORKS: &CStr = c"networks";
@@ -49,7 +54,12 @@ const NO_USER: &[u8] = &[0xff; 4];
 const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
 /// The number of the network, after a reserved byte. The kernel drops a packet in which that byte is not
 /// zero. Source: RFC 7348, section 5.
-const NUMBER: Field = Field::new(PayloadBase::TransportHeader, 11, 4);
+pub(super) const NUMBER: Field = Field::new(PayloadBase::TransportHeader, 11, 4);
+pub(super) const IS_IPV4: [Step<'static>; 2] = [Meta(MetaKeys::Nfproto), Equals(FAMILY)];
+pub(super) const IS_TO_TUNNEL: [Step<'static>; 4] =
+    [Meta(MetaKeys::L4Proto), Equals(UDP), Load(DESTINATION_PORT), Equals(PORT)];
+/// The name of the WireGuard interface, as rules compare it.
+pub(super) const WIREGUARD: &[u8] = INTERFACE.to_bytes_with_nul();
 
 /// The filter of this host.
 #[derive(Default)]
@@ -63,6 +73,7 @@ pub(super) struct Filter {
 
 #[derive(Clone, Debug)]
 struct Wanted {
+    stage: Stage,
     networks: BTreeSet<u32>,
     hosts: Option<BTreeSet<Ipv4Addr>>,
 }
@@ -77,10 +88,15 @@ impl Kernel {
     /// Sets the numbers of the networks that the filter protects, besides those in the kernel, and the
     /// hosts that may send packets into them. `None` means that the hosts are not known yet: then those
     /// count that the networks in the kernel have.
-    pub(crate) fn admit(&self, networks: BTreeSet<u32>, hosts: Option<BTreeSet<Ipv4Addr>>) {
+    pub(crate) fn admit(
+        &self,
+        networks: BTreeSet<u32>,
+        hosts: Option<BTreeSet<Ipv4Addr>>,
+        stage: Stage,
+    ) {
         let mut wanted = self.0.filter.wanted.lock();
         let hosts = hosts.or_else(|| wanted.take()?.hosts);
-        *wanted = Some(Wanted { networks, hosts });
+        *wanted = Some(Wanted { stage, networks, hosts });
     }
 
     /// Makes the filter in the kernel equal to the last call of [`Self::admit`].
@@ -99,8 +115,9 @@ impl Shared {
     pub(super) async fn keep_filter(&self) -> io::Result<()> {
         let _turn = self.filter.turn.lock().await;
         let wanted = self.filter.wanted.lock().clone();
-        let Some(Wanted { mut networks, hosts }) = wanted else { return Ok(()) };
+        let Some(Wanted { stage, mut networks, hosts }) = wanted else { return Ok(()) };
         networks.extend(self.namespaces.list()?);
+        networks.extend((stage != Stage::Off).then_some(PROBE_NUMBER));
         if networks.is_empty() {
             return Ok(()); // a cluster without networks leaves the firewalls of its hosts alone
         }
@@ -115,7 +132,7 @@ impl Shared {
             hosts
         };
         let (table, writer) =
-            (table(self.address, networks, &hosts), Arc::clone(&self.filter.writer));
+            (table(self.address, networks, &hosts, stage), Arc::clone(&self.filter.writer));
         if self.host.run(move || writer.lock().keep(&table)).await? {
             tracing::info!("put back the filter of the tunnel, which another program had changed");
         }
@@ -137,32 +154,47 @@ impl Shared {
 }
 
 /// The table of the host with the address `own`.
-fn table(own: Ipv4Addr, networks: BTreeSet<u32>, hosts: &BTreeSet<Ipv4Addr>) -> Table {
+fn table(
+    own: Ipv4Addr,
+    networks: BTreeSet<u32>,
+    hosts: &BTreeSet<Ipv4Addr>,
+    stage: Stage,
+) -> Table {
     let others = hosts.iter().filter(|host| **host != own).map(|host| host.to_bits());
     let sets = vec![
         Set { name: NETWORKS, key: Key::Number(NUMBER), elements: networks },
         Set { name: HOSTS, key: Key::Ipv4Address, elements: others.collect() },
         Set { name: OWN, key: Key::Ipv4Address, elements: [own.to_bits()].into() },
     ];
-    let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(FAMILY)];
-    let is_to_port = [Meta(MetaKeys::L4Proto), Equals(UDP), Load(DESTINATION_PORT), Equals(PORT)];
     let (source, destination) = (IPV4.address(Side::Source), IPV4.address(Side::Destination));
-    let arriving = vec![[&is_ipv4[..], &is_to_port, &[Goto(SENDERS)]].concat()];
-    let senders = vec![
+    let arriving = vec![[&IS_IPV4[..], &IS_TO_TUNNEL, &[Goto(SENDERS)]].concat()];
+    let mut senders = vec![
         // A fragment that is too short to have a number goes on to the next rules.
         vec![Load(NUMBER), IsNotIn(NETWORKS), Accept],
-        [&is_ipv4[..], &[Load(source), IsNotIn(HOSTS), Drop]].concat(),
-        [&is_ipv4[..], &[Load(destination), IsIn(OWN), IsForInterface, Accept]].concat(),
-        vec![IsOnWayBack, Accept],
-        vec![Drop],
+        [&IS_IPV4[..], &[Load(source), IsNotIn(HOSTS), Drop]].concat(),
     ];
+    if stage != Stage::Off {
+        senders.push(vec![Meta(MetaKeys::Iifname), Equals(WIREGUARD), Accept]);
+    }
+    if stage != Stage::On {
+        senders
+            .push([&IS_IPV4[..], &[Load(destination), IsIn(OWN), IsForInterface, Accept]].concat());
+        senders.push(vec![IsOnWayBack, Accept]);
+    }
+    senders.push(vec![Drop]);
     // Only the packets of a socket in this namespace have a user, and those of the tunnel have none.
     let of_program = [Meta(MetaKeys::Skuid), Differs(NO_USER), Load(NUMBER), IsIn(NETWORKS), Drop];
-    let programs = vec![[&is_ipv4[..], &is_to_port, &of_program].concat()];
-    let chains = vec![
+    let programs = vec![[&IS_IPV4[..], &IS_TO_TUNNEL, &of_program].concat()];
+    let mut chains = vec![
         Chain { name: c"arriving", hook: Some(Hook::Prerouting), rules: arriving },
         Chain { name: SENDERS, hook: None, rules: senders },
         Chain { name: c"programs", hook: Some(Hook::Output), rules: programs },
     ];
+    if stage == Stage::On {
+        let plain =
+            [Meta(MetaKeys::Oifname), Differs(WIREGUARD), Load(NUMBER), IsIn(NETWORKS), Drop];
+        let rules = vec![[&IS_IPV4[..], &IS_TO_TUNNEL, &plain].concat()];
+        chains.push(Chain { name: c"leaving", hook: Some(Hook::Postrouting), rules });
+    }
     Table { name: TABLE, sets, chains }
 }

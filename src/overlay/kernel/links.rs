@@ -24,7 +24,7 @@ pub(super) const LOOPBACK: &str = "lo";
 /// What the names of interfaces to containers begin with.
 const PORT_PREFIX: &str = "pl-";
 /// The port of VXLAN, as IANA has assigned it.
-pub(super) const VXLAN_PORT: u16 = 4789;
+pub(crate) const VXLAN_PORT: u16 = 4789;
 
 /// An interface in the namespace of a network.
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub(super) struct Link {
     pub(super) is_up: bool,
     pub(super) is_bridge: bool,
     pub(super) mtu: u32,
+    /// The index of the other end of a pair, in the namespace of that end.
+    pub(super) peer: u32,
     mac: Vec<u8>,
     vxlan: Vec<InfoVxlan>,
 }
@@ -66,6 +68,12 @@ pub(super) async fn find(netlink: &mut Netlink, name: &str) -> io::Result<Option
     Ok(dump(netlink).await?.into_iter().find(|link| link.name == name))
 }
 
+/// Like [`find`], at a cost that doesn't depend on the number of interfaces. The name must be a valid one.
+pub(super) async fn get(netlink: &mut Netlink, name: &str) -> io::Result<Option<Link>> {
+    let request = RouteNetlinkMessage::GetLink(LinkUnspec::new_with_name(name).build());
+    Ok(netlink.get(request).await?.and_then(read))
+}
+
 fn read(message: RouteNetlinkMessage) -> Option<Link> {
     let RouteNetlinkMessage::NewLink(message) = message else { return None };
     let mut link = Link {
@@ -74,6 +82,7 @@ fn read(message: RouteNetlinkMessage) -> Option<Link> {
         is_up: message.header.flags.contains(LinkFlags::Up),
         is_bridge: false,
         mtu: 0,
+        peer: 0,
         mac: Vec::new(),
         vxlan: Vec::new(),
     };
@@ -81,6 +90,7 @@ fn read(message: RouteNetlinkMessage) -> Option<Link> {
         match attribute {
             LinkAttribute::IfName(name) => link.name = name,
             LinkAttribute::Mtu(mtu) => link.mtu = mtu,
+            LinkAttribute::Link(peer) => link.peer = peer,
             LinkAttribute::Address(mac) => link.mac = mac,
             LinkAttribute::LinkInfo(infos) => {
                 for info in infos {
@@ -204,7 +214,7 @@ pub(super) async fn add_address(
     netlink.change(Change::Put, vec![RouteNetlinkMessage::NewAddress(message.build())]).await
 }
 
-async fn set(netlink: &mut Netlink, messages: Vec<LinkMessage>) -> io::Result<usize> {
+pub(super) async fn set(netlink: &mut Netlink, messages: Vec<LinkMessage>) -> io::Result<usize> {
     let count = messages.len();
     let messages = messages.into_iter().map(RouteNetlinkMessage::SetLink).collect();
     netlink.change(Change::Update, messages).await.map(|()| count)

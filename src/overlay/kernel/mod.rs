@@ -23,7 +23,8 @@
 //! connection. Nothing else is stored: [`Kernel::reconcile`] compares the kernel with what is wanted
 //! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
 //! other hosts. `filter` keeps the packets of strangers out of the tunnel. `balancer` leads the addresses of
-//! services to their copies, and `ports` leads ports of this host to other hosts.
+//! services to their copies, and `ports` leads ports of this host to other hosts. `encryption` leads both kinds of
+//! traffic through WireGuard.
 
 mod attach;
 mod balancer;
@@ -33,6 +34,8 @@ mod balancer_table;
 #[cfg(test)]
 mod balancer_tests;
 mod container_end;
+mod encryption;
+mod encryption_table;
 mod entries;
 mod filter;
 mod links;
@@ -45,18 +48,25 @@ mod ports;
 mod ports_tests;
 mod remove;
 mod repair;
+mod resize;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod wanted;
+mod wireguard;
 
 pub use attach::{AttachError, Attachment, Uplink, attach, filters_bridges};
 pub(super) use balancer::Balancer;
 pub(super) use balancer_table::{Copies, Services};
-pub(super) use filter::CHECK_NUMBER;
+pub(super) use encryption::Encryption;
+pub(super) use filter::{CHECK_NUMBER, PROBE_NUMBER};
+pub(super) use links::VXLAN_PORT;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
 pub(super) use ports::{Forwarder, Forwards};
 pub use ports::{HostPort, Transport};
 pub use remove::remove_networks;
+pub(super) use resize::ContainerEnd;
 pub(super) use wanted::HostChange;
 pub use wanted::{Endpoint, Host, Network};
+pub use wireguard::has_wireguard;
+pub(super) use wireguard::{Device, Key, Peers, WIREGUARD_PORT};

@@ -31,6 +31,8 @@ const MISSING: [Errno; 3] = [Errno::ENOENT, Errno::ESRCH, Errno::ENODEV];
 pub(super) enum Change {
     /// Fails if there is such an object.
     Create,
+    /// Succeeds if there is such an object, and leaves it alone.
+    Add,
     /// Creates the object, or replaces the one with the same key.
     Put,
     /// Changes an existing object.
@@ -44,7 +46,7 @@ impl Change {
         NLM_F_REQUEST
             | NLM_F_ACK
             | match self {
-                Self::Create => NLM_F_CREATE | NLM_F_EXCL,
+                Self::Create | Self::Add => NLM_F_CREATE | NLM_F_EXCL,
                 Self::Put => NLM_F_CREATE | NLM_F_REPLACE,
                 Self::Update | Self::Remove => 0,
             }
@@ -54,6 +56,7 @@ impl Change {
     fn expects(self, error: &io::Error) -> bool {
         let is_missing = |missing: Errno| error.raw_os_error() == Some(missing as i32);
         matches!(self, Self::Remove) && MISSING.into_iter().any(is_missing)
+            || matches!(self, Self::Add) && error.kind() == io::ErrorKind::AlreadyExists
     }
 }
 
@@ -91,6 +94,20 @@ impl Netlink {
             other => error(&other).map(Err),
         });
         objects.collect()
+    }
+
+    /// Reads one object, if it exists.
+    pub(super) async fn get(
+        &mut self,
+        request: RouteNetlinkMessage,
+    ) -> io::Result<Option<RouteNetlinkMessage>> {
+        match self.request(vec![request], NLM_F_REQUEST).await?.pop() {
+            Some(NetlinkPayload::InnerMessage(object)) => Ok(Some(object)),
+            other => {
+                let error = other.as_ref().and_then(error);
+                error.filter(|error| !Change::Remove.expects(error)).map_or(Ok(None), Err)
+            }
+        }
     }
 
     /// Makes all `changes`, also if one of them fails. Returns the first error.

@@ -35,7 +35,7 @@ pub(super) struct Shared {
     pub(super) namespaces: Namespaces,
     /// The last known state of each network in the kernel, by number. This is locked during
     /// all changes. A change takes its network out first, so that one that fails leaves nothing stale.
-    repaired: Mutex<BTreeMap<u32, Repaired>>,
+    pub(super) repaired: Mutex<BTreeMap<u32, Repaired>>,
 }
 
 /// How many interfaces, settings, routes and other entries differed.
@@ -174,7 +174,16 @@ impl Kernel {
         Ok(namespace)
     }
 
-    /// The longest packet that a container may send to another host.
+    /// Changes the hosts or the MTU of a network of [`Self::temporary`].
+    pub(crate) async fn update_temporary(
+        &self,
+        namespace: &Namespace,
+        network: &Network,
+    ) -> io::Result<()> {
+        self.0.put_right_in(namespace.clone(), network, None).await.map(drop)
+    }
+
+    /// The longest packet that a container may send to another host without encryption.
     ///
     /// # Errors
     ///

@@ -29,7 +29,7 @@ use crate::firewall::FORWARDED_PORTS;
 const TABLE: &CStr = c"portolan-ports";
 const PORTS: &CStr = c"ports";
 /// The bit that marks a forwarded connection.
-const FORWARDED: u32 = 0x2000;
+pub(super) const FORWARDED: u32 = 0x2000;
 const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
 /// The first byte of the destination, which is 127 on loopback.
 const DESTINATION_NETWORK: Field = Field::new(PayloadBase::NetworkHeader, 16, 1);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use base::netns::{Namespace, Visitor};
 use base::nftables::remove_table;
 
+use super::encryption::remove_encryption;
 use super::filter;
 use super::links::{self, Link, TUNNEL};
 use super::namespaces::{Namespaces, OWN_NAMESPACE};
@@ -16,7 +17,7 @@ use super::ports::remove_forwards;
 use crate::firewall::HAIRPIN;
 
 /// Removes the networks that are mounted in `folder`. With `keep_used`, those that have a container
-/// stay, and the filter of their tunnels with them. Forwarded ports are closed in any case. No agent
+/// stay, and the filter and the encryption of their tunnels with them. Forwarded ports are closed in any case. No agent
 /// may run meanwhile.
 ///
 /// # Errors
@@ -47,6 +48,7 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
             Ok(())
         })
         .await?;
+        remove_encryption(&host).await?;
         host.run(|| remove_table(filter::TABLE)).await?;
     }
     Ok(())

@@ -33,14 +33,14 @@ pub(super) struct Repair<'a> {
 /// A network as a repair has left it in the kernel.
 #[derive(Debug)]
 pub(super) struct Repaired {
-    network: Network,
-    links: Vec<Link>,
+    pub(super) network: Network,
+    pub(super) links: Vec<Link>,
     entries: Entries,
     /// Whether `entries` has changes of hosts that `network` lacks.
     is_amended: bool,
     /// It stays open for changes of other hosts, because opening it costs more than such a change. It
     /// keeps the namespace alive, so this value must be dropped before the network is removed.
-    netlink: Netlink,
+    pub(super) netlink: Netlink,
 }
 
 impl Repair<'_> {

@@ -59,6 +59,12 @@ impl Settings {
         Self(files.collect())
     }
 
+    /// For the host's namespace. The main table doesn't route the answers through this interface, so a strict
+    /// check of senders would drop all that arrives there.
+    pub(super) fn for_wireguard(name: &str) -> Self {
+        Self(vec![(Path::new(FOLDER).join(format!("ipv4/conf/{name}/rp_filter")), "2")])
+    }
+
     /// For the interface to other hosts.
     pub(super) fn add_tunnel(&mut self, name: &str) {
         // A host may have other defaults, which new namespaces take over.

@@ -14,7 +14,7 @@ pub struct Network {
     pub subnet: Ipv4Net,
     /// The prefix of their IPv6 addresses, if they have any.
     pub ipv6: Option<Ipv6Net>,
-    /// The longest packet that a container may send. Containers that are connected already keep theirs.
+    /// The longest packet that a container may send.
     pub mtu: u32,
     /// The containers of this host.
     pub endpoints: Vec<Endpoint>,
@@ -23,6 +23,13 @@ pub struct Network {
 }
 
 impl Network {
+    /// A network without containers, in which each host has its own address.
+    pub(crate) fn of_hosts(number: u32, mtu: u32, hosts: impl Iterator<Item = Ipv4Addr>) -> Self {
+        let hosts = hosts.map(|address| Host { address, blocks: vec![address.into()] }).collect();
+        let all_addresses = Ipv4Net::default();
+        Self { number, subnet: all_addresses, ipv6: None, mtu, endpoints: Vec::new(), hosts }
+    }
+
     /// Whether the kernel accepts `host`. Otherwise one host with invalid data would prevent others from
     /// connecting containers.
     pub(super) fn can_have(&self, host: &Host) -> bool {

@@ -122,6 +122,7 @@ impl Overlay {
     /// publishes its ports.
     pub(super) async fn join(&self, body: &[u8]) -> Outcome {
         let request: EndpointRequest = parse(body)?;
+        self.await_admission().await?;
         let sandbox = without_links(&request.sandbox);
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
         let _lock = self.inner.kernel_lock.lock().await;

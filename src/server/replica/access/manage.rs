@@ -6,8 +6,8 @@ use std::time::Duration;
 use access::manage::{self, ManageError, Restorer};
 use access::{HostRecord, Registry, Stage, State};
 use base::model::{
-    Backup, Command, Deregistration, Feature, Index, KvOp, KvVerb, Member, MemberStatus,
-    SCHEDULER_PREFIX, Server, TxnOp, Unavailable,
+    ACCESS_PREFIX, Backup, Command, Deregistration, Feature, Index, KvOp, KvVerb, Member,
+    MemberStatus, SCHEDULER_PREFIX, Server, TRAFFIC_KEY, TxnOp, Unavailable,
 };
 use base::time;
 use client::{Role, Secret};
@@ -248,7 +248,14 @@ impl Replica {
             can_rebuild: is_alone && self.gossip_key().is_some(),
             now: time::wall_millis(),
         };
-        manage::prepare_restore(backup, &self.inner.access.registry.borrow(), own)
+        let is_full = manage::prepare_restore(backup, &self.inner.access.registry.borrow(), own)?;
+        if is_full && !backup.has_keys_under(ACCESS_PREFIX) {
+            // Within a cluster, an older backup must not turn the encryption off or on.
+            let present = access::Facts::entry(&self.inner.view, TRAFFIC_KEY);
+            backup.kv.retain(|entry| &*entry.key != TRAFFIC_KEY);
+            backup.kv.extend(present.as_deref().cloned());
+        }
+        Ok(is_full)
     }
 
     /// The members as they announce themselves.

@@ -1,0 +1,37 @@
+//! Keeps containers from starting on a host where they would run cut off from their cluster.
+
+use super::host::Overlay;
+use super::kernel::has_wireguard;
+use super::traffic::Stage;
+
+/// Whether this host belongs to its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Standing {
+    /// It does, as far as it knows.
+    Member,
+    /// It is asking a server. Containers wait with their start.
+    Asking,
+    /// It was removed, and its services may run elsewhere. Containers don't start.
+    Removed,
+}
+
+impl Overlay {
+    /// Sets the standing, which is [`Standing::Member`] at first.
+    pub fn set_standing(&self, standing: Standing) {
+        self.inner.standing.send_replace(standing);
+    }
+
+    /// Returns when a container may be connected. The error is for the container engine.
+    pub(super) async fn await_admission(&self) -> Result<(), &'static str> {
+        let mut standing = self.inner.standing.subscribe();
+        let known = standing.wait_for(|standing| *standing != Standing::Asking).await;
+        if known.is_ok_and(|standing| *standing == Standing::Removed) {
+            Err("this host was removed from its cluster")
+        } else if self.stage() >= Stage::Sending && !has_wireguard() {
+            Err("the cluster encrypts its traffic, and the kernel of this host has no WireGuard")
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Leads the packets of containers through WireGuard.
+//!
+//! The hosts keep their addresses inside WireGuard, so no network changes when the encryption begins or
+//! ends. A routing table has a route to each other host through the interface, and two routing rules choose
+//! that table: one for VXLAN, and one for packets with a mark, which `encryption_table` sets for forwarded
+//! ports. All other traffic of the host keeps its way, so a fault here can't lock an administrator out.
+//!
+//! VXLAN is chosen by its port and not by a mark, because the reload of a firewall removes all tables of
+//! nftables for a moment. If the routing rule is removed instead, the filter drops the plain packets.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use base::netns::Namespace;
+use base::nftables::{TableWriter, remove_table};
+use parking_lot::Mutex;
+use rtnetlink::packet_route::address::AddressScope;
+use rtnetlink::packet_route::route::{RouteProtocol, RouteScope};
+use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage, RulePortRange};
+use rtnetlink::packet_route::{AddressFamily, IpProtocol, RouteNetlinkMessage};
+use rtnetlink::{AddressMessageBuilder, LinkUnspec, LinkWireguard, RouteMessageBuilder};
+
+use super::encryption_table::{self, PACKET_MARK, TABLE};
+use super::links::{self, Link, VXLAN_PORT};
+use super::netlink::{Change, Netlink};
+use super::networks::{Kernel, VXLAN_BYTES};
+use super::settings::Settings;
+use super::wireguard::{Device, INTERFACE, Key, Peers, WIREGUARD_PORT, WireGuard};
+use crate::traffic::Stage;
+
+/// The number of the routing table, and the priority of its rules.
+const ROUTES: u32 = WIREGUARD_PORT as u32;
+/// No packet has this address. The kernel's check of senders (`rp_filter`) fails on an interface without one.
+const PLACEHOLDER: Ipv4Addr = Ipv4Addr::new(169, 254, 47, 90);
+
+/// What the kernel should have while the encryption is not off.
+pub(crate) struct Encryption {
+    pub(crate) stage: Stage,
+    pub(crate) private_key: Key,
+    /// `None` if the other hosts are not known yet. Those in the kernel stay then.
+    pub(crate) peers: Option<Peers>,
+    /// The longest packet of a container.
+    pub(crate) mtu: u32,
+    pub(crate) writer: Arc<Mutex<TableWriter>>,
+}
+
+impl Kernel {
+    /// Makes the kernel equal to `wanted`. Returns the interface with the peers that it had before.
+    pub(crate) async fn keep_encryption(&self, wanted: Encryption) -> io::Result<Device> {
+        let Encryption { stage, private_key, peers, mtu, writer } = wanted;
+        let (host, own, mtu) = (&self.0.host, self.0.address, mtu + VXLAN_BYTES);
+        // The table comes first: without an interface, it keeps forwarded ports from sending plain packets.
+        let table = encryption_table::table(stage, own, mtu);
+        host.run(move || writer.lock().keep(&table)).await?;
+        let mut wireguard = host.run(WireGuard::open).await?;
+        let mut netlink = Netlink::open(host).await?;
+        let link = find_or_create(&mut netlink).await?;
+        let addresses: Option<BTreeSet<_>> =
+            peers.as_ref().map(|all| all.values().copied().collect());
+        let configure = move || {
+            let device = wireguard.keep_key(private_key)?;
+            peers.iter().try_for_each(|peers| wireguard.keep_peers(&device, peers))?;
+            Ok(device)
+        };
+        let device = host.run(configure).await?;
+        Settings::for_wireguard(&link.name).apply(host).await?;
+        switch_on(&mut netlink, &link, mtu).await?;
+        if let Some(addresses) = addresses {
+            let route = |address: Ipv4Addr| {
+                let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32);
+                let route = route.output_interface(link.index).pref_source(own).table_id(ROUTES);
+                route.scope(RouteScope::Link).build()
+            };
+            let before = device.peers.values().filter_map(|peer| peer.address);
+            let gone = before.filter(|address| !addresses.contains(address)).map(route);
+            netlink
+                .change(Change::Remove, gone.map(RouteNetlinkMessage::DelRoute).collect())
+                .await?;
+            let routes = addresses.into_iter().map(route).map(RouteNetlinkMessage::NewRoute);
+            netlink.change(Change::Put, routes.collect()).await?;
+        }
+        keep_rules(&mut netlink, stage).await.map(|()| device)
+    }
+
+    /// Removes all that [`Self::keep_encryption`] has created.
+    pub(crate) async fn remove_encryption(&self) -> io::Result<()> {
+        remove_encryption(&self.0.host).await
+    }
+}
+
+pub(super) async fn remove_encryption(host: &Namespace) -> io::Result<()> {
+    let mut netlink = Netlink::open(host).await?;
+    if let Some(link) = find(&mut netlink).await? {
+        keep_rules(&mut netlink, Stage::Off).await?;
+        links::remove(&mut netlink, std::iter::once(&link)).await?;
+    }
+    host.run(|| remove_table(TABLE)).await
+}
+
+async fn find(netlink: &mut Netlink) -> io::Result<Option<Link>> {
+    links::get(netlink, &INTERFACE.to_string_lossy()).await
+}
+
+async fn find_or_create(netlink: &mut Netlink) -> io::Result<Link> {
+    if let Some(link) = find(netlink).await? {
+        return Ok(link);
+    }
+    let new = LinkWireguard::new(&INTERFACE.to_string_lossy()).build();
+    netlink.change(Change::Create, vec![RouteNetlinkMessage::NewLink(new)]).await?;
+    Ok(find(netlink).await?.ok_or(io::ErrorKind::NotFound)?)
+}
+
+async fn switch_on(netlink: &mut Netlink, link: &Link, mtu: u32) -> io::Result<()> {
+    let address = AddressMessageBuilder::<Ipv4Addr>::new().index(link.index);
+    let mut address = address.address(PLACEHOLDER, 32).build();
+    address.header.scope = AddressScope::Link;
+    netlink.change(Change::Add, vec![RouteNetlinkMessage::NewAddress(address)]).await?;
+    if link.is_up && link.mtu == mtu {
+        return Ok(());
+    }
+    let update = LinkUnspec::new_with_index(link.index).mtu(mtu).up().build();
+    netlink.change(Change::Update, vec![RouteNetlinkMessage::SetLink(update)]).await
+}
+
+async fn keep_rules(netlink: &mut Netlink, stage: Stage) -> io::Result<()> {
+    let marked = vec![RuleAttribute::FwMark(PACKET_MARK), RuleAttribute::FwMask(PACKET_MARK)];
+    let of_tunnel = vec![
+        RuleAttribute::Iifname(links::LOOPBACK.to_owned()), // what this host itself sends
+        RuleAttribute::IpProtocol(IpProtocol::Udp),
+        RuleAttribute::DestinationPortRange(RulePortRange { start: VXLAN_PORT, end: VXLAN_PORT }),
+    ];
+    for (attributes, first_stage) in [(marked, Stage::Accepting), (of_tunnel, Stage::Sending)] {
+        let mut rule = RuleMessage::default();
+        (rule.header.family, rule.header.action) = (AddressFamily::Inet, RuleAction::ToTable);
+        rule.attributes = attributes;
+        rule.attributes.extend([
+            RuleAttribute::Priority(ROUTES),
+            RuleAttribute::Table(ROUTES),
+            // systemd-networkd removes all other rules that it doesn't know.
+            RuleAttribute::Protocol(RouteProtocol::Kernel),
+        ]);
+        if stage >= first_stage {
+            netlink.change(Change::Add, vec![RouteNetlinkMessage::NewRule(rule)]).await?;
+        } else {
+            netlink.change(Change::Remove, vec![RouteNetlinkMessage::DelRule(rule)]).await?;
+        }
+    }
+    Ok(())
+}

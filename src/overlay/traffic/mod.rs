@@ -1,0 +1,21 @@
+//! Encrypts the traffic between hosts with the kernel's WireGuard.
+//!
+//! One record has the [`Stage`] of the whole cluster, and only servers write it. Each host follows it (`keep`),
+//! and publishes its public key and a report under its lease (`records`). The private key follows from the
+//! host's identity. So a host that is removed loses its lease, and with it its place among the peers.
+//!
+//! Hosts at neighbouring stages understand each other. `switch` goes one stage further only when all have
+//! reached the present one, so no packet is lost on the way up or down. It keeps no state of its own, and an
+//! interrupted switch can go on in either direction.
+//!
+//! WireGuard is silent about packets that don't arrive. So all hosts send each other probes (`probe`), and
+//! `problems` explains the lost ones.
+
+mod keep;
+mod probe;
+mod problems;
+mod records;
+mod switch;
+
+pub(crate) use records::{IPV6_MTU_MIN, Stage, WIREGUARD_BYTES};
+pub use switch::TrafficSwitch;

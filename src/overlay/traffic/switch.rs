@@ -1,0 +1,113 @@
+//! Turns the encryption of a running cluster on or off, one stage at a time.
+
+use base::model::Feature;
+use serde::{Deserialize, Serialize};
+
+use super::problems::{Reports, explain};
+use super::records::{Report, Setting, Stage};
+use crate::check::Problem;
+use crate::directory::{Directory, Result, refused};
+use crate::records::ONLY;
+
+/// How far a switch has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct TrafficSwitch {
+    /// Whether all hosts have switched.
+    pub is_done: bool,
+    /// Whether hosts send encrypted packets.
+    pub is_encrypted: bool,
+    /// The hosts that the next stage waits for.
+    pub waits_for: Vec<String>,
+    /// What keeps them from encrypting.
+    pub problems: Vec<Problem>,
+}
+
+impl Directory {
+    /// Goes one stage towards on or off, if all hosts are ready. Call it until it is done, with pauses in which
+    /// hosts without a lease can take one.
+    ///
+    /// # Errors
+    ///
+    /// If a server is too old, or if the store can't be reached.
+    pub async fn switch_traffic(&self, to_on: bool) -> Result<TrafficSwitch> {
+        if !self.client().supports(Feature::Hardening) {
+            return Err(refused("a server runs an older version; upgrade it"));
+        }
+        let setting = self.traffic_setting();
+        let stored = setting.get(ONLY).await?;
+        let present = stored.as_ref().map_or(Stage::Off, |stored| stored.value.stage);
+        let (stage, switch) = plan(present, to_on, &self.reports().await?);
+        if stage != present {
+            let mut operations = vec![setting.save(ONLY, stored.as_ref(), &Setting { stage })];
+            if present == Stage::Off {
+                operations.push(self.traffic_reports().clear()); // those of an earlier switch
+            }
+            if self.transact(operations).await? {
+                tracing::info!(?stage, "switching the encryption between hosts");
+            }
+        }
+        Ok(switch)
+    }
+}
+
+/// Returns the stage that follows `stage`, which is the same one while hosts are not ready.
+fn plan(stage: Stage, to_on: bool, reports: &Reports) -> (Stage, TrafficSwitch) {
+    let is_ready = |report: &Report| match stage {
+        Stage::Off => true,
+        _ if !to_on => report.stage <= stage,
+        Stage::Accepting if report.heard + 1 < reports.len() => false,
+        _ => report.stage == stage && report.failure.is_none(),
+    };
+    let waiting = reports.iter().filter(|(_, report)| !is_ready(report));
+    let waits_for: Vec<_> = waiting.map(|(name, _)| name.clone()).collect();
+    let next = match (stage, to_on) {
+        _ if !waits_for.is_empty() => stage,
+        (Stage::Off | Stage::Accepting, false) => Stage::Off,
+        (Stage::Off, true) | (Stage::Sending, false) => Stage::Accepting,
+        (Stage::Accepting, true) | (Stage::On, false) => Stage::Sending,
+        (Stage::Sending | Stage::On, true) => Stage::On,
+    };
+    let problems = if to_on && stage != Stage::Off { explain(reports) } else { Vec::new() };
+    let is_done = next == stage && waits_for.is_empty() && problems.is_empty();
+    (next, TrafficSwitch { is_done, is_encrypted: next >= Stage::Sending, waits_for, problems })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Stage::{Accepting, Off, On, Sending};
+    use super::*;
+
+    #[test]
+    fn the_next_stage_waits_until_every_host_can_work_with_it() {
+        for (stage, to_on, other, expected) in [
+            (Off, true, json!({}), (Accepting, false)),
+            (Accepting, true, json!({}), (Accepting, false)),
+            (Accepting, true, json!({"stage": "accepting"}), (Accepting, false)),
+            (Accepting, true, json!({"stage": "accepting", "heard": 1}), (Sending, false)),
+            (Sending, true, json!({"stage": "accepting", "heard": 1}), (Sending, false)),
+            (
+                Sending,
+                true,
+                json!({"stage": "sending", "failure": "port_in_use"}),
+                (Sending, false),
+            ),
+            (Sending, true, json!({"stage": "sending"}), (On, false)),
+            (On, true, json!({"stage": "on", "lost": {"a": "long"}}), (On, false)),
+            (On, true, json!({"stage": "on"}), (On, true)),
+            (On, false, json!({"stage": "on", "failure": "no_wireguard"}), (Sending, false)),
+            (Sending, false, json!({"stage": "on"}), (Sending, false)),
+            (Sending, false, json!({}), (Accepting, false)),
+            (Accepting, false, json!({"stage": "sending"}), (Accepting, false)),
+            (Accepting, false, json!({"stage": "accepting"}), (Off, false)),
+            (Off, false, json!({"stage": "accepting"}), (Off, true)),
+        ] {
+            let reports = json!({"a": {"stage": stage, "heard": 1}, "b": other});
+            let (next, switch) = plan(stage, to_on, &serde_json::from_value(reports).unwrap());
+            assert_eq!((next, switch.is_done), expected, "{stage:?}, {to_on}, {other}");
+        }
+    }
+}
