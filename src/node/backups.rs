@@ -12,11 +12,15 @@ use super::local::LocalNode;
 use super::scheduling::spawn_with_identity;
 use crate::client::Rejection;
 use crate::lifecycle::Tasks;
+use crate::overlay::{Overlay, Standing};
 use crate::replica::Replica;
 use crate::snapshot::{self, Peers};
 
 /// The time between two looks at whether this host was removed.
 const PAUSE: Duration = Duration::from_secs(2);
+/// How long containers wait for a server. Without one they start, as they would on a single host.
+const HOLD_MAX: Duration = Duration::from_secs(15);
+const HOLD_PAUSE: Duration = Duration::from_millis(50);
 
 struct Server {
     id: String,
@@ -73,12 +77,35 @@ pub(super) fn start(
     Some(backups)
 }
 
+/// After a boot, the Engine starts containers by itself. On a host whose services may have been restored elsewhere
+/// meanwhile, they wait until a server has said whether the host is still a member.
+pub(super) fn hold_containers(local: &LocalNode, overlay: &Overlay, tasks: &Tasks) {
+    if !host::volumes::Backups::were_made(&local.data_dir) {
+        return;
+    }
+    let (identity, overlay, began) = (local.identity.clone(), overlay.clone(), crate::time::now());
+    overlay.set_standing(Standing::Asking);
+    tasks.spawn_until_shutdown(async move {
+        let is_confirmed = || identity.report().is_none_or(|report| report.is_confirmed);
+        while !is_confirmed() && !is_removed(&identity) && began.elapsed() < HOLD_MAX {
+            sleep(HOLD_PAUSE).await;
+        }
+        overlay.set_standing(if is_removed(&identity) {
+            Standing::Removed
+        } else {
+            Standing::Member
+        });
+    });
+}
+
+fn is_removed(identity: &Identity) -> bool {
+    let mut problems = identity.report().into_iter().flat_map(|report| report.problems);
+    problems.any(|problem| matches!(problem, Problem::Rejected(Rejection::Removed)))
+}
+
 async fn retire_when_removed(identity: Identity, id: String) {
     loop {
-        let mut problems = identity.report().into_iter().flat_map(|report| report.problems);
-        let is_removed =
-            problems.any(|problem| matches!(problem, Problem::Rejected(Rejection::Removed)));
-        if is_removed
+        if is_removed(&identity)
             && crate::docker::engine_runs()
             && Box::pin(host::volumes::Backups::retire(&id)).await.is_ok()
         {

@@ -268,6 +268,7 @@ fn start_networking(
         None
     });
     if let Some(overlay) = &overlay {
+        super::backups::hold_containers(local, overlay, tasks);
         overlay.start(tasks);
         overlay.encrypt_traffic(local.identity.for_traffic(), tasks);
         overlay.observe_hosts(names::gossip_ports(core.gossip.clone()), tasks);

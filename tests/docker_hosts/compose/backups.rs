@@ -7,7 +7,7 @@ const APP: &str = "
 x-all: &all
   {image: 'box:1', command: sleep 1000, stop_signal: KILL, restart: always, deploy: {placement: {constraints: [node.labels.data==yes]}}}
 services:
-  db: {<<: *all, volumes: ['data:/data'], x-backup: {keep: {last: 1}, max_pause: '${PAUSE:-1m}'}}
+  db: {<<: *all, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['data:/data'], x-backup: {keep: {last: 1}, max_pause: '${PAUSE:-1m}'}}
   queue: {<<: *all, volumes: [/data], x-backup: {stop: true}}
   dump: {<<: *all, volumes: ['other:/data'], x-backup: {command: cat /data/row}}
 volumes: {data: {}, other: {}}
@@ -60,6 +60,8 @@ fn restore_in_place(app: &Project<'_>, h2: &Host) {
 
 fn lose_the_host(app: &Project<'_>, h2: &Host) {
     app.fails("portolan node rm -restore -yes h2", &["h2 is up"]);
+    let starts = || h2.run("docker run --rm -v app_data:/data box:1 wc -l /data/starts").stdout;
+    let before = starts();
     h2.power_off();
     app.fails(
         "portolan node rm -restore h2",
@@ -81,4 +83,5 @@ fn lose_the_host(app: &Project<'_>, h2: &Host) {
         "docker volume inspect app_data; test -z \"$(docker ps -aq)\"",
         seconds(30),
     );
+    assert_eq!(starts(), before, "the database has run on the lost host");
 }

@@ -28,6 +28,9 @@ use super::freeze::thaw_listed;
 use super::repository;
 use crate::files::{present, remove_all};
 
+const FOLDER: &str = "backups";
+const RESTIC_FOLDER: &str = "host";
+
 /// A host's part of backups.
 pub struct Backups {
     /// The folder with the files of projects.
@@ -66,9 +69,14 @@ impl Server<'_> {
 }
 
 impl Backups {
+    /// Whether the host with this data folder has ever worked on a backup of its own.
+    pub fn were_made(data_dir: &Path) -> bool {
+        data_dir.join(FOLDER).join(RESTIC_FOLDER).exists()
+    }
+
     /// `files` is the folder with the files of projects. This ends a pause that a crash has left.
     pub(crate) fn new(files: &Path) -> Self {
-        let folder = files.with_file_name("backups");
+        let folder = files.with_file_name(FOLDER);
         thaw_listed(&folder.join("frozen"));
         Self { files: files.to_owned(), folder, listener: Mutex::default() }
     }
@@ -98,7 +106,8 @@ impl Backups {
         work: Work,
         mut server: Server<'_>,
     ) -> Result<Value> {
-        let restic = server.attend(Restic::open(repository, &self.folder.join("host"))).await?;
+        let restic =
+            server.attend(Restic::open(repository, &self.folder.join(RESTIC_FOLDER))).await?;
         *self.listener.lock() = Some(Arc::new(restic.listen()?));
         server.report(Event::Begun).await?;
         let (shelf, files, frozen_list) =
