@@ -9,9 +9,12 @@ SHELL := /bin/bash
 LONG = .ci/nextest run --workspace --locked --test all --profile long --no-capture
 # The same against the release program, with the limits on time that `make test` only prints.
 MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
+# The parts of `make machines`. tests/hosts/traffic explains them; the last two need machines of their own.
+PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
+TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -84,6 +87,12 @@ rolling: build ## three servers restarted and replaced one at a time, three time
 containers: build ## all scenarios on Docker hosts at length and with their limits on time; then 5,000 simulated containers
 	.ci/peers --all
 	OUTAGE=60 STEPS=100 PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} $(MEASURED) docker_hosts:: scripts::hosts:: containers::five_hundred
+
+machines: build ## virtual machines with Debian's kernel: encryption between hosts, an upgrade, the tutorial: PARTS, ROUNDS
+	.ci/peers --all
+	$(if $(TRAFFIC_PARTS),PORTOLAN_BENCHMARK=1 PARTS='$(TRAFFIC_PARTS)' tests/hosts/traffic)
+	$(if $(filter upgrade,$(PARTS)),PARTS=upgrade tests/hosts/traffic)
+	$(if $(filter tutorial,$(PARTS)),KIND=machines tests/hosts/tutorial)
 
 screenshots: setup ## the pictures in docs/images, from three Docker hosts and Chromium; those of all pages in target/screenshots
 	.ci/peers --all

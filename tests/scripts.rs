@@ -46,6 +46,7 @@ scenarios! {
     recipes: [],
     restart: [],
     services: [],
+    traffic: [("PARTS", "switch backup port removal")],
     tunnel: [],
     tutorial: [],
 }
