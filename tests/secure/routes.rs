@@ -1,14 +1,28 @@
 //! Every route, as every kind of caller.
 
+use std::os::unix::fs::fchown;
+
 use portolan::http::{RouteText, routes};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::{TcpStream, UnixStream};
 
-use super::fleet::{Member, SERVER, without_secret};
+use super::fleet::{LIMIT, Member, SERVER, without_secret};
 use crate::endpoints::{FLEET_ROUTES, is_open};
-use crate::harness::is_consul;
+use crate::harness::{is_consul, skip, until};
+
+/// The routes that a user without the right to use Docker may only read.
+const OF_OPERATORS: [&str; 8] = [
+    "/v1/agent/join/",
+    "/v1/agent/leave",
+    "/v1/agent/force-leave/",
+    "/v1/agent/reload",
+    "/v1/agent/token/",
+    "/v1/operator/",
+    "/v1/internal/network",
+    "/v1/snapshot",
+];
 
 #[tokio::test]
 async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators() {
@@ -49,6 +63,74 @@ async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators(
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn a_local_user_without_docker_has_only_the_routes_of_consuls_clients() {
+    if is_consul() || !nix::unistd::geteuid().is_root() {
+        return skip("local user", "it needs Portolan, and root to act as another user");
+    }
+    let start = async |name, words: &[&str]| {
+        let Member { agent, config } = Member::prepare(name, words, &[]).await;
+        let engine = format!("unix://{}/no-docker.sock", config.path().display());
+        let member = Member { agent: agent.with_variable("DOCKER_HOST", engine), config }.started();
+        member.wait_until_confirmed().await;
+        until_reload_is(&member, 403).await;
+        member
+    };
+    let mut server = start("s1", &["create"]).await;
+    let mut agent = start("a1", &["join", &server.line().await]).await;
+    for member in [&agent, &server] {
+        for route in routes() {
+            let RouteText { method, path, .. } = route;
+            let is_refused = FLEET_ROUTES.contains(&path)
+                || path == "/v1/operator/keyring"
+                || (method != "GET" && OF_OPERATORS.iter().any(|start| path.starts_with(start)));
+            let answer = send(connect_as_nobody(member).await.unwrap(), &route).await;
+            assert_eq!(is_refusal(&answer), is_refused, "{method} {path}: {answer:?}");
+        }
+    }
+
+    // The agent runs as root, and any user may give it a check.
+    let url = format!("http://{}/v1/agent/leave", agent.agent.http().address());
+    let check = serde_json::json!({"Name": "c", "HTTP": url, "Method": "PUT", "Interval": "1s"});
+    agent.send("", "PUT", "/v1/agent/check/register", &check.to_string()).await;
+    agent.wait_for(&["status"], "403 Forbidden").await;
+    agent.send("", "PUT", "/v1/agent/check/deregister/c", "").await;
+
+    server.run(&["secure", "-no-local-users", "-yes"]).await;
+    server.run(&["secure", "-local-users", "-dry-run"]).await;
+    until_reload_is(&agent, 200).await;
+    agent.wait_for(&["status"], "portolan secure -local-users").await;
+    server.run(&["secure", "-local-users", "-yes"]).await;
+    until_reload_is(&agent, 403).await;
+    assert!(!agent.admin(&["status"]).await.1.contains("-local-users"));
+
+    // The limit holds after a start without a server.
+    let file = agent.agent.data_dir().join("acl.json");
+    let is_saved = || async {
+        let saved: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).ok()?).ok()?;
+        (saved["limits_local_users"] == true).then_some(())
+    };
+    until("the agent has saved the limit", LIMIT, is_saved).await;
+    server.agent.kill().await;
+    agent.agent.kill().await;
+    until_reload_is(&agent.started(), 403).await;
+}
+
+/// The kernel names the owner of a socket as the user of its connection.
+async fn connect_as_nobody(member: &Member) -> Option<TcpStream> {
+    let stream = TcpStream::connect(member.agent.http().address()).await.ok()?;
+    fchown(&stream, Some(65534), Some(65534)).unwrap();
+    Some(stream)
+}
+
+async fn until_reload_is(member: &Member, status: u16) {
+    let route = routes().find(|route| route.path == "/v1/agent/reload").unwrap();
+    let probe = || async {
+        (send(connect_as_nobody(member).await?, &route).await.0 == status).then_some(())
+    };
+    until(&format!("a user's reload gets {status}"), LIMIT, probe).await;
 }
 
 /// Consul also has status 403 for a token or a policy that doesn't exist.

@@ -5,10 +5,10 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::fleet::{Member, SERVER, gossip_key};
-use crate::harness::is_consul;
+use crate::harness::{Agent, command, is_consul};
 
 #[tokio::test]
 async fn no_secret_is_where_others_can_read_it() {
@@ -75,6 +75,53 @@ async fn no_secret_is_where_others_can_read_it() {
         let text = String::from_utf8_lossy(&bytes);
         assert_eq!(secrets.iter().position(|secret| text.contains(secret)), None, "in {place}");
     }
+}
+
+#[tokio::test]
+async fn a_dev_agent_has_a_private_folder_and_no_name_controls_the_terminal() {
+    if is_consul() {
+        return;
+    }
+    let agent = Agent::dev().await;
+    let beside = fs::read_dir(agent.data_dir().parent().unwrap()).unwrap().map(Result::unwrap);
+    let folders = beside.filter(|entry| entry.path().join("lock").exists());
+    let modes: Vec<_> =
+        folders.map(|entry| entry.metadata().unwrap().permissions().mode() & 0o777).collect();
+    assert_eq!(modes, [0o700]);
+
+    let (name, http) = ("odd\x1b[1m\u{9b}\r!", agent.http());
+    let node = json!({"Node": name, "Address": "192.0.2.1", "NodeMeta": {"a": name},
+        "Service": {"Service": name, "Tags": [name]}, "Check": {"Name": name, "Output": name}});
+    for (path, body) in [
+        ("/v1/catalog/register", node),
+        ("/v1/agent/service/register", json!({"Name": name, "Check": {"TTL": "1h"}})),
+        ("/v1/agent/maintenance?enable=true&reason=odd%1B", json!({})),
+        ("/v1/txn", json!([{"KV": {"Verb": "set", "Key": name}}])),
+    ] {
+        assert_eq!(
+            http.send("PUT", path, &[], &body.to_string()).await.unwrap().status,
+            200,
+            "{path}"
+        );
+    }
+    let is_plain = |text: &str| !text.contains(['\x1b', '\u{9b}', '\r']);
+    for line in [
+        "catalog services -tags",
+        "catalog nodes -detailed",
+        "catalog instances",
+        "kv get -keys",
+        "kv get -recurse",
+        "kv get -recurse -detailed",
+        "kv export",
+        "maint",
+        "status",
+        "status -json",
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        let (_, text) = command(&words, &[("CONSUL_HTTP_ADDR", &http.address().to_string())]).await;
+        assert!(text.contains("odd") && is_plain(&text), "{line}: {text:?}");
+    }
+    assert!(is_plain(&agent.log()));
 }
 
 fn unpacked(archive: &[u8]) -> Vec<u8> {

@@ -17,6 +17,7 @@ mod load;
 mod one_host;
 mod outcome;
 mod parity;
+mod rights;
 mod settings;
 mod shop;
 mod tokens;
