@@ -53,6 +53,7 @@ impl Report {
     /// Names the rights that local users have beyond those in a new cluster. This is no warning, because an upgrade
     /// must not change the exit code of `status`.
     pub fn local_users(&self) -> Option<String> {
+        self.leader()?; // without one, other things matter more
         if !self.openness.limits_local_users? {
             return Some(format!(
                 "Every local user {RIGHTS}. \"portolan secure -local-users\" ends that."
