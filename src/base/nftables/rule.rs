@@ -5,7 +5,7 @@
 //! several parts, which follow each other in the register.
 
 use std::ffi::CStr;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use netlink_bindings::nftables::{
     CmpOps, FibFlags, LookupFlags, MetaKeys, PayloadBase, PushExprListAttrs, Registers, VerdictCode,
@@ -32,6 +32,7 @@ const TYPE_LOCAL: u32 = 2;
 const FIRST_WORD: u32 = 8;
 const CONNECTION_STATE: u32 = 0;
 const CONNECTION_DIRECTION: u32 = 1;
+const CONNECTION_ZONE: u32 = 17;
 const STATE_NEW: u32 = 8;
 const TCP_OPTION: u32 = 1;
 /// The option of TCP with the maximum segment size. Source: RFC 9293, section 3.2.
@@ -82,6 +83,10 @@ pub enum Step<'a> {
     Dispatch(&'a CStr),
     /// Gives one side of the connection the address in the register, and accepts the packet.
     Translate(Side, Family),
+    /// Gives the connection this address and port as its destination, and accepts the packet.
+    Redirect(IpAddr, u16),
+    /// Tracks the connection in this zone, apart from others with the same addresses and ports.
+    Zone(u16),
     /// Gives the connection this host's address as its source, and accepts the packet.
     Masquerade,
     /// Sets these bits in the mark of the connection.
@@ -293,6 +298,24 @@ fn encode_for_nat(rule: &mut Vec<u8>, step: Step<'_>) {
         Step::Translate(side, family) => {
             let kind = u32::from(side == Side::Destination);
             add(c"nat", &[(1, kind), (2, family.number.into()), (3, REGISTER)], &|_| {});
+        }
+        Step::Redirect(address, port) => {
+            let (family, address) = match address {
+                IpAddr::V4(address) => (IPV4, address.octets().to_vec()),
+                IpAddr::V6(address) => (IPV6, address.octets().to_vec()),
+            };
+            add(c"immediate", &[(1, REGISTER)], &|to| value(to, 2, &address));
+            add(c"immediate", &[(1, REGISTER + 1)], &|to| value(to, 2, &port.to_be_bytes()));
+            add(
+                c"nat",
+                &[(1, 1), (2, family.number.into()), (3, REGISTER), (5, REGISTER + 1)],
+                &|_| {},
+            );
+        }
+        Step::Zone(zone) => {
+            add(c"immediate", &[(1, REGISTER)], &|to| value(to, 2, &zone.to_ne_bytes()));
+            // Only the first direction has the zone, because no rule gives it to the answers.
+            add(c"ct", &[(4, REGISTER), (2, CONNECTION_ZONE)], &|to| put(to, 3, &[0]));
         }
         Step::Masquerade => add(c"masq", &[], &|_| {}),
         other => encode_for_connections(rule, other),

@@ -171,9 +171,10 @@ impl Container {
         let substitutes: Vec<_> = self.relays.values().map(|(substitute, _)| *substitute).collect();
         let id = namespace_id(namespace)?;
         let earlier = shared.handover.lock().take_rules(id);
+        let uses_nat = self.redirection.lock().uses_nat();
         let replace = move || {
             drop(earlier);
-            stand_by(&substitutes)
+            stand_by(&substitutes, uses_nat)
         };
         let rules = namespace.run(replace).await?;
         answer_all(&mut self).await;
@@ -200,6 +201,7 @@ async fn update(
         inherited = shared.handover.lock().take(namespace_id(&namespace)?);
         Container::new(&namespace).await?
     };
+    let has_new_listeners = container.relays.is_empty() && inherited.is_empty();
     let mut wanted = resolvers(resolv_conf);
     if resolv_conf.is_none() {
         // The previous process may have known the file.
@@ -236,7 +238,11 @@ async fn update(
             if is_changed {
                 redirection.replace(&substitutes)?;
             }
-            redirection.renew()
+            redirection.renew()?;
+            if has_new_listeners && let Err(error) = redirection.take_over_flows() {
+                tracing::debug!(%error, "a DNS client that keeps its port may miss the agent");
+            }
+            Ok(())
         })
         .await?;
     container.relays.retain(|resolver, _| wanted.contains(resolver));

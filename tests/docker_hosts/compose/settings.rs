@@ -56,7 +56,7 @@ fn the_settings_of_engines_and_firewalls_hold() {
     h2.wait_for_success(&get(h1.address(), 7003), seconds(10));
     assert!(!h2.try_run(&get(h1.address(), 7001)).succeeded());
     assert_eq!(h2.run("docker exec shop-far-1 stat -c %u:%g /private").stdout, "70:71");
-    // The two containers have different MTUs.
+    // Names resolve in a user namespace, and the two containers have different MTUs.
     h2.wait_for_success("docker exec shop-far-1 ping -c 1 -W 2 -s 1330 shop-near-1", seconds(10));
     only_published_ports_lead_over_the_gateway(h1, "shop-near-1", 7002);
     only_published_ports_lead_over_the_gateway(h2, "shop-far-1", 7003);
