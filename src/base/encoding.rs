@@ -31,6 +31,19 @@ pub fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     }
 }
 
+/// Decodes a file in PEM, which may have been joined from files in different encodings.
+///
+/// All that counts in PEM is ASCII, so this needs no guess. It drops all other bytes, and with them byte-order
+/// marks, the zero bytes of UTF-16, and the Ctrl-Z that `copy a+b` appends.
+pub fn decode_pem(bytes: &[u8]) -> String {
+    let kept = bytes.iter().filter(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+    let text: String = kept.copied().map(char::from).collect();
+    // The first of two joined files may lack the end of its last line.
+    let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
 fn decode_utf8(bytes: Vec<u8>) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
@@ -75,6 +88,24 @@ mod tests {
         }
         for empty in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
             assert_eq!(decode_text(empty.to_vec()).as_deref(), Ok(""), "{empty:x?}");
+        }
+    }
+
+    #[test]
+    fn pem_is_read_as_windows_saves_and_joins_it() {
+        let block = "-----BEGIN A B-----\nAA+/\n-----END A B-----\n";
+        let saved = format!("\u{feff}{}", block.replace('\n', "\r\n"));
+        let forms = [
+            utf16(&saved, u16::to_le_bytes),
+            utf16(&saved, u16::to_be_bytes),
+            format!("{saved}\x1a").into_bytes(),
+            block.trim_end().into(),
+            block.replace('\n', " \r\t").into_bytes(),
+        ];
+        for (first, second) in
+            forms.iter().flat_map(|first| forms.iter().map(move |second| (first, second)))
+        {
+            assert_eq!(decode_pem(&[first.as_slice(), second].concat()), block.repeat(2));
         }
     }
 

@@ -74,7 +74,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(|error| TlsError::Unreadable(path.to_owned(), error))?;
-    Ok(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes).to_vec())
+    Ok(base::encoding::decode_pem(&bytes).into_bytes())
 }
 
 /// At least one certificate. Other parts of the file are skipped.
