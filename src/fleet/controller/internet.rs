@@ -1,8 +1,12 @@
-//! Prepares HTTP clients for servers outside of the cluster.
+//! Prepares HTTP clients for servers outside of the cluster, and reads the times in their answers.
+
+use std::time::Duration;
 
 use base::http_client;
 use base::proxy::Proxies;
-use reqwest::{Certificate, ClientBuilder, Proxy};
+use base::time::wall_seconds;
+use reqwest::header::{DATE, RETRY_AFTER};
+use reqwest::{Certificate, ClientBuilder, Proxy, Response};
 
 /// Trusts the authorities of this host, the usual public ones and `more`, and uses the proxies of the
 /// environment.
@@ -17,4 +21,23 @@ pub(crate) async fn client(more: Vec<Certificate>) -> ClientBuilder {
         .tls_certs_only(trusted)
         .proxy(Proxy::custom(move |url| proxies.of(url).cloned()))
         .user_agent("portolan")
+}
+
+/// The time of the server that has answered, in seconds since 1970.
+pub(crate) fn clock(answer: &Response) -> Option<u64> {
+    date(answer.headers().get(DATE)?.to_str().ok()?)
+}
+
+/// Reads `Retry-After`, which has seconds or a date on the server's clock. Source: RFC 9110, section 10.2.3.
+pub(crate) fn retry_after(answer: &Response) -> Option<Duration> {
+    let text = answer.headers().get(RETRY_AFTER)?.to_str().ok()?;
+    if let Ok(seconds) = text.parse() {
+        return Duration::try_from_secs_f64(seconds).ok();
+    }
+    let now = clock(answer).unwrap_or_else(wall_seconds);
+    Some(Duration::from_secs(date(text)?.saturating_sub(now)))
+}
+
+fn date(text: &str) -> Option<u64> {
+    chrono::DateTime::parse_from_rfc2822(text).ok()?.timestamp().try_into().ok()
 }

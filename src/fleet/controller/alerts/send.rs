@@ -4,13 +4,12 @@ use std::error::Error;
 use std::time::Duration;
 
 use base::time;
-use reqwest::header::RETRY_AFTER;
 use reqwest::redirect::Policy;
 use reqwest::{StatusCode, Url};
 
 use super::find::one_line;
 use super::forms::{Request, request};
-use super::records::{Message, Webhook};
+use super::records::{Form, Message, Webhook};
 use crate::internet;
 
 /// How long a webhook may take to answer.
@@ -38,18 +37,22 @@ pub(super) async fn send(webhook: &Webhook, message: &Message) -> Result<(), Sen
     // Messages are rare, and a connection that was kept for long may be dead.
     let builder = internet::client(Vec::new()).await.redirect(Policy::none()).timeout(ANSWER_MAX);
     let client = builder.build().map_err(failed)?;
-    let Request { headers, body } = request(webhook, message, time::wall_seconds());
+    let (mut message, mut now) = (message.clone(), time::wall_seconds());
+    if webhook.form == Form::Alertmanager {
+        // It decides by its own clock whether an alert is over. Each answer has its time, even a refusal.
+        let answer = client.head(&webhook.url).send().await.map_err(failed)?;
+        let theirs = internet::clock(&answer).unwrap_or(now);
+        move_times(&mut message, now, theirs);
+        now = theirs;
+    }
+    let Request { headers, body } = request(webhook, &message, now);
     let post = client.post(&webhook.url).header("idempotency-key", &message.id).body(body);
     let post = headers.into_iter().fold(post, |post, (name, value)| post.header(name, value));
     let answer = post.send().await.map_err(failed)?;
     match answer.status() {
         status if status.is_success() => Ok(()),
         status if status.is_redirection() => Err(SendError::Redirected(status)),
-        status => {
-            let asked = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-            let pause = asked.and_then(|text| pause(text, time::wall_seconds()));
-            Err(SendError::Refused { status, pause })
-        }
+        status => Err(SendError::Refused { status, pause: internet::retry_after(&answer) }),
     }
 }
 
@@ -67,11 +70,11 @@ fn failure(error: reqwest::Error, url: &str) -> SendError {
     SendError::Unreachable(one_line(&cause, CAUSE_BYTES_MAX))
 }
 
-/// Reads `Retry-After`, which has seconds or a date. Source: RFC 9110, section 10.2.3.
-pub(super) fn pause(text: &str, now: u64) -> Option<Duration> {
-    if let Ok(seconds) = text.parse() {
-        return Duration::try_from_secs_f64(seconds).ok();
+/// Moves the times of a message from our clock to theirs. None is in their future then.
+fn move_times(message: &mut Message, ours: u64, theirs: u64) {
+    let moved = |time: u64| theirs.saturating_sub(ours.saturating_sub(time));
+    for alert in &mut message.alerts {
+        alert.until = alert.until.map(|until| moved(until.max(alert.since)));
+        alert.since = moved(alert.since);
     }
-    let date = chrono::DateTime::parse_from_rfc2822(text).ok()?;
-    Some(Duration::from_secs(u64::try_from(date.timestamp()).ok()?.saturating_sub(now)))
 }

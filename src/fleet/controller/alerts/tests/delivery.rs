@@ -166,3 +166,33 @@ async fn failures_are_explained_without_the_url_and_pauses_grow() {
         );
     }
 }
+
+#[tokio::test]
+async fn alertmanager_gets_times_on_its_own_clock() {
+    for (date, day) in [("Fri, 01 Jan 2100", "2100-01-01"), ("Sat, 01 Jan 2000", "2000-01-01")] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/api/v2/alerts", listener.local_addr().unwrap());
+        let serve = async |status: u16, end: &[u8]| {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(end) {
+                assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+            }
+            let answer = format!("HTTP/1.0 {status} A\r\nDate: {date} 12:30:00 GMT\r\n\r\n");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            String::from_utf8(request).unwrap()
+        };
+        let both = async {
+            serve(405, b"\r\n\r\n").await;
+            serve(200, b"]").await
+        };
+        let since = base::time::wall_seconds();
+        let [open, over] = [1, 2].map(|host| Alert { since, ..alert(host, "a") });
+        let (webhook, message) =
+            (parse(&url, None).unwrap(), Message::new(vec![open, over.ended(since)], 0));
+        let (result, request) = tokio::join!(send(&webhook, &message), both);
+        result.unwrap();
+        for (field, time) in [("startsAt", "12:"), ("endsAt", "13:30"), ("endsAt", "12:")] {
+            assert!(request.contains(&format!(r#""{field}":"{day}T{time}"#)), "{request}");
+        }
+    }
+}
