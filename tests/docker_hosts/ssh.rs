@@ -29,7 +29,7 @@ fn a_laptop_administers_a_cluster_over_ssh() {
         server.file("agent").display(),
         server.address()
     ));
-    server.start_agent(&config);
+    server.start_agent(&format!("-docker {config}"));
     server.wait_for_text("portolan node ls", "certified", seconds(30));
 
     let at = server.address();
@@ -49,6 +49,8 @@ fn a_laptop_administers_a_cluster_over_ssh() {
     assert_prints(&format!("portolan kv put 'a;b' '{text}'"), "Success", true);
     assert_eq!(server.run("test ! -e /run/home/ran; portolan kv get 'a;b'").stdout, text);
 
+    ctrl_c_reaches_the_container(laptop);
+
     let through = |address: &str| format!("PORTOLAN_HOST='{address}' portolan node ls");
     assert_prints(&through(&format!("ssh://guest@{at}")), "usermod -aG portolan", false);
     assert_prints(&through(&format!("ssh://admin@{at}:23")), "Connection refused", false);
@@ -65,6 +67,22 @@ fn a_laptop_administers_a_cluster_over_ssh() {
     assert_eq!(server.run("portolan kv get several").stdout, "yes");
     assert_prints(&format!("portolan context add gone ssh://{at}:23 ssh://{at}:26"), "Added", true);
     assert_prints("PORTOLAN_CONTEXT=gone portolan kv get a", "no server of the context", false);
+}
+
+/// A terminal sends Ctrl-C to a whole group of processes, which has `ssh` too.
+fn ctrl_c_reaches_the_container(laptop: &Host) {
+    let job = "trap 'echo last words; exit 9' INT; echo ready; while :; do sleep 0.1; done";
+    let file = laptop.file("job.yaml");
+    let yaml = format!("services: {{job: {{image: 'box:1', command: [sh, -c, {job:?}]}}}}");
+    std::fs::write(&file, yaml).unwrap();
+    let output = laptop.try_run(&format!(
+        "export HOME=/run/home XDG_CONFIG_HOME=; cd; set -m
+         portolan compose -p job -f {} run --rm -T job </dev/null &>said &
+         until grep -qs ^ready said || ! kill -0 $!; do sleep 0.1; done
+         kill -INT -- -$!; wait $! || echo code $?; cat said",
+        file.display()
+    ));
+    assert!(output.contains("code 9") && output.contains("last words"), "{output:?}");
 }
 
 /// Every user of the server accepts the laptop's key, and the laptop knows the server's.

@@ -10,9 +10,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
 use parking_lot::Mutex;
+use rustix::process::{Pid, Signal, kill_process};
 use std::sync::Arc;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use crate::lifecycle::Tasks;
 
@@ -93,7 +94,7 @@ impl Tunnel {
                         Err(error) => *failure.lock() = Some(error),
                     }
                 }
-                children.retain_mut(|child| matches!(child.try_wait(), Ok(None)));
+                children.retain_mut(|child| matches!(child.0.try_wait(), Ok(None)));
             }
         });
         Ok(Self { socket, host: destination.host, start_error, _tasks: tasks })
@@ -116,11 +117,26 @@ impl Tunnel {
     }
 }
 
-fn start(arguments: &[String], stream: UnixStream) -> io::Result<tokio::process::Child> {
+/// A running `ssh`, which ends when this is dropped.
+struct Ssh(Child);
+
+impl Drop for Ssh {
+    fn drop(&mut self) {
+        // After SIGKILL at a prompt for a password, the terminal would stay without its echo.
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            kill_process(pid, Signal::TERM).ok();
+        }
+    }
+}
+
+fn start(arguments: &[String], stream: UnixStream) -> io::Result<Ssh> {
     let stream = stream.into_std()?;
     stream.set_nonblocking(false)?;
     let (input, output) = (OwnedFd::from(stream.try_clone()?), OwnedFd::from(stream));
-    Command::new("ssh").args(arguments).stdin(input).stdout(output).kill_on_drop(true).spawn()
+    let mut command = Command::new("ssh");
+    // Ctrl-C is for the container, and only this connection can bring it there.
+    spawn::shield_from_keyboard(command.as_std_mut());
+    command.args(arguments).stdin(input).stdout(output).spawn().map(Ssh)
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Starts programs with a lower limit of open files. This is a crate of its own because code
+//! Starts programs with other limits and signals. This is a crate of its own because code
 //! between `fork` and `exec` is `unsafe`, which the other crates forbid.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use rustix::process::{Resource, Rlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 
 /// Makes a command start its program with this limit of open files.
 pub fn limit_open_files(command: &mut Command, limit: Rlimit) {
@@ -13,5 +13,29 @@ pub fn limit_open_files(command: &mut Command, limit: Rlimit) {
     // which another thread might have held during the `fork`.
     unsafe {
         command.pre_exec(set_limit);
+    }
+}
+
+/// Keeps Ctrl-C and Ctrl-\ from a command's program, which gets SIGTERM when the calling thread ends.
+///
+/// A process group of its own would do that too, but the program could no longer read the terminal. The
+/// signals are blocked for a program that installs handlers, and ignored for one that clears its mask.
+pub fn shield_from_keyboard(command: &mut Command) {
+    let shield = || {
+        // SAFETY: all zeros are a valid set of signals, and the pointers outlive the calls.
+        unsafe {
+            let mut set = std::mem::zeroed();
+            libc::sigemptyset(&raw mut set);
+            for signal in [libc::SIGINT, libc::SIGQUIT] {
+                libc::signal(signal, libc::SIG_IGN);
+                libc::sigaddset(&raw mut set, signal);
+            }
+            libc::sigprocmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut());
+        }
+        Ok(set_parent_process_death_signal(Some(Signal::TERM))?)
+    };
+    // SAFETY: the function calls only what is safe in a signal handler, and so after a `fork`.
+    unsafe {
+        command.pre_exec(shield);
     }
 }
