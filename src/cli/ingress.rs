@@ -1,18 +1,21 @@
 //! `ingress`: the host names that the cluster serves, and the settings for Caddy and for certificates.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use controller::ingress::IngressChange;
-use model::ingress::{IngressView, Settings};
+use model::IngressProblem;
+use model::ingress::{IngressView, Settings, parse_range};
 
 use super::columns::{pairs, printable, row, table};
 use super::console::{Console, DONE};
+use super::ingress_logs::Logs;
 use super::target::Servers;
 
-const PATH: &str = "internal/compose/ingress";
+pub(super) const PATH: &str = "internal/compose/ingress";
 
 /// Shows the host names that the cluster serves, and sets how it gets certificates.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Ingress {
+    Logs(Logs),
     Ls(Ls),
     Renew(Renew),
     Set(Set),
@@ -60,6 +63,15 @@ pub(super) struct Set {
     /// Whether "status" names the host names that don't lead to an entry host.
     #[arg(long, value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
     probes: Option<String>,
+    /// The addresses or ranges of a CDN or load balancer, with commas between them. Its headers name the visitor.
+    #[arg(long, value_name = "ranges")]
+    trusted_proxies: Option<Vec<String>>,
+    /// Whether responses with text are compressed.
+    #[arg(long, value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
+    compression: Option<String>,
+    /// Whether requests are logged for "ingress logs".
+    #[arg(long, value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
+    access_log: Option<String>,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -70,6 +82,7 @@ impl Ingress {
             Self::Ls(Ls { args, .. }) | Self::Set(Set { args, .. }) if !args.is_empty() => {
                 console.wrong_number_of_arguments(0, args.len())
             }
+            Self::Logs(logs) => Box::pin(logs.run(console)).await,
             Self::Ls(ls) => ls.run(console).await,
             Self::Set(set) => set.run(console).await,
             Self::Renew(Renew { target, args }) => {
@@ -93,7 +106,10 @@ impl Ls {
         }
         let mut rows = vec![row(["URL", "PROJECT", "SERVICE", "ENTRY HOSTS", "CERTIFICATE"])];
         for route in view.routes {
-            let service = format!("{}:{}", route.service, route.port);
+            let service = match &route.redirect {
+                Some(url) => format!("to {url}"),
+                None => format!("{}:{}", route.service, route.port),
+            };
             let hosts = Vec::from_iter(route.hosts).join(",");
             let hosts = if hosts.is_empty() { "none yet" } else { &hosts };
             rows.push(row([&route.url, &route.project, &service, hosts, &route.certificate]));
@@ -110,24 +126,60 @@ impl Set {
     async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
         let read = |file: &String| match file.as_str() {
             "" => Ok(String::new()),
-            _ => std::fs::read_to_string(file).with_context(|| format!("{file} can't be read")),
+            _ => {
+                let bytes = std::fs::read(file).with_context(|| format!("{file} can't be read"))?;
+                Ok::<_, anyhow::Error>(base::encoding::decode_pem(&bytes))
+            }
         };
+        let ranges = |lists: &Vec<String>| {
+            lists
+                .join(" ")
+                .replace(',', " ")
+                .split_whitespace()
+                .map(parse_range)
+                .collect::<Result<Vec<_>, _>>()
+        };
+        let is_on = |switch: &String| switch == "on";
         let change = IngressChange {
             image: self.image.clone(),
             directory: self.directory.clone(),
             root: self.root.as_ref().map(read).transpose()?,
             email: self.email.clone(),
-            probes: self.probes.as_ref().map(|it| it == "on"),
+            probes: self.probes.as_ref().map(is_on),
+            trusted_proxies: self.trusted_proxies.as_ref().map(ranges).transpose()?,
+            compression: self.compression.as_ref().map(is_on),
+            access_log: self.access_log.as_ref().map(is_on),
             renew: None,
         };
-        let Settings { image, directory, root, email, probes } =
-            send(&self.target, &change).await?.settings;
+        let Settings {
+            image,
+            directory,
+            root,
+            email,
+            probes,
+            trusted_proxies,
+            compression,
+            access_log,
+        } = send(&self.target, &change).await?.settings;
+        // A server of an earlier release ignores these.
+        let is_taken = change.trusted_proxies.is_none_or(|wanted| wanted == trusted_proxies)
+            && change.compression.is_none_or(|wanted| wanted == compression)
+            && change.access_log.is_none_or(|wanted| wanted == access_log);
+        ensure!(is_taken, IngressProblem::ServersOutdated);
+        let proxies: Vec<_> = trusted_proxies.iter().map(ToString::to_string).collect();
+        let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
         let rows = [
             ("image", image),
             ("directory", directory),
             ("root", if root.is_empty() { "none" } else { "set" }.to_owned()),
             ("email", if email.is_empty() { "none".to_owned() } else { email }),
-            ("probes", if probes { "on" } else { "off" }.to_owned()),
+            ("probes", switch(probes)),
+            (
+                "trusted-proxies",
+                if proxies.is_empty() { "none".to_owned() } else { proxies.join(",") },
+            ),
+            ("compression", switch(compression)),
+            ("access-log", switch(access_log)),
         ];
         console.print(pairs(&rows)).map(|()| DONE)
     }

@@ -30,6 +30,7 @@ mod hints;
 mod hosts;
 mod info;
 mod ingress;
+mod ingress_logs;
 mod input;
 mod key_lock;
 mod keyring;

@@ -54,3 +54,4 @@ mod wait;
 
 pub(super) use arguments::parse;
 pub(super) use commands::Compose;
+pub(super) use moment::parse as parse_moment;

@@ -6,7 +6,7 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, Ut
 /// A text that is no time.
 #[derive(Debug, thiserror::Error)]
 #[error("write a time such as 2026-01-02T13:23:37Z, seconds since 1970, or a duration such as 42m")]
-pub(super) struct NoMoment;
+pub(in crate::cli) struct NoMoment;
 
 /// The time on this machine's clock.
 pub(super) fn now() -> DateTime<Utc> {
@@ -15,7 +15,7 @@ pub(super) fn now() -> DateTime<Utc> {
 }
 
 /// Reads a time. A duration counts back from now, and a time without a zone is local.
-pub(super) fn parse(text: &str) -> Result<DateTime<Utc>, NoMoment> {
+pub(in crate::cli) fn parse(text: &str) -> Result<DateTime<Utc>, NoMoment> {
     parse_at(text, now()).ok_or(NoMoment)
 }
 

@@ -127,13 +127,14 @@ impl Project {
     }
 }
 
-/// The secrets that `x-ingress` names for certificates and keys. No container mounts them.
+/// The secrets that `x-ingress` names for certificates, keys and users. No container mounts them.
 fn secrets_of_ingress(service: &Service) -> impl Iterator<Item = &String> {
     let routes = service.extensions.get("x-ingress").into_iter();
     let routes =
         routes.flat_map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice));
-    let names =
-        routes.flat_map(|route| [&route["tls"]["cert_secret"], &route["tls"]["key_secret"]]);
+    let names = routes.flat_map(|route| {
+        [&route["tls"]["cert_secret"], &route["tls"]["key_secret"], &route["basic_auth"]]
+    });
     names.filter_map(
         |name| if let serde_json::Value::String(name) = name { Some(name) } else { None },
     )

@@ -117,6 +117,8 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
     hide("rules for updates".to_owned(), format!("{:?}", (&service.update, &service.rollback)));
     hide("autoscaling and healing".to_owned(), format!("{:?}", service.upkeep));
     hide("reservations".to_owned(), format!("{:?}", placement.reserved));
+    let options = routes.iter().filter(|route| route.has_options()).map(|route| &route.options);
+    hide("options of routes".to_owned(), format!("{:?}", options.collect::<Vec<_>>()));
     hide("ports".to_owned(), format!("{:?}", reach.ports));
     let template = blob(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
     let Template { request, deliveries, .. } = template.unwrap_or_default();

@@ -79,6 +79,10 @@ pub enum IngressProblem {
     EntryFails { host: String, why: String },
     /// An entry host is still preparing a route.
     EntryStarts { host: String },
+    /// An entry host runs a release without the options that it should carry out.
+    EntryOutdated { host: String },
+    /// A server runs such a release.
+    ServersOutdated,
     /// No host serves a name.
     NoEntry { name: String },
     /// Two services claim one route.
@@ -228,6 +232,13 @@ impl fmt::Display for IngressProblem {
             Self::EntryDown { host } => write!(f, "the entry host {host} is down, or its agent is"),
             Self::EntryFails { host, why } => write!(f, "the entry host {host} {why}"),
             Self::EntryStarts { host } => write!(f, "the entry host {host} doesn't serve it yet"),
+            Self::EntryOutdated { host } => write!(
+                f,
+                "the entry host {host} runs a release without options of routes and trusted proxies; upgrade it"
+            ),
+            Self::ServersOutdated => f.write_str(
+                "these options of the ingress need a later release on all servers; finish the upgrade first",
+            ),
             Self::NoEntry { name } => write!(
                 f,
                 "{name} has no entry host; choose one with \"portolan node label HOST ingress=yes\""

@@ -228,7 +228,7 @@ pub fn refused_routes(state: &State, project: &str) -> Vec<Problem> {
                 let is_started = instance.wanted == Wanted::Run
                     && instance.rollout_status(report).is_none()
                     && report.health.is_none_or(|health| health == Health::Healthy);
-                service.routes.iter().find(|route| is_started && route.port == port)
+                service.routes.iter().find(|route| is_started && route.needed_port() == Some(port))
             });
             for route in refused {
                 found.entry(route.url()).or_insert((name.clone(), host.clone(), route.port));

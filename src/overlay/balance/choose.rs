@@ -40,6 +40,8 @@ pub(crate) struct ServiceView {
     pub(crate) has_copies: bool,
     /// The state of the copies that get the connections, unless all hosts with copies are silent.
     pub(crate) best: Option<CopyState>,
+    /// The addresses of the copies that get the connections.
+    pub(crate) targets: BTreeSet<IpAddr>,
     /// The endpoints of the copies that could take over from another one.
     pub(crate) staying: BTreeSet<String>,
 }
@@ -90,6 +92,9 @@ pub(super) fn choose<'a>(
             is_single: service.is_single,
             has_copies: !copies.is_empty(),
             best: copies.iter().filter(|copy| !copy.is_silent).map(|copy| copy.record.state).min(),
+            targets: best(&copies, |copy| (copy.is_silent, copy.record.state))
+                .flat_map(|copy| copy.record.addresses.iter().copied())
+                .collect(),
             staying: staying.map(|copy| copy.endpoint.to_owned()).collect(),
         };
         view.services.insert(id.clone(), seen);

@@ -104,10 +104,7 @@ impl Overlay {
 
     /// The addresses that this host balances in a network, by the names that only one service has.
     pub fn service_addresses(&self, network: &str) -> BTreeMap<String, IpAddr> {
-        let state = self.inner.state.lock();
-        let number = state.networks.iter().find(|it| it.name == network).map(|it| it.number);
-        drop(state);
-        let view = number.and_then(|it| self.inner.balancing.views.borrow().get(&it).cloned());
+        let view = self.view_by_name(network);
         let mut found = BTreeMap::new();
         for service in view.iter().flat_map(|view| view.services.values()) {
             let address = service.addresses.iter().copied().find(IpAddr::is_ipv4);
@@ -116,6 +113,20 @@ impl Overlay {
             }
         }
         found.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
+    }
+
+    /// The IPv4 addresses of the copies that get the new connections to a name in a network.
+    pub fn copy_addresses(&self, network: &str, name: &str) -> BTreeSet<IpAddr> {
+        let view = self.view_by_name(network).unwrap_or_default();
+        let named = view.services.values().filter(|service| service.names.contains(name));
+        named.flat_map(|service| &service.targets).copied().filter(IpAddr::is_ipv4).collect()
+    }
+
+    fn view_by_name(&self, network: &str) -> Option<Arc<View>> {
+        let state = self.inner.state.lock();
+        let number = state.networks.iter().find(|it| it.name == network).map(|it| it.number);
+        drop(state);
+        self.inner.balancing.views.borrow().get(&number?).cloned()
     }
 
     /// The services of a network. Just after the start of the agent or of the first container there, this

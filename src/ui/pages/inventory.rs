@@ -160,6 +160,10 @@ pub(super) async fn ingress(visit: &Visit<'_>) -> Made {
         .collect();
     let row = |route: &RouteView| {
         let to = url("project", &[("name", &route.project), ("service", &route.service)]);
+        let end = route
+            .redirect
+            .as_ref()
+            .map_or_else(|| format!(":{}", route.port), |url| format!(" to {url}"));
         let hosts = if route.hosts.is_empty() {
             Cell::badge(Tone::Warn, "none yet")
         } else {
@@ -167,7 +171,7 @@ pub(super) async fn ingress(visit: &Visit<'_>) -> Made {
         };
         vec![
             Cell::code(&route.url),
-            Cell::link(format!("{}/{}:{}", route.project, route.service, route.port), to),
+            Cell::link(format!("{}/{}{end}", route.project, route.service), to),
             hosts,
             Cell::new(&route.certificate),
         ]

@@ -27,6 +27,11 @@ services:
     command: [nc, -ll, -p, '81', -e, sh, -c,
       'read -r _; printf "HTTP/1.1 101 Go\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"; exec cat']
     x-ingress: {host: shop.test, path: /echo, port: 81}
+  headers:
+    <<: *base
+    command: [nc, -ll, -p, '83', -e, sh, -c,
+      'read -r _; printf "HTTP/1.0 200 OK\r\n\r\n"; while read -r name value && [ "$$value" ]; do echo "$$value"; done']
+    x-ingress: {host: shop.test, path: /echo/headers, port: 83}
   grpc:
     <<: *base
     volumes: ['$CADDY:/caddy']
@@ -81,6 +86,7 @@ fn https_takes_one_line_and_no_connection_is_dropped() {
     story.first_certificate();
     let page = "curl -sf --unix-socket /run/portolan/admin.sock http://localhost/ui/ingress";
     story.entry.run(&format!("{page} | grep 'https://.*Certificate\">[a-z]'"));
+    story.headers_with_an_underscore_are_dropped();
     story.start_loads();
     story.add_a_broken_entry_host();
     story.second_project();
@@ -95,6 +101,7 @@ fn https_takes_one_line_and_no_connection_is_dropped() {
     }
     story.loads_go_on();
     story.no_request_has_failed();
+    story.a_reload_keeps_the_websocket();
     story.failed_order_and_end();
 }
 
@@ -145,8 +152,8 @@ impl<'a> Story<'a> {
         report_time("from up to HTTPS at two hosts", began.elapsed(), seconds(15));
         assert_eq!(self.authority.counts(), [1, 1]);
         assert!(!self.third.file("agent/ingress").exists());
-        for curl in &curls {
-            let challenge = format!("{curl} http://shop.test/.well-known/acme-challenge/token");
+        for (curl, scheme) in curls.iter().flat_map(|curl| [(curl, "http"), (curl, "https")]) {
+            let challenge = format!("{curl} {scheme}://shop.test/.well-known/acme-challenge/token");
             assert!(self.shop.shell(&challenge).stdout.starts_with("token."));
         }
         let address = self.entry.address();
@@ -167,6 +174,15 @@ impl<'a> Story<'a> {
         ] {
             assert_eq!(self.shop.shell(&format!("{curl} {request}")).stdout, expected);
         }
+    }
+
+    /// The manual says that this version of Caddy drops them.
+    fn headers_with_an_underscore_are_dropped(&self) {
+        let request = "-H 'a-b: dash' -H 'a_b: underscore' https://shop.test/echo/headers";
+        let answer =
+            self.shop.wait_for(&format!("{} -f {request}", self.curl(self.entry)), seconds(20));
+        assert!(answer.contains("dash") && !answer.contains("underscore"), "{answer:?}");
+        assert!(include_str!("../../../docs/ingress.md").contains("has an underscore"));
     }
 
     fn start_loads(&self) {
@@ -209,6 +225,16 @@ impl<'a> Story<'a> {
         assert_eq!(unusual(&new, "200 1"), [""; 0]);
         assert_eq!(unusual(&one, "200 0"), ["200 1"]);
         print_uncaptured(&format!("none of {} requests failed", (new + &one).lines().count()));
+    }
+
+    fn a_reload_keeps_the_websocket(&self) {
+        self.entry.run("portolan ingress set -compression off");
+        self.entry.wait_for_text(
+            "docker logs portolan-ingress 2>&1 >/dev/null",
+            "successfully reloaded",
+            seconds(30),
+        );
+        self.loads_go_on();
     }
 
     fn second_project(&self) {

@@ -13,6 +13,7 @@ mod fleet;
 mod home;
 mod images;
 mod ingress;
+mod ingress_options;
 mod load;
 mod one_host;
 mod outcome;

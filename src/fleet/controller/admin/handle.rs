@@ -185,6 +185,7 @@ impl Admin {
             if let Some(relocation) = &mut relocation {
                 add_other_projects(&state, name, relocation, blob_of);
             }
+            self.check_route_options(&state, name, &changed.project)?;
             changed.project.timeout = timeout;
             describe_version(name, &mut changed, &records);
             let mut accepted =

@@ -60,7 +60,13 @@ impl Job {
         };
         let Some(name) = self.update(begin).await? else { return Ok(()) };
         tracing::info!(host, directory, "ordering a certificate");
-        let result = timeout(ATTEMPT_MAX, Box::pin(self.attempt(name))).await;
+        let (result, busy) = match Authority::new(&self.settings).await {
+            Ok(authority) => {
+                let attempt = Box::pin(self.attempt(&authority, name));
+                (timeout(ATTEMPT_MAX, attempt).await, authority.busy())
+            }
+            Err(error) => (Ok(Err(error)), None),
+        };
         match result.unwrap_or(Err(Error::Timeout(None))) {
             Ok(issued) => {
                 self.update(|name| name.succeed(issued.clone())).await?;
@@ -77,15 +83,19 @@ impl Job {
                 tracing::warn!(host, error = text, "the order of a certificate has failed");
                 self.update(|name| {
                     (name.error, name.is_running) = (Some(text.clone()), false);
-                    name.is_limited = kind == Some(RATE_LIMITED);
+                    name.is_limited =
+                        kind == Some(RATE_LIMITED) && !busy.is_some_and(|busy| busy.is_unavailable);
+                    if let Some(pause) = busy.and_then(|busy| busy.pause) {
+                        name.defer(pause.as_secs(), wall_seconds());
+                    }
                 })
                 .await
             }
         }
     }
 
-    async fn attempt(&self, name: Name) -> Result<Issued, Error> {
-        let account = self.sign_in().await?;
+    async fn attempt(&self, authority: &Authority, name: Name) -> Result<Issued, Error> {
+        let account = self.sign_in(authority).await?;
         let (mut order, key) = match resume(&account, name.order).await? {
             Some(resumed) => resumed,
             None => self.open(&account, name.certificate).await?,
@@ -116,12 +126,12 @@ impl Job {
     }
 
     /// The authority creates the account at the first time, and else finds it by its key.
-    async fn sign_in(&self) -> Result<instant_acme::Account, Error> {
+    async fn sign_in(&self, authority: &Authority) -> Result<instant_acme::Account, Error> {
         let Settings { directory, email, .. } = &self.settings;
         let der = PrivatePkcs8KeyDer::from_pem_slice(self.account.as_bytes());
         let der = der.or(Err(Error::KeyRejected))?;
         let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
-        let http = Box::new(Authority::new(&self.settings).await?);
+        let http = Box::new(authority.clone());
         let builder = instant_acme::Account::builder_with_http(http);
         let (account, _credentials) = builder.create_from_key(key, directory.clone()).await?;
         if email.is_empty() {

@@ -1,18 +1,23 @@
 //! The commands of an administrator for the ingress.
 
+use base::model::Feature;
 use base::time::wall_seconds;
 use client::StoreError;
+use ipnet::IpNet;
 use model::ingress::{IngressView, NAME, Name, SETTINGS, Settings};
 use model::limits::NAME_BYTES_MAX;
+use model::{IngressProblem, Project, State};
 use serde::{Deserialize, Serialize};
 
-use super::entries::{Site, sites};
+use super::entries::{Site, is_outdated, sites};
 use super::view::view;
 use crate::admin::{Admin, AdminError};
 use crate::store;
 
 /// Maximum length of the trusted certificates, in bytes.
 const ROOT_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of ranges of trusted proxies. The largest CDNs have a few hundred.
+const PROXIES_MAX: usize = 1000;
 
 /// A command for the ingress. What is `None` stays as it is, and an empty text means the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +33,12 @@ pub struct IngressChange {
     pub email: Option<String>,
     /// See [`Settings::probes`].
     pub probes: Option<bool>,
+    /// See [`Settings::trusted_proxies`].
+    pub trusted_proxies: Option<Vec<IpNet>>,
+    /// See [`Settings::compression`].
+    pub compression: Option<bool>,
+    /// See [`Settings::access_log`].
+    pub access_log: Option<bool>,
     /// A host name that gets a new certificate now.
     pub renew: Option<String>,
 }
@@ -57,6 +68,10 @@ impl Admin {
     ///
     /// If a setting is invalid, or if the renewal would come near the authority's limits.
     pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
+        let has_proxies = change.trusted_proxies.as_ref().is_some_and(|all| !all.is_empty());
+        if has_proxies || [change.compression, change.access_log].contains(&Some(true)) {
+            self.check_releases(&self.state().await?)?;
+        }
         let settings = store::records::<Settings>(&self.client, SETTINGS);
         let directory = settings.update("", &[], |record| change.apply(record)).await?;
         if let Some(host) = &change.renew {
@@ -70,6 +85,28 @@ impl Admin {
             names.update(host, &[], |name| hurry(name, &directory, wall_seconds())).await?;
         }
         self.ingress().await
+    }
+
+    /// Refuses new options of routes in the project `name` during an upgrade.
+    pub(crate) fn check_route_options(
+        &self,
+        state: &State,
+        name: &str,
+        project: &Project,
+    ) -> Result<(), AdminError> {
+        let is_same = state.projects.get(name).is_some_and(|old| old.routes().eq(project.routes()));
+        let has_options = project.routes().any(|(_, route)| route.has_options());
+        if has_options && !is_same { self.check_releases(state) } else { Ok(()) }
+    }
+
+    fn check_releases(&self, state: &State) -> Result<(), AdminError> {
+        if !self.client.supports(Feature::Hardening) {
+            return Err(AdminError::Refused(IngressProblem::ServersOutdated.to_string()));
+        }
+        let sites = sites(state);
+        let outdated = sites.values().flat_map(Site::hosts).find(|host| is_outdated(state, host));
+        let problem = outdated.map(|host| IngressProblem::EntryOutdated { host: host.clone() });
+        problem.map_or(Ok(()), |problem| Err(AdminError::Refused(problem.to_string())))
     }
 }
 
@@ -102,7 +139,12 @@ impl IngressChange {
             }
         }
         settings.probes = self.probes.unwrap_or(settings.probes);
-        let Settings { image, directory, root, email, probes: _ } = settings;
+        settings.compression = self.compression.unwrap_or(settings.compression);
+        settings.access_log = self.access_log.unwrap_or(settings.access_log);
+        if let Some(proxies) = &self.trusted_proxies {
+            settings.trusted_proxies.clone_from(proxies);
+        }
+        let Settings { image, directory, root, email, trusted_proxies, .. } = settings;
         let is_plain = |text: &str| {
             text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
         };
@@ -118,6 +160,8 @@ impl IngressChange {
             format!("the directory must be a URL with https://, not {directory:?}")
         } else if !email.is_empty() && !is_email {
             format!("{email:?} is no e-mail address")
+        } else if trusted_proxies.len() > PROXIES_MAX {
+            format!("there may be {PROXIES_MAX} ranges of trusted proxies")
         } else if !root.is_empty() && !is_root {
             format!(
                 "the root must be at most {ROOT_BYTES_MAX} bytes of certificates in PEM, and no key"

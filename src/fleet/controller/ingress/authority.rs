@@ -1,5 +1,6 @@
 //! The connection to a certificate authority, and its advice on renewals.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -9,7 +10,7 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use model::ingress::{Facts, Settings};
-use reqwest::Certificate;
+use reqwest::{Certificate, StatusCode};
 use serde_json::Value;
 
 use crate::internet;
@@ -20,7 +21,19 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// An HTTP client for the authority. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Authority(reqwest::Client);
+pub(super) struct Authority {
+    client: reqwest::Client,
+    busy: Arc<OnceLock<Busy>>,
+}
+
+/// An answer with which the authority has put off a request. It gets no further one from this client.
+#[derive(Clone, Copy)]
+pub(super) struct Busy {
+    /// Whether it can't serve anybody, which is no rate limit, whatever it calls that.
+    pub is_unavailable: bool,
+    /// What it asks for with `Retry-After`.
+    pub pause: Option<Duration>,
+}
 
 /// Keeps the causes, because the client's own text only names the URL.
 pub(super) fn other(error: impl std::error::Error) -> Error {
@@ -33,7 +46,11 @@ impl Authority {
     pub(super) async fn new(settings: &Settings) -> Result<Self, Error> {
         let own = Certificate::from_pem_bundle(settings.root.as_bytes()).map_err(other)?;
         let builder = internet::client(own).await.https_only(true).timeout(ANSWER_MAX);
-        builder.build().map(Self).map_err(other)
+        Ok(Self { client: builder.build().map_err(other)?, busy: Arc::default() })
+    }
+
+    pub(super) fn busy(&self) -> Option<Busy> {
+        self.busy.get().copied()
     }
 
     /// When the authority would like a certificate to be renewed, in seconds since 1970. `None` if it
@@ -55,7 +72,7 @@ impl Authority {
     }
 
     async fn get(&self, url: &str) -> Option<Value> {
-        let answer = self.0.get(url).send().await.ok()?.error_for_status().ok()?;
+        let answer = self.client.get(url).send().await.ok()?.error_for_status().ok()?;
         serde_json::from_slice(&body(answer).await.ok()?).ok()
     }
 }
@@ -65,12 +82,19 @@ impl HttpClient for Authority {
         &self,
         request: hyper::Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
-        let client = self.0.clone();
+        let Self { client, busy } = self.clone();
         Box::pin(async move {
+            if busy.get().is_some() {
+                return Err(Error::Other("the authority is busy".into()));
+            }
             let (head, content) = request.into_parts();
             let Ok(content) = content.collect().await;
             let request = client.request(head.method, head.uri.to_string()).headers(head.headers);
             let answer = request.body(content.to_bytes()).send().await.map_err(other)?;
+            let is_unavailable = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
+            if is_unavailable || answer.status() == StatusCode::TOO_MANY_REQUESTS {
+                busy.get_or_init(|| Busy { is_unavailable, pause: internet::retry_after(&answer) });
+            }
             let (mut parts, ()) = hyper::Response::new(()).into_parts();
             (parts.status, parts.headers) = (answer.status(), answer.headers().clone());
             Ok(BytesResponse { parts, body: Box::new(body(answer).await?) })
@@ -87,4 +111,36 @@ async fn body(mut answer: reqwest::Response) -> Result<Bytes, Error> {
         }
     }
     Ok(body.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_pause_of_a_busy_authority_is_read_on_its_own_clock() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let client = base::http_client::builder().timeout(ANSWER_MAX).build().unwrap();
+        let authority = Authority { client, busy: Arc::default() };
+        let ask =
+            || authority.request(hyper::Request::get(&url).body(BodyWrapper::default()).unwrap());
+        let serve = async {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(b"\r\n\r\n") {
+                assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+            }
+            let minute = "Sat, 01 Jan 2000 00:00";
+            let answer = format!(
+                "HTTP/1.0 503 Busy\r\nDate: {minute}:00 GMT\r\nRetry-After: {minute}:07 GMT\r\n\r\n"
+            );
+            stream.write_all(answer.as_bytes()).await.unwrap();
+        };
+        assert!(tokio::join!(ask(), serve).0.is_ok());
+        let Busy { is_unavailable, pause } = authority.busy().unwrap();
+        assert_eq!((is_unavailable, pause), (true, Some(Duration::from_secs(7))));
+        assert!(ask().await.err().unwrap().to_string().contains("busy"));
+    }
 }

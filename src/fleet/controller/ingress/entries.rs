@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Raw;
-use model::ingress::{Entry, KEY, ROUTES, Route, Settings, Tls};
+use model::ingress::{Entry, KEY, ROUTES, Route, Settings, Tls, USERS, digest, wildcard_of};
 use model::{State, keys};
 
 /// The label of entry hosts.
@@ -47,6 +47,14 @@ impl Site {
         own.max()
     }
 
+    /// A hash of the options of its routes, if they have any.
+    pub(super) fn options(&self) -> Option<String> {
+        let routes =
+            self.claims.iter().map(|claim| &claim.route).filter(|route| route.has_options());
+        let all: Vec<_> = routes.map(|route| (route.path.clone(), route.options.clone())).collect();
+        (!all.is_empty()).then(|| digest(&all))
+    }
+
     /// Whether the leader orders its certificate.
     pub(super) fn needs_acme(&self) -> bool {
         self.own().is_none() && self.claims.iter().any(|claim| claim.route.tls == Tls::Acme)
@@ -75,8 +83,12 @@ pub(super) fn sites(state: &State) -> Sites {
         }
     }
     // DNS leads all paths of a name to the same hosts, also if their projects have different homes.
-    for site in sites.values_mut() {
-        let hosts: BTreeSet<_> = site.hosts().into_iter().cloned().collect();
+    // The hosts of a wildcard need the names below it too, or the wildcard would answer for these.
+    let wildcards = sites.iter().filter(|(name, _)| name.starts_with('*'));
+    let wildcards: Sites = wildcards.map(|(name, site)| (name.clone(), site.clone())).collect();
+    for (name, site) in &mut sites {
+        let both = wildcards.get(&wildcard_of(name)).into_iter().chain([&*site]);
+        let hosts: BTreeSet<_> = both.flat_map(Site::hosts).cloned().collect();
         site.claims.iter_mut().for_each(|claim| claim.hosts.clone_from(&hosts));
     }
     sites
@@ -90,11 +102,19 @@ pub(super) fn thumbprint<'a>(state: &'a State, site: &Site) -> &'a str {
 
 /// The entry hosts of a site that have reported that they serve it.
 pub(super) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&'a String> {
+    let options = site.options();
     let is_ready = |host: &&String| {
-        let answer = state.ingress.served.get(*host).and_then(|served| served.names.get(name));
-        state.live.contains(*host) && answer.is_some_and(|served| served == thumbprint(state, site))
+        let Some(served) = state.ingress.served.get(*host) else { return false };
+        state.live.contains(*host)
+            && served.names.get(name).is_some_and(|served| served == thumbprint(state, site))
+            && served.options.as_ref().and_then(|all| all.get(name)) == options.as_ref()
     };
     site.hosts().into_iter().filter(is_ready).collect()
+}
+
+/// Whether an entry host runs a release without the options of routes.
+pub(super) fn is_outdated(state: &State, host: &str) -> bool {
+    state.ingress.served.get(host).is_some_and(|served| served.options.is_none())
 }
 
 /// All records below `entry/`, by the rest of their keys. `stored` finds a blob.
@@ -106,11 +126,20 @@ pub(super) fn entries(
 ) -> BTreeMap<String, Raw> {
     let (mut records, mut entries) = (BTreeMap::new(), BTreeMap::<_, Entry>::new());
     for (name, site) in sites {
-        for Claim { route, hosts, .. } in &site.claims {
+        let options = site.options();
+        for Claim { project, route, hosts, .. } in &site.claims {
             let tls = if route.tls == Tls::Off { Tls::Off } else { Tls::Acme };
+            let blob =
+                route.options.users.as_ref().map(|id| format!("{}{project}/{id}", keys::BLOB));
+            let mut route = Route { tls, ..route.clone() };
+            // The id of a blob is the permission to read it, also after the host has lost the route.
+            route.options.users = blob.as_ref().map(digest);
+            let users = route.options.users.as_ref().zip(blob.as_deref().and_then(&stored));
             for host in hosts {
+                records.extend(users.clone().map(|(id, raw)| (format!("{host}/{USERS}{id}"), raw)));
                 let entry = entries.entry(host).or_default();
-                entry.routes.push(Route { tls: tls.clone(), ..route.clone() });
+                entry.routes.push(route.clone());
+                entry.options.extend(options.clone().map(|options| (name.clone(), options)));
                 entry.names.insert(name.clone(), thumbprint(state, site).to_owned());
             }
         }
@@ -124,7 +153,13 @@ pub(super) fn entries(
         }
     }
     for (host, entry) in entries {
-        let entry = Entry { image: settings.image.clone(), ..entry };
+        let entry = Entry {
+            image: settings.image.clone(),
+            trusted_proxies: settings.trusted_proxies.clone(),
+            compression: settings.compression,
+            access_log: settings.access_log,
+            ..entry
+        };
         records.insert(format!("{host}/{ROUTES}"), Raw::of(&entry));
     }
     records

@@ -130,7 +130,8 @@ impl Lead {
             settings: settings.clone(),
             account: account.key.clone(),
         };
-        if settings.probes && (!is_patient || late.iter().all(has_problem)) {
+        let is_probed = settings.probes && !name.starts_with('*');
+        if is_probed && (!is_patient || late.iter().all(has_problem)) {
             self.start((Kind::Probe, name), || {
                 let known =
                     site.hosts().into_iter().filter_map(|host| state.hosts.get_key_value(host));

@@ -14,7 +14,7 @@ use super::admin::{IngressChange, hurry};
 use super::entries::sites;
 use super::leader::differences;
 use super::probe::finding;
-use super::view::problems;
+use super::view::{problems, unserved};
 
 const NOW: u64 = 1_800_000_000;
 const DIRECTORY: &str = "https://authority.test/";
@@ -33,7 +33,15 @@ fn certificate(name: &str) -> Bundle {
 
 fn route(host: &str, path: &str, tls: Tls) -> Route {
     let (network, target) = ("n".to_owned(), "web.n".to_owned());
-    Route { host: host.to_owned(), path: path.to_owned(), network, target, port: 80, tls }
+    Route {
+        host: host.to_owned(),
+        path: path.to_owned(),
+        network,
+        target,
+        port: 80,
+        tls,
+        ..Route::default()
+    }
 }
 
 fn project(routes: &[Route]) -> Project {
@@ -216,4 +224,46 @@ fn invalid_settings_are_refused() {
 #[test]
 fn the_default_authority_is_lets_encrypt() {
     assert_eq!(Settings::default().directory, instant_acme::LetsEncrypt::Production.url());
+}
+
+#[test]
+fn an_earlier_release_finds_a_dead_end_in_place_of_a_protected_route() {
+    let (mut state, mut admin) = (fleet(), route("a.b", "/admin", Tls::Off));
+    admin.options.users = Some("secret".to_owned());
+    let shop = project(&[route("a.b", "", Tls::Off), admin]);
+    put(&mut state, "project/shop", &shop);
+    assert!(settle(&mut state).starts_with("h1/auth:"));
+    let stored = state.ingress.entries["h1/routes"].0.clone();
+    let text = String::from_utf8_lossy(&stored);
+    assert!(!text.contains("secret"));
+    let earlier: Entry = serde_json::from_str(&text.replace("extended", "unknown")).unwrap();
+    assert!(earlier.routes[1].is_valid());
+    assert_eq!([0, 1].map(|at| &earlier.routes[at].target), ["web.n", "needs-upgrade.invalid"]);
+
+    let Entry { names, options, .. } = Entry::decode(&stored).unwrap();
+    for (options, expected) in
+        [(None, (1, 2)), (Some(BTreeMap::new()), (0, 2)), (Some(options), (0, 0))]
+    {
+        put(
+            &mut state,
+            "served/h1",
+            &Served { names: names.clone(), options, ..Served::default() },
+        );
+        assert_eq!((problems(&state, NOW).len(), unserved(&state, "shop", &shop).len()), expected);
+    }
+}
+
+#[test]
+fn a_busy_authority_is_asked_again_when_it_says() {
+    let (mut name, mut now) = (Name::default(), NOW);
+    for (asked, expected) in
+        [(2, 2), (2, 2), (0, 4), (60, 60), (2, 16), (DAY, DAY), (u64::MAX, 7 * DAY)]
+    {
+        name.begin(DIRECTORY, now);
+        (name.is_running, name.is_limited) = (false, true);
+        name.defer(asked, now);
+        assert!(hurry(&mut name, DIRECTORY, now).is_err());
+        now += expected + 1;
+        assert_eq!((name.due_at(DIRECTORY), name.due_at("https://other.test/")), (now, 0));
+    }
 }

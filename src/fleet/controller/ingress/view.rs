@@ -7,14 +7,15 @@ use model::limits::ERROR_CHARS_MAX;
 use model::outcome::{EntryState, UnservedRoute};
 use model::{IngressProblem, Project, State, date, refused_routes};
 
-use super::entries::{Claim, Site, ready, sites};
+use super::entries::{Claim, Site, is_outdated, ready, sites};
 
 /// How long before its end `status` names a certificate, at most.
 const WARNING_SECONDS: u64 = 14 * DAY;
 
 pub(crate) fn view(state: &State, now: u64) -> IngressView {
-    let mut routes = Vec::new();
+    let (mut routes, mut entry_hosts) = (Vec::new(), BTreeSet::new());
     for (name, site) in &sites(state) {
+        entry_hosts.extend(site.hosts().into_iter().cloned());
         let ready = ready(state, name, site);
         let issued = state.ingress.names.get(name).and_then(|record| record.certificate.as_ref());
         for Claim { project, service, route, hosts } in site.claims.clone() {
@@ -25,15 +26,15 @@ pub(crate) fn view(state: &State, now: u64) -> IngressView {
                 (None, None) => "none yet".to_owned(),
             };
             let hosts = hosts.into_iter().filter(|host| ready.contains(host)).collect();
-            let (url, port) = (route.url(), route.port);
-            routes.push(RouteView { url, project, service, port, hosts, certificate });
+            let (url, port, redirect) = (route.url(), route.port, route.options.redirect);
+            routes.push(RouteView { url, project, service, port, redirect, hosts, certificate });
         }
     }
     let settings = state.ingress.settings.clone().unwrap_or_default();
     let mut problems: Vec<_> = problems(state, now).iter().map(ToString::to_string).collect();
     let refused = state.projects.keys().flat_map(|project| refused_routes(state, project));
     problems.extend(refused.map(|problem| problem.to_string()));
-    IngressView { settings, routes, problems }
+    IngressView { settings, routes, entry_hosts, problems }
 }
 
 /// What is wrong with the entry hosts and the names.
@@ -43,6 +44,11 @@ pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
         problems.extend(of_entry_host(state, host));
     }
     let (settings, none) = (state.ingress.settings.clone().unwrap_or_default(), Name::default());
+    let needs_upgrade =
+        |site: &&Site| !settings.trusted_proxies.is_empty() || site.options().is_some();
+    let hosts: BTreeSet<_> = sites.values().filter(needs_upgrade).flat_map(Site::hosts).collect();
+    let outdated = hosts.into_iter().filter(|host| is_outdated(state, host));
+    problems.extend(outdated.map(|host| IngressProblem::EntryOutdated { host: host.clone() }));
     for (name, site) in &sites {
         let record = state.ingress.names.get(name).unwrap_or(&none);
         if site.claims.iter().any(|claim| claim.hosts.is_empty()) {
@@ -77,10 +83,23 @@ pub(crate) fn unserved(state: &State, name: &str, project: &Project) -> Vec<Unse
     }
     let mut all = Vec::new();
     for (host_name, site) in &sites(state) {
-        if !ready(state, host_name, site).is_empty() {
-            continue;
+        let (ready, mut hosts) = (ready(state, host_name, site), site.hosts());
+        if !ready.is_empty() {
+            // A running host that serves the name with earlier options may still let everybody in.
+            let serves = |host: &str| {
+                state
+                    .ingress
+                    .served
+                    .get(host)
+                    .is_some_and(|served| served.names.contains_key(host_name))
+            };
+            hosts
+                .retain(|host| !ready.contains(host) && state.live.contains(*host) && serves(host));
+            if hosts.is_empty() || site.options().is_none() {
+                continue;
+            }
         }
-        let hosts = site.hosts().into_iter().map(|host| why_not_serving(state, host));
+        let hosts = hosts.into_iter().map(|host| why_not_serving(state, site, host));
         let none = || (EntryState::Failing, IngressProblem::NoEntry { name: host_name.clone() });
         let (entry, why) = hosts.min_by_key(|(entry, _)| *entry).unwrap_or_else(none);
         all.extend(site.claims.iter().filter(|claim| claim.project == name).map(|claim| {
@@ -91,7 +110,10 @@ pub(crate) fn unserved(state: &State, name: &str, project: &Project) -> Vec<Unse
     all
 }
 
-fn why_not_serving(state: &State, host: &str) -> (EntryState, IngressProblem) {
+fn why_not_serving(state: &State, site: &Site, host: &str) -> (EntryState, IngressProblem) {
+    if is_outdated(state, host) && site.options().is_some() {
+        return (EntryState::Failing, IngressProblem::EntryOutdated { host: host.into() });
+    }
     let Some(problem) = of_entry_host(state, host) else {
         return (EntryState::Starting, IngressProblem::EntryStarts { host: host.into() });
     };

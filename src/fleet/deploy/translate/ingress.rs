@@ -11,24 +11,13 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::draft::{Draft, Result};
+use super::route_options::{Item, text};
 
 const KEY: &str = "x-ingress";
-/// How much of a certificate's file is read, in bytes. A longer one is refused later.
+/// Maximum length of a file with a certificate, a key or users, in bytes.
 const FILE_BYTES_MAX: u64 = 128 * 1024;
 const TLS_FORMS: &str = "tls must be auto, off, or { cert_file, key_file }, where cert_secret and \
                          key_secret may name secrets in place of the files";
-
-/// An item of the list in its long form.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Item {
-    host: String,
-    #[serde(default)]
-    path: String,
-    /// A variable makes a text of a number.
-    port: Option<Value>,
-    tls: Option<Value>,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -69,27 +58,40 @@ impl Draft<'_> {
     }
 
     fn route(&mut self, key: &str, item: &Value) -> Result<Route> {
-        let forms = "x-ingress takes host names, or { host, path, port, tls }";
-        let Item { host, path, port, tls } = match item {
+        let forms = "x-ingress takes host names, or { host, path, port, tls, ... }";
+        let item = match item {
             Value::String(host) => Item { host: host.clone(), ..Item::default() },
             Value::Object(_) => Item::deserialize(item)
                 .map_err(|error| self.refuse(key, &format!("{forms}: {error}")))?,
             _ => return Err(self.refuse(key, forms)),
         };
-        let host = ascii_name(&host).ok_or_else(|| {
-            let why = "write one such as shop.example.com, without a scheme, a port or a wildcard";
+        let Item { host, path, .. } = &item;
+        let (star, name) = host.strip_prefix("*.").map_or(("", host.as_str()), |rest| ("*.", rest));
+        let host = ascii_name(name).map(|name| format!("{star}{name}")).ok_or_else(|| {
+            let why =
+                "write one such as shop.example.com or *.example.com, without a scheme or a port";
             self.refuse(&format!("{key}.host"), &format!("{host:?} is no host name; {why}"))
         })?;
-        let path = path.strip_suffix('/').unwrap_or(&path).to_owned();
+        let path = path.strip_suffix('/').unwrap_or(path).to_owned();
         if !is_path(&path) {
             let why = "write up to 4 segments of letters, digits and ._~-, such as /api/v1. It \
                        covers all paths below it";
             return Err(self.refuse(&format!("{key}.path"), &format!("{path:?} is no path; {why}")));
         }
-        let port = self.route_port(&format!("{key}.port"), port)?;
-        let tls = self.tls(&format!("{key}.tls"), &host, tls)?;
+        // A redirect doesn't use its port.
+        let port = if item.redirect.is_some() {
+            80
+        } else {
+            self.route_port(&format!("{key}.port"), item.port.as_ref())?
+        };
+        let tls = self.tls(&format!("{key}.tls"), &host, item.tls.clone())?;
+        if !star.is_empty() && tls == Tls::Acme {
+            let why = "a wildcard needs your own certificate: tls: { cert_file, key_file }";
+            return Err(self.refuse(&format!("{key}.host"), why));
+        }
         let (network, target) = self.target(key)?;
-        let route = Route { host, path, network, target, port, tls };
+        let mut route = Route { host, path, network, target, port, tls, ..Route::default() };
+        route.options = self.route_options(key, &item, &route)?;
         if !route.is_valid() {
             let why = format!("{} is no name for DNS; shorten it", route.target);
             return Err(self.refuse(key, &why));
@@ -97,9 +99,9 @@ impl Draft<'_> {
         Ok(route)
     }
 
-    fn route_port(&self, key: &str, given: Option<Value>) -> Result<u16> {
+    fn route_port(&self, key: &str, given: Option<&Value>) -> Result<u16> {
         if let Some(given) = given {
-            let text = given.as_str().map_or_else(|| given.to_string(), str::to_owned);
+            let text = text(given);
             let port = text.parse().ok().filter(|port| *port != 0);
             return port.ok_or_else(|| self.refuse(key, &format!("{text:?} is no port")));
         }
@@ -158,7 +160,7 @@ impl Draft<'_> {
 
     fn tls(&mut self, key: &str, host: &str, given: Option<Value>) -> Result<Tls> {
         let given = given.unwrap_or(Value::Bool(true));
-        match given.as_str().map_or_else(|| given.to_string(), str::to_owned).as_str() {
+        match text(&given).as_str() {
             "auto" | "true" => return Ok(Tls::Acme),
             "off" | "false" => return Ok(Tls::Off),
             _ => {}
@@ -179,25 +181,35 @@ impl Draft<'_> {
 
     /// Reads a file or a secret.
     fn pem(&self, key: &str, file: Option<String>, secret: Option<String>) -> Result<String> {
-        let file = match (file, secret) {
-            (Some(file), None) => file,
-            (None, Some(name)) => {
-                let missing = |what: &str| self.refuse(key, &format!("the secret {name} {what}"));
-                let secret =
-                    self.project.secrets.get(&name).ok_or_else(|| missing("doesn't exist"))?;
-                if secret.file.is_empty() {
-                    let value = self.project.environment.get(&secret.environment).cloned();
-                    return value.ok_or_else(|| missing("needs a file, or a variable that is set"));
-                }
-                secret.file.clone()
-            }
+        let bytes = match (file, secret) {
+            (Some(file), None) => self.route_file(key, &file)?,
+            (None, Some(name)) => self.route_secret(key, &name)?,
             _ => return Err(self.refuse(key, TLS_FORMS)),
         };
-        let (path, mut text) = (self.project.working_dir.join(&file), String::new());
+        Ok(base::encoding::decode_pem(&bytes))
+    }
+
+    pub(super) fn route_secret(&self, key: &str, name: &str) -> Result<Vec<u8>> {
+        let missing = |what: &str| self.refuse(key, &format!("the secret {name} {what}"));
+        let secret = self.project.secrets.get(name).ok_or_else(|| missing("doesn't exist"))?;
+        if !secret.file.is_empty() {
+            return self.route_file(key, &secret.file);
+        }
+        let value = self.project.environment.get(&secret.environment).cloned();
+        value
+            .map(String::into_bytes)
+            .ok_or_else(|| missing("needs a file, or a variable that is set"))
+    }
+
+    fn route_file(&self, key: &str, file: &str) -> Result<Vec<u8>> {
+        let (path, mut bytes) = (self.project.working_dir.join(file), Vec::new());
         let read = std::fs::File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
-        read.map_err(|error| self.refuse(key, &format!("{file} can't be read as PEM: {error}")))?;
-        Ok(text)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        match read {
+            Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(bytes),
+            Ok(_) => Err(self.refuse(key, &format!("{file} may have {FILE_BYTES_MAX} bytes"))),
+            Err(error) => Err(self.refuse(key, &format!("{file} can't be read: {error}"))),
+        }
     }
 }
 

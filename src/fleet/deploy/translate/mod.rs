@@ -22,6 +22,7 @@ mod project;
 mod reach;
 mod request;
 mod resources;
+mod route_options;
 mod secrets;
 #[cfg(test)]
 mod tests;

@@ -1,46 +1,50 @@
-//! Caddy's configuration, which is the same for all routes. It works from Caddy 2.6 on.
+//! Caddy's configuration. It works from Caddy 2.6 on.
 //!
 //! It finds routes, challenges and certificates by the names of the files that `folder` describes. A part
-//! of a request becomes a part of such a name only after a regular expression has accepted it.
+//! of a request becomes a part of such a name only after a regular expression has accepted it. What happens
+//! to a request once its route is found is in `rules`.
 
-use engines::proxy::{PROBE_ANSWER, PROBE_PATH};
+use engines::proxy::{PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
 use model::ingress::SEGMENTS_MAX;
 use serde_json::{Value, json};
+
+use super::folder::NEEDS_RULE;
+use super::json::{FOUND, always, answer, capture, equals, file, not, redirect, status, when};
+use super::rules;
+use super::setup::Setup;
 
 /// Where the container has the folder.
 pub(super) const MOUNT: &str = "/portolan";
 /// The server from which Caddy gets its own certificates. Only this container reaches its loopback.
 const KEYS: &str = "127.0.0.1:2020";
 const HOST: &str = "{http.request.host}";
-const HOST_PATTERN: &str = r"^[a-z0-9-]+(\.[a-z0-9-]+)*$";
-const FOUND: &str = "{http.matchers.file.relative}";
+/// Its group is what follows the first label.
+const HOST_PATTERN: &str = r"^[a-z0-9-]+((?:\.[a-z0-9-]+)*)$";
+/// The folder of the request's host name, or else of its wildcard.
+pub(super) const SITE: &str = "{http.vars.site}";
+/// The parts of the file's name, once a route is found.
+pub(super) const PATH: &str = "{http.regexp.route.1}";
+const SCHEME: &str = "{http.regexp.route.2}";
+pub(super) const TARGET: &str = "{http.regexp.route.3}";
+pub(super) const PORT: &str = "{http.regexp.route.4}";
+pub(super) const MARK: &str = "{http.regexp.route.5}";
 
-pub(super) fn configuration() -> Value {
-    let server = |listen: &str, protocols: &[&str], mut routes: Vec<Value>| {
-        routes.push(json!({ "handle": [{ "handler": "static_response", "status_code": 404 }] }));
-        json!({
-            "listen": [listen],
-            "protocols": protocols,
-            "automatic_https": { "disable": true },
-            "read_header_timeout": "1m",
-            "routes": routes,
-        })
-    };
-    let probe = answer(&json!({ "path": [PROBE_PATH] }), &json!({ "body": PROBE_ANSWER }));
-    let redirect = answer(
-        &json!({ "vars": { "{http.regexp.route.1}": ["https"] } }),
-        &json!({
-            "status_code": 308,
-            "headers": { "Location": [format!("https://{HOST}{{http.request.uri}}")] },
-        }),
-    );
-    let plain = vec![probe, lower_case(), of_host(&[challenge(), route(Some(redirect))])];
-    let mut https = server(":443", &["h1", "h2"], vec![lower_case(), of_host(&[route(None)])]);
+pub(super) fn configuration(setup: &Setup) -> Value {
+    let mut needs_https = equals(SCHEME, "https");
+    if !setup.trusted.is_empty() {
+        // A proxy that has ended TLS would pass the redirect on, and the visitor would come back for ever.
+        needs_https["not"] = json!([{
+            "remote_ip": { "ranges": setup.trusted },
+            "header": { "X-Forwarded-Proto": ["https"] },
+        }]);
+    }
+    let to_https = when(&needs_https, &[redirect(&format!("https://{HOST}"))]);
+    let http = public_server(setup, ":80", &["h1", "h2", "h2c"], Some(to_https));
+    let mut https = public_server(setup, ":443", &["h1", "h2"], None);
     https["tls_connection_policies"] = json!([{}]);
     json!({
         "admin": { "disabled": true, "config": { "persist": false } },
-        // Anybody can cause these messages, with an unknown name or token.
-        "logging": { "logs": { "default": { "exclude": ["tls.handshake", "tls.issuance"] } } },
+        "logging": { "logs": logs() },
         "apps": {
             "tls": { "automation": { "policies": [{
                 "get_certificate": [{ "via": "http", "url": format!("http://{KEYS}/") }],
@@ -51,7 +55,7 @@ pub(super) fn configuration() -> Value {
             "http": {
                 "grace_period": "3s",
                 "servers": {
-                    "http": server(":80", &["h1", "h2", "h2c"], plain),
+                    "http": http,
                     "https": https,
                     "keys": server(KEYS, &["h1"], vec![lower_case_name(), keys()]),
                 },
@@ -60,29 +64,67 @@ pub(super) fn configuration() -> Value {
     })
 }
 
-/// Matchers of one set run in any order, so one that needs the result of another is nested.
-fn when(matcher: &Value, routes: &[Value]) -> Value {
-    json!({ "match": [matcher], "handle": [{ "handler": "subroute", "routes": routes }] })
+fn server(listen: &str, protocols: &[&str], mut routes: Vec<Value>) -> Value {
+    routes.push(status(404));
+    json!({
+        "listen": [listen],
+        "protocols": protocols,
+        "automatic_https": { "disable": true },
+        "read_header_timeout": "1m",
+        "routes": routes,
+    })
 }
 
-fn answer(matcher: &Value, response: &Value) -> Value {
-    let mut handler = response.clone();
-    handler["handler"] = "static_response".into();
-    json!({ "match": [matcher], "handle": [handler] })
+/// `first` may answer in place of a route.
+fn public_server(setup: &Setup, listen: &str, protocols: &[&str], first: Option<Value>) -> Value {
+    let handlers: Vec<_> = first.into_iter().chain(rules::all(setup)).collect();
+    let routes = vec![probe(setup), lower_case(), of_site(&[challenge(), route(&handlers)])];
+    let mut server = server(listen, protocols, routes);
+    if setup.has_access_log {
+        server["logs"] = json!({});
+    }
+    if setup.is_recent && !setup.trusted.is_empty() {
+        server["trusted_proxies"] = json!({ "source": "static", "ranges": setup.trusted });
+        // This reads `X-Forwarded-For` from the right. The visitor may have written its left part.
+        server["trusted_proxies_strict"] = 1.into();
+    }
+    server
 }
 
-/// Matches a placeholder, and calls the groups `http.regexp.NAME.1` and so on.
-fn capture(name: &str, placeholder: &str, pattern: &str) -> Value {
-    json!({ "vars_regexp": { placeholder: { "name": name, "pattern": pattern } } })
+/// Requests go to the standard output, and all else to the standard error. Headers and queries are left out,
+/// because they carry tokens.
+fn logs() -> Value {
+    let encoder = json!({ "format": "filter", "wrap": { "format": "json" }, "fields": {
+        "request>headers": { "filter": "delete" },
+        "request>tls": { "filter": "delete" },
+        "request>uri": { "filter": "regexp", "regexp": r"\?.*" },
+        "resp_headers": { "filter": "delete" },
+    } });
+    let access = "http.log.access";
+    json!({
+        // Anybody can cause the messages of TLS, with an unknown name or token.
+        "default": { "encoder": encoder, "exclude": ["tls.handshake", "tls.issuance", access] },
+        "access": { "encoder": encoder, "include": [access], "writer": { "output": "stdout" } },
+    })
 }
 
-/// Matches the first of these files that the request's host has.
-fn file(patterns: &[String]) -> Value {
-    json!({ "file": { "root": format!("{MOUNT}/hosts/{HOST}"), "try_files": patterns } })
+fn probe(setup: &Setup) -> Value {
+    // Caddy 2.8 has renamed this variable.
+    let unlogged = always(&json!({ "handler": "vars", "log_skip": true, "skip_log": true }));
+    let response = json!({ "body": PROBE_ANSWER, "headers": { SETUP_HEADER: [setup.id()] } });
+    when(&json!({ "path": [PROBE_PATH] }), &[unlogged, answer(response)])
 }
 
-fn of_host(routes: &[Value]) -> Value {
-    when(&capture("host", HOST, HOST_PATTERN), routes)
+/// Matches the first of these files that the request's site has.
+fn site_file(patterns: &[String]) -> Value {
+    file(&format!("{MOUNT}/hosts/{SITE}"), patterns)
+}
+
+fn of_site(routes: &[Value]) -> Value {
+    let choose = |site: &str| always(&json!({ "handler": "vars", "site": site }));
+    let is_known = file(&format!("{MOUNT}/hosts"), &[format!("/{HOST}/")]);
+    let site = [choose(HOST), when(&not(&is_known), &[choose("_{http.regexp.host.1}")])];
+    when(&capture("host", HOST, HOST_PATTERN), &[&site, routes].concat())
 }
 
 /// Host names have no case, but the names of files do.
@@ -105,16 +147,16 @@ fn lower_case_name() -> Value {
 
 fn challenge() -> Value {
     let pattern = r"^/\.well-known/acme-challenge/([A-Za-z0-9_-]+)$";
-    let respond = answer(
+    let respond = when(
         &capture("account", FOUND, "=([A-Za-z0-9_-]+)$"),
-        &json!({ "body": "{http.regexp.token.1}.{http.regexp.account.1}" }),
+        &[answer(json!({ "body": "{http.regexp.token.1}.{http.regexp.account.1}" }))],
     );
     let token = json!({ "path_regexp": { "name": "token", "pattern": pattern } });
-    when(&token, &[when(&file(&["/=*".to_owned()]), &[respond])])
+    when(&token, &[when(&site_file(&["/=*".to_owned()]), &[respond])])
 }
 
-/// Finds the route with the longest path. `first` may answer in place of the service.
-fn route(first: Option<Value>) -> Value {
+/// Finds the route with the longest path, and passes the request to `handlers`.
+fn route(handlers: &[Value]) -> Value {
     let segments =
         (0..SEGMENTS_MAX).fold(String::new(), |rest, _| format!("(?:(/[A-Za-z0-9._~-]+){rest})?"));
     let path =
@@ -123,42 +165,18 @@ fn route(first: Option<Value>) -> Value {
     for count in 1..=SEGMENTS_MAX {
         patterns.insert(0, patterns[0].replace("/@", &format!("{{http.regexp.path.{count}}}/@")));
     }
-    let is_grpc = json!({ "Content-Type": { "pattern": "^application/grpc($|[+;])" } });
-    let grpc = json!({ "match": [{ "header_regexp": is_grpc }], "handle": [proxy("h2c")] });
-    let handlers: Vec<_> =
-        first.into_iter().chain([grpc, json!({ "handle": [proxy("1.1")] })]).collect();
-    let parts = capture("route", FOUND, "@!?(https?),([^,]+),([0-9]+)$");
-    when(&path, &[when(&file(&patterns), &[when(&parts, &handlers)])])
-}
-
-/// Each request gets a connection of its own. So the kernel chooses a copy for each request and each retry,
-/// and no idle connection leads to a copy that has left or to a host that is dead.
-fn proxy(version: &str) -> Value {
-    json!({
-        "handler": "reverse_proxy",
-        "upstreams": [{ "dial": "tcp4/{http.regexp.route.2}:{http.regexp.route.3}" }],
-        "transport": {
-            "protocol": "http",
-            "versions": [version],
-            "compression": false,
-            "dial_timeout": "750ms",
-            "keep_alive": { "enabled": false, "probe_interval": "5s" },
-        },
-        // No request has this method. Caddy would repeat a GET that makes a copy crash at all the others.
-        "load_balancing": {
-            "try_duration": "8s",
-            "try_interval": "100ms",
-            "retry_match": [{ "method": ["NEVER"] }],
-        },
-    })
+    let parts = format!("^(.*/)@!?(https?),([^,]+),([0-9]+)({NEEDS_RULE})?$");
+    when(&path, &[when(&site_file(&patterns), &[when(&capture("route", FOUND, &parts), handlers)])])
 }
 
 fn keys() -> Value {
-    json!({
-        "match": [capture("name", "{http.request.uri.query.server_name}", HOST_PATTERN)],
+    let root = format!("{MOUNT}/keys");
+    let send = json!({
+        "match": [file(&root, &["/{http.regexp.name.0}", "/_{http.regexp.name.1}"])],
         "handle": [
-            { "handler": "rewrite", "uri": "/{http.regexp.name.0}?" },
-            { "handler": "file_server", "root": format!("{MOUNT}/keys") },
+            { "handler": "rewrite", "uri": format!("{FOUND}?") },
+            { "handler": "file_server", "root": root },
         ],
-    })
+    });
+    when(&capture("name", "{http.request.uri.query.server_name}", HOST_PATTERN), &[send])
 }

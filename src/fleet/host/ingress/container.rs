@@ -5,22 +5,31 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{
     ContainerInspectResponse, NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest,
 };
-use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use bollard::query_parameters::{
+    CreateContainerOptions, KillContainerOptions, LogsOptions, RemoveContainerOptions,
+};
 use engines::found;
-use serde_json::json;
+use engines::proxy::CONTAINER as NAME;
+use futures::StreamExt as _;
+use ipnet::IpNet;
+use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::caddy::MOUNT;
 use super::folder::CONFIGURATION;
 
-/// The name of the container, and of its bridge.
-pub(super) const NAME: &str = "portolan-ingress";
+/// The container that prints the version of Caddy, and how long it may take for that.
+const VERSION_CONTAINER: &str = "portolan-caddy-version";
+const VERSION_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Its value is the folder, so that no other agent on this Engine touches the container.
 const LABEL: &str = "portolan.ingress";
 
@@ -41,6 +50,15 @@ pub(super) enum Problem {
     Network(String, Error),
     #[error("has a Caddy that doesn't answer on port 80; see \"docker logs {NAME}\" there")]
     Silent,
+    #[error("has an image in which \"caddy version\" doesn't answer")]
+    NoVersion,
+    #[error("has a Caddy that keeps its earlier options; see \"docker logs {NAME}\" there")]
+    NotReloaded,
+    #[error(
+        "needs Caddy 2.11 for routes with \"allow\" behind trusted proxies; choose it with \
+         \"portolan ingress set -image\""
+    )]
+    OldCaddy,
     #[error("can't write Caddy's files: {0}")]
     Files(#[from] io::Error),
 }
@@ -49,6 +67,7 @@ pub(super) enum Problem {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Found {
     pub image: String,
+    pub image_id: String,
     pub is_running: bool,
     /// The networks of projects.
     pub networks: BTreeSet<String>,
@@ -61,7 +80,7 @@ pub(super) struct Container<'a> {
 
 impl Container<'_> {
     pub(super) async fn inspect(&self) -> Result<Option<Found>, Problem> {
-        let Some(ContainerInspectResponse { config, state, network_settings, .. }) =
+        let Some(ContainerInspectResponse { config, image, state, network_settings, .. }) =
             found(self.docker.inspect_container(NAME, None).await)?
         else {
             return Ok(None);
@@ -73,6 +92,7 @@ impl Container<'_> {
         let networks = network_settings.and_then(|settings| settings.networks).unwrap_or_default();
         Ok(Some(Found {
             image: config.image.unwrap_or_default(),
+            image_id: image.unwrap_or_default(),
             is_running: state.and_then(|state| state.running).unwrap_or_default(),
             networks: networks.into_keys().filter(|name| name != NAME).collect(),
         }))
@@ -92,6 +112,8 @@ impl Container<'_> {
             "User": nix::unistd::geteuid().to_string(),
             "Env": ["SERVICE_IGNORE=true", "XDG_DATA_HOME=/data", "XDG_CONFIG_HOME=/data"],
             "Labels": { LABEL: folder },
+            // Without it, the Engine treats the signal for a reload as a stop, and ends the restart policy.
+            "StopSignal": "SIGTERM",
             "ExposedPorts": { "80/tcp": {}, "443/tcp": {} },
             "HostConfig": {
                 "NetworkMode": NAME,
@@ -118,10 +140,53 @@ impl Container<'_> {
                 "LogConfig": { "Type": "local" },
             },
         });
+        self.create_named(NAME, body).await
+    }
+
+    async fn create_named(&self, name: &str, body: Value) -> Result<(), Problem> {
         let body = serde_json::from_value(body).map_err(|err| Error::JsonSerdeError { err })?;
-        let options = CreateContainerOptions { name: Some(NAME.to_owned()), ..Default::default() };
+        let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         self.docker.create_container(Some(options), body).await?;
         Ok(())
+    }
+
+    /// What `caddy version` prints in an image. Caddy refuses a configuration with a key that it doesn't know.
+    pub(super) async fn version(&self, image: &str) -> Result<String, Problem> {
+        self.discard(VERSION_CONTAINER).await?;
+        let body = json!({
+            "Image": image,
+            "Entrypoint": ["caddy"],
+            "Cmd": ["version"],
+            "Env": ["SERVICE_IGNORE=true"],
+            "HostConfig": { "NetworkMode": "none", "LogConfig": { "Type": "local" } },
+        });
+        self.create_named(VERSION_CONTAINER, body).await?;
+        let first_line = async {
+            self.docker.start_container(VERSION_CONTAINER, None).await?;
+            self.docker.wait_container(VERSION_CONTAINER, None).next().await;
+            let options = LogsOptions { stdout: true, ..Default::default() };
+            self.docker.logs(VERSION_CONTAINER, Some(options)).next().await.transpose()
+        };
+        let line = timeout(VERSION_WAIT_MAX, first_line).await;
+        self.discard(VERSION_CONTAINER).await?;
+        Ok(line.or(Err(Problem::NoVersion))??.map(|line| line.to_string()).unwrap_or_default())
+    }
+
+    /// The host's addresses on the bridge. The Engine takes the first one of each subnet.
+    pub(super) async fn gateways(&self) -> Result<Vec<IpAddr>, Problem> {
+        let bridge = found(self.docker.inspect_network(NAME, None).await)?;
+        let pools = bridge.and_then(|bridge| bridge.ipam?.config).unwrap_or_default();
+        let subnets = pools.into_iter().filter_map(|pool| pool.subnet?.parse::<IpNet>().ok());
+        Ok(subnets.filter_map(|net| net.hosts().find(|host| *host != net.network())).collect())
+    }
+
+    /// Makes Caddy read its configuration again. One that ignores the signal for that is restarted.
+    pub(super) async fn reload(&self, takes_signal: bool) -> Result<(), Problem> {
+        if !takes_signal {
+            return Ok(self.docker.restart_container(NAME, None).await?);
+        }
+        let options = KillContainerOptions { signal: "SIGUSR1".to_owned() };
+        Ok(self.docker.kill_container(NAME, Some(options)).await?)
     }
 
     pub(super) async fn start(&self) -> Result<(), Problem> {
@@ -151,8 +216,12 @@ impl Container<'_> {
     /// Lets the requests finish, and removes the container.
     pub(super) async fn remove(&self) -> Result<(), Problem> {
         found(self.docker.stop_container(NAME, None).await)?;
+        self.discard(NAME).await
+    }
+
+    async fn discard(&self, name: &str) -> Result<(), Problem> {
         let options = RemoveContainerOptions { force: true, v: true, ..Default::default() };
-        Ok(found(self.docker.remove_container(NAME, Some(options)).await).map(drop)?)
+        Ok(found(self.docker.remove_container(name, Some(options)).await).map(drop)?)
     }
 
     pub(super) async fn remove_bridge(&self) {

@@ -3,35 +3,56 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `caddy.json` | the configuration for Caddy's next start |
+//! | `caddy.json` | the configuration for Caddy's next start or reload |
+//! | `version` | the id of Caddy's image, and its version |
 //! | `hosts/NAME/PATH/@SCHEME,TARGET,PORT` | none; it is a route |
 //! | `hosts/NAME/PATH/@!SCHEME,ADDRESS,PORT` | none; it is the same route with the service's address |
+//! | both with `,rule` at the end | none; the route has options |
+//! | `copies/NAME/PATH/@!COOKIE,ADDRESS,SHARES` | none; it is a copy behind a sticky route |
 //! | `boot` | the id of the boot in which the kernel balances these addresses |
 //! | `hosts/NAME/=THUMBPRINT` | none; the name's challenges are answered |
 //! | `keys/NAME` | the certificate and its key |
 //!
 //! Caddy takes the first file of a route in the alphabet, and so the address if there is one. That works
 //! without the agent, which a name doesn't. After a reboot without the servers, only the name works.
+//! The `NAME` of a wildcard has `_` in place of `*`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use model::ingress::{Bundle, Entry, Route, Tls, is_host};
-
-use super::caddy;
+use model::ingress::{Bundle, Entry, Route, digest, is_site};
 
 pub(super) const CONFIGURATION: &str = "caddy.json";
+pub(super) const VERSION: &str = "version";
 const BOOT: &str = "boot";
+/// The folder with the copies behind sticky routes.
+pub(super) const COPIES: &str = "copies";
+/// The end of the file's name for a route with options. The configuration of an earlier release finds such a
+/// file but can't read its name, and answers with status 404.
+pub(super) const NEEDS_RULE: &str = ",rule";
+/// How many shares fit into the name of a file.
+const SHARES_A_FILE: usize = 64;
 
 /// Contents by their paths in the folder.
 pub(super) type Files = BTreeMap<PathBuf, String>;
 
-/// The address of each target that the kernel balances.
-pub(super) type Addresses = BTreeMap<String, IpAddr>;
+/// Where the targets of routes are.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Addresses {
+    /// The address of each target that the kernel balances.
+    pub services: BTreeMap<String, IpAddr>,
+    /// The copies that get connections, for the targets of sticky routes.
+    pub copies: BTreeMap<String, BTreeSet<IpAddr>>,
+}
+
+/// The name of the folder and of the key of a host name. Caddy would expand a star.
+pub(super) fn file_name(host: &str) -> String {
+    host.replace('*', "_")
+}
 
 /// The files for an entry. What could name another file is left out.
 pub(super) fn files(
@@ -39,31 +60,52 @@ pub(super) fn files(
     bundles: &BTreeMap<String, Bundle>,
     addresses: &Addresses,
 ) -> Files {
-    let configuration = caddy::configuration().to_string();
-    let mut files = Files::from([(CONFIGURATION.into(), configuration), (BOOT.into(), boot_id())]);
+    let mut files = Files::from([(BOOT.into(), boot_id())]);
     for route in entry.routes.iter().filter(|route| route.is_valid()) {
-        let Route { host, path, target, port, tls, .. } = route;
-        let scheme = if *tls == Tls::Off { "http" } else { "https" };
+        let Route { host, path, target, port, options, .. } = route;
+        let (host, scheme) = (file_name(host), route.scheme());
+        let mark = if route.has_options() { NEEDS_RULE } else { "" };
         // The dot keeps the resolver from trying search domains.
         let by_name = format!("@{scheme},{target}.,{port}");
         let by_address =
-            addresses.get(target).map(|address| format!("@!{scheme},{address},{port}"));
+            addresses.services.get(target).map(|address| format!("@!{scheme},{address},{port}"));
         for name in by_address.into_iter().chain([by_name]) {
-            files.insert(format!("hosts/{host}{path}/{name}").into(), String::new());
+            files.insert(format!("hosts/{host}{path}/{name}{mark}").into(), String::new());
+        }
+        let copies = addresses.copies.get(target).filter(|_| options.is_sticky);
+        for name in copies.map(copy_names).unwrap_or_default() {
+            files.insert(format!("{COPIES}/{host}{path}/{name}").into(), String::new());
         }
     }
-    for (name, thumbprint) in entry.names.iter().filter(|(name, _)| is_host(name)) {
+    for (name, thumbprint) in entry.names.iter().filter(|(name, _)| is_site(name)) {
         if !thumbprint.is_empty() && !thumbprint.contains('/') {
             files.insert(format!("hosts/{name}/={thumbprint}").into(), String::new());
         }
         if let Some(Bundle { chain, key }) = bundles.get(name) {
             files.insert(
-                format!("keys/{name}").into(),
+                format!("keys/{}", file_name(name)).into(),
                 blocks(chain, "CERTIFICATE") + &blocks(key, "PRIVATE KEY"),
             );
         }
     }
     files
+}
+
+/// Deals 256 shares to the copies. A new visitor draws one, and Caddy finds the file whose name has it.
+fn copy_names(copies: &BTreeSet<IpAddr>) -> Vec<String> {
+    let mut names = Vec::new();
+    for (index, address) in copies.iter().enumerate() {
+        let shares: Vec<_> =
+            (index..256).step_by(copies.len()).map(|share| format!("-{share:02x}")).collect();
+        let name =
+            |shares: &[String]| format!("@!{},{address},{}", digest(address), shares.concat());
+        names.extend(shares.chunks(SHARES_A_FILE).map(name));
+    }
+    names
+}
+
+fn needs_rule(name: &Path) -> bool {
+    name.to_string_lossy().ends_with(NEEDS_RULE)
 }
 
 /// The blocks of PEM whose label ends with `kind`. Caddy refuses a file with others, such as parameters.
@@ -94,8 +136,13 @@ pub(super) fn forget_addresses(folder: &Path) -> io::Result<()> {
 }
 
 /// Writes the files that are missing or differ, each in one step. Returns the files that are too many.
+///
+/// Routes with options come first and go last, so that an open route never gets the requests of a protected one.
 pub(super) fn add(folder: &Path, files: &Files) -> io::Result<Vec<PathBuf>> {
-    for (name, content) in files {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    let mut ordered = Vec::from_iter(files);
+    ordered.sort_by_key(|(name, _)| !needs_rule(name));
+    for (name, content) in ordered {
         let (path, new) = (folder.join(name), folder.join("new"));
         if fs::read(&path).is_ok_and(|found| found == content.as_bytes()) {
             continue;
@@ -121,6 +168,7 @@ pub(super) fn add(folder: &Path, files: &Files) -> io::Result<Vec<PathBuf>> {
             }
         }
     }
+    stale.sort_by_key(|name| needs_rule(name));
     Ok(stale)
 }
 
@@ -137,6 +185,8 @@ pub(super) fn remove(folder: &Path, stale: &[PathBuf]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use model::ingress::Tls;
+
     use super::*;
 
     #[test]
@@ -151,7 +201,15 @@ mod tests {
 
     fn route(host: &str, path: &str, tls: Tls) -> Route {
         let (network, target) = ("n".to_owned(), "web.n".to_owned());
-        Route { host: host.to_owned(), path: path.to_owned(), network, target, port: 80, tls }
+        Route {
+            host: host.to_owned(),
+            path: path.to_owned(),
+            network,
+            target,
+            port: 80,
+            tls,
+            ..Route::default()
+        }
     }
 
     #[test]
@@ -161,7 +219,8 @@ mod tests {
             let names =
                 routes.iter().map(|route| (route.host.clone(), "print".to_owned())).collect();
             let entry = Entry { routes: routes.to_vec(), names, ..Entry::default() };
-            let addresses = [("web.n".to_owned(), [10, 0, 0, 1].into())].into();
+            let services = [("web.n".to_owned(), [10, 0, 0, 1].into())].into();
+            let addresses = Addresses { services, ..Addresses::default() };
             let files = files(&entry, &[("a.b".to_owned(), Bundle::default())].into(), &addresses);
             remove(folder.path(), &add(folder.path(), &files).unwrap()).unwrap();
             assert!(files.keys().all(|name| folder.path().join(name).is_file()));
@@ -172,7 +231,7 @@ mod tests {
             ("hosts/a.b/x/@!https,10.0.0.1,80", "hosts/a.b/x/@https,web.n.,80");
         assert_eq!(
             write(&routes),
-            format!("boot caddy.json hosts/a.b/=print {by_address} {by_name} keys/a.b")
+            format!("boot hosts/a.b/=print {by_address} {by_name} keys/a.b")
         );
         let are_kept = || {
             forget_addresses(folder.path()).unwrap();
@@ -181,7 +240,10 @@ mod tests {
         assert_eq!(are_kept(), [true, true]);
         fs::write(folder.path().join("boot"), "earlier").unwrap();
         assert_eq!(are_kept(), [false, true]);
-        assert_eq!(write(&[]), "boot caddy.json");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+        assert!(
+            write(&[route("*.a.b", "", Tls::Off)]).ends_with("hosts/_.a.b/@http,web.n.,80,rule")
+        );
+        assert_eq!(write(&[]), "boot");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 }

@@ -4,7 +4,6 @@
 //! store has answered, nothing is touched. A host without routes only waits for its first one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,18 +12,19 @@ use base::telemetry::LastProblem;
 use base::time;
 use bollard::Docker;
 use client::{Client, Raw, Record as _, StoreError, Watcher};
-use engines::proxy::{Answer, ask};
+use engines::proxy::running_setup;
 use engines::{found, images};
-use model::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served};
+use model::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served, USERS, Users};
 use model::keys;
 use model::limits::ERROR_CHARS_MAX;
 use overlay::Overlay;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::container::{Container, Problem};
-use super::folder;
-use super::folder::Addresses;
+use super::container::{Container, Found, Problem};
+use super::folder::{Addresses, CONFIGURATION, COPIES, Files, VERSION};
+use super::setup::{Local, Setup};
+use super::{caddy, folder};
 use crate::store;
 
 /// How often a host with routes looks at its Caddy, and the longest pause after a failure.
@@ -37,6 +37,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const START_PATIENCE: Duration = Duration::from_secs(30);
 /// How long requests may still use a route that is replaced or removed.
 const LINGER: Duration = Duration::from_millis(500);
+/// How long Caddy may take for a reload before it is asked again.
+const RELOAD_MAX: Duration = Duration::from_secs(10);
+/// How often the copies behind sticky routes are compared. One that leaves must get no further request.
+const COPIES_INTERVAL: Duration = Duration::from_millis(50);
 /// The pauses between pulls that fail. Registries limit the number of requests.
 const PULL_PAUSE_MIN: Duration = Duration::from_secs(10);
 const PULL_PAUSE_MAX: Duration = Duration::from_mins(10);
@@ -60,6 +64,7 @@ pub struct EntryHost {
 struct Orders {
     entry: Entry,
     bundles: BTreeMap<String, Bundle>,
+    users: BTreeMap<String, Users>,
 }
 
 impl EntryHost {
@@ -90,14 +95,16 @@ impl EntryHost {
                 watcher.next().await;
                 continue;
             }
-            let (mut served, addresses) = (Served::default(), self.addresses(orders.as_ref()));
+            let mut served = Served { options: Some(BTreeMap::new()), ..Served::default() };
+            let addresses = self.addresses(orders.as_ref());
             let result = match &orders {
                 Some(orders) => keeper.serve(orders, &addresses, &mut served).await,
                 None => keeper.retire().await,
             };
             failing_since = result.is_err().then(|| failing_since.unwrap_or_else(time::now));
             // The time that an earlier problem has lasted, such as a missing image, doesn't count for a new Caddy.
-            keeper.started = keeper.started.filter(|_| result.is_err());
+            keeper.started =
+                keeper.started.filter(|_| !matches!(result, Ok(()) | Err(Problem::OldCaddy)));
             let patience = if keeper.started.is_some() { START_PATIENCE } else { PATIENCE };
             let failing_for = keeper.started.or(failing_since).map(|since| since.elapsed());
             if let (Err(problem), true) = (result, failing_for > Some(patience)) {
@@ -122,20 +129,25 @@ impl EntryHost {
 
     fn addresses(&self, orders: Option<&Orders>) -> Addresses {
         let (Some(overlay), Some(orders)) = (&self.overlay, orders) else {
-            return Addresses::new();
+            return Addresses::default();
         };
-        let mut networks = BTreeMap::new();
-        let found = orders.entry.routes.iter().filter_map(|Route { network, target, .. }| {
+        let (mut networks, mut found) = (BTreeMap::new(), Addresses::default());
+        for Route { network, target, options, .. } in &orders.entry.routes {
             let all = networks.entry(network).or_insert_with(|| overlay.service_addresses(network));
-            let name = target.strip_suffix(network.as_str())?.strip_suffix('.')?;
-            Some((target.clone(), *all.get(&name.to_ascii_lowercase())?))
-        });
-        found.collect()
+            let name =
+                target.strip_suffix(network.as_str()).and_then(|name| name.strip_suffix('.'));
+            let Some(name) = name.map(str::to_ascii_lowercase) else { continue };
+            found.services.extend(all.get(&name).map(|address| (target.clone(), *address)));
+            if options.is_sticky {
+                found.copies.insert(target.clone(), overlay.copy_addresses(network, &name));
+            }
+        }
+        found
     }
 
     async fn addresses_changed(&self, orders: Option<&Orders>, known: &Addresses) {
         while self.addresses(orders) == *known {
-            sleep(LINGER).await;
+            sleep(if known.copies.is_empty() { LINGER } else { COPIES_INTERVAL }).await;
         }
     }
 }
@@ -144,12 +156,15 @@ impl EntryHost {
 fn orders(watcher: &Watcher<Raw>) -> Result<Option<Orders>, StoreError> {
     let Some(stored) = watcher.records().get(ROUTES) else { return Ok(None) };
     let (entry, mut bundles) = (Entry::decode(&stored.value.0)?, BTreeMap::new());
+    let mut users = BTreeMap::new();
     for (key, stored) in watcher.records() {
         if let Some(name) = key.strip_prefix(KEY) {
             bundles.insert(name.to_owned(), Bundle::decode(&stored.value.0)?);
+        } else if let Some(id) = key.strip_prefix(USERS) {
+            users.insert(id.to_owned(), Users::decode(&stored.value.0)?);
         }
     }
-    Ok(Some(Orders { entry, bundles }))
+    Ok(Some(Orders { entry, bundles, users }))
 }
 
 /// What the passes remember.
@@ -188,7 +203,7 @@ impl<'a> Keeper<'a> {
         addresses: &Addresses,
         served: &mut Served,
     ) -> Result<(), Problem> {
-        let (Orders { entry, bundles }, container) = (orders, self.connect()?);
+        let (entry, container) = (&orders.entry, self.connect()?);
         let mut current = container.inspect().await?;
         // A container keeps the folder that it has mounted, even if that was deleted.
         if current.is_some() && !self.host.folder.exists() {
@@ -197,8 +212,10 @@ impl<'a> Keeper<'a> {
         }
         let routes = entry.routes.iter().filter(|route| route.is_valid());
         let networks: BTreeSet<_> = routes.map(|route| route.network.clone()).collect();
-        let (path, all) = (self.host.folder.clone(), folder::files(entry, bundles, addresses));
-        let stale = on_disk(move || folder::add(&path, &all)).await?;
+        if current.is_none() {
+            let path = self.host.folder.clone();
+            on_disk(move || folder::add(&path, &Files::new())).await?;
+        }
         // The old container serves until the new image is here, and each network is independent of the
         // others. So these problems stop nothing else.
         let mut outcome = Ok(());
@@ -213,6 +230,7 @@ impl<'a> Keeper<'a> {
             }
         }
         let Some(mut current) = current else { return outcome };
+        let (setup, stale) = write_folder(&container, &current, orders, addresses).await?;
         if !current.is_running {
             // A network may be gone, or have another id, since the container has stopped.
             for network in std::mem::take(&mut current.networks) {
@@ -224,6 +242,8 @@ impl<'a> Keeper<'a> {
         for network in networks.difference(&current.networks) {
             outcome = outcome.and(container.join(network).await);
         }
+        // The earlier files go even if this fails, because they may be those of a route that was open.
+        let loaded = load(&container, &setup).await;
         if !stale.is_empty() {
             sleep(LINGER).await;
             let path = self.host.folder.clone();
@@ -232,10 +252,16 @@ impl<'a> Keeper<'a> {
         for network in current.networks.difference(&networks) {
             outcome = outcome.and(container.leave(network).await);
         }
-        if ask(Ipv4Addr::LOCALHOST.into(), "localhost").await != Answer::EntryHost {
-            return Err(Problem::Silent);
+        if !matches!(loaded, Err(Problem::Silent)) {
+            served.names.clone_from(&entry.names);
         }
-        served.names.clone_from(&entry.names);
+        loaded?;
+        let mut options = entry.options.clone();
+        for rule in setup.rules.iter().filter(|rule| setup.is_too_old_for(rule)) {
+            options.retain(|name, _| folder::file_name(name) != rule.site);
+            outcome = Err(Problem::OldCaddy);
+        }
+        served.options = Some(options);
         outcome
     }
 
@@ -296,6 +322,55 @@ impl<'a> Keeper<'a> {
         self.reported = served;
         Ok(())
     }
+}
+
+/// Writes the files for this Caddy. Returns its setup, and the files that requests may use a little longer.
+async fn write_folder(
+    container: &Container<'_>,
+    current: &Found,
+    orders: &Orders,
+    addresses: &Addresses,
+) -> Result<(Setup, Vec<PathBuf>), Problem> {
+    let (path, image) = (container.folder.join(VERSION), &current.image_id);
+    let known = on_disk(move || std::fs::read_to_string(path)).await.unwrap_or_default();
+    let version = match known.split_once(' ') {
+        Some((id, version)) if id == image => version.to_owned(),
+        // The Engine may have lost the image of a running container, whose name then stands in for it.
+        _ => match container.version(image).await {
+            Err(Problem::Engine(_)) if current.is_running => {
+                container.version(&current.image).await?
+            }
+            version => version?,
+        },
+    };
+    let mut files = folder::files(&orders.entry, &orders.bundles, addresses);
+    files.insert(VERSION.into(), format!("{image} {version}"));
+    let local = Local { version, gateways: container.gateways().await? };
+    let (setup, path) =
+        (Setup::new(&orders.entry, &orders.users, &local), container.folder.to_owned());
+    let write = move || {
+        files.insert(CONFIGURATION.into(), caddy::configuration(&setup).to_string());
+        let (copies, stale): (Vec<_>, _) =
+            folder::add(&path, &files)?.into_iter().partition(|name| name.starts_with(COPIES));
+        folder::remove(&path, &copies).map(|()| (setup, stale))
+    };
+    Ok(on_disk(write).await?)
+}
+
+/// Reloads Caddy unless it answers that it has this setup.
+async fn load(container: &Container<'_>, setup: &Setup) -> Result<(), Problem> {
+    let id = setup.id();
+    if running_setup().await.ok_or(Problem::Silent)? == id {
+        return Ok(());
+    }
+    tracing::info!("reloading Caddy, because options of routes or settings have changed");
+    container.reload(setup.is_recent).await?;
+    let loaded = async {
+        while running_setup().await.as_ref() != Some(&id) {
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    timeout(RELOAD_MAX, loaded).await.or(Err(Problem::NotReloaded))
 }
 
 async fn on_disk<T: Send + 'static>(

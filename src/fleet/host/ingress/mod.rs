@@ -3,16 +3,21 @@
 //! `host` follows the routes and keys in the store, `folder` writes one file for each, `container` runs Caddy, and
 //! `caddy` has its configuration. Without the store, an entry host serves what it has.
 //!
-//! **Caddy is never reloaded.** A reload closes idle connections and those that wait to be accepted, and
-//! before version 2.7 all WebSockets. So its configuration is the same for all routes, and looks each
-//! request and each handshake up in a folder. It needs no admin endpoint then, and no text from a Compose
-//! file is ever a part of it. The price is a few system calls for a request, and a request over the
-//! loopback for a handshake.
+//! **Routes, certificates and copies change without a reload.** A reload closes idle connections and those that
+//! wait to be accepted. So Caddy looks each request and each handshake up in a folder, and needs no admin
+//! endpoint. The price is a few system calls for a request, and a request over the loopback for a handshake.
+//!
+//! **Options and settings need one**, because Caddy reads passwords and ranges of addresses only from its
+//! configuration. `setup` has all that can cause a reload, and `rules` turns it into configuration. The file
+//! of a route with options says that it needs a rule, so a Caddy that lacks the rule refuses its requests.
 
 mod caddy;
 mod container;
 mod folder;
 mod host;
+mod json;
+mod rules;
+mod setup;
 
 pub use container::remove_proxy;
 pub use host::EntryHost;

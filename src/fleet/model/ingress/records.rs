@@ -8,11 +8,13 @@
 //! | `ingress/name/NAME` | [`Name`] | the leader | |
 //! | `entry/HOST/routes` | [`Entry`] | the leader | the host |
 //! | `entry/HOST/key:NAME` | [`Bundle`] | the leader | the host |
+//! | `entry/HOST/auth:ID` | [`Users`](super::Users) | the leader | the host |
 //! | `served/HOST` | [`Served`] | the host | the host |
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ipnet::IpNet;
 use record::{Raw, Record};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +37,8 @@ pub const NAME: &str = "ingress/name/";
 pub const ROUTES: &str = "routes";
 /// What precedes the host name in the key of a [`Bundle`].
 pub const KEY: &str = "key:";
+/// What precedes the id in the key of the users of a route.
+pub const USERS: &str = "auth:";
 
 /// The settings of the cluster. They are stored with the first route, so that another default in a later
 /// version replaces no proxy.
@@ -51,6 +55,14 @@ pub struct Settings {
     pub email: String,
     /// Whether the leader tests that each name leads to an entry host.
     pub probes: bool,
+    /// The proxies whose headers name the visitor's address and scheme.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Whether responses are compressed. It is off in the settings of an earlier release.
+    #[serde(default)]
+    pub compression: bool,
+    /// Whether requests are logged. It is off in the settings of an earlier release.
+    #[serde(default)]
+    pub access_log: bool,
 }
 
 impl Default for Settings {
@@ -61,6 +73,9 @@ impl Default for Settings {
             root: String::new(),
             email: String::new(),
             probes: true,
+            trusted_proxies: Vec::new(),
+            compression: true,
+            access_log: true,
         }
     }
 }
@@ -113,6 +128,10 @@ pub struct Name {
     pub error: Option<String>,
     /// Whether that was a rate limit of the authority.
     pub is_limited: bool,
+    /// When the authority wants to be asked again, if it has put off the last attempt.
+    pub retry_at: Option<u64>,
+    /// How many attempts it has put off since the last success.
+    pub deferrals: u32,
     /// Whether the cause of the failure may be gone, so that the next attempt comes sooner.
     pub is_hurried: bool,
     /// Why the name doesn't lead to an entry host.
@@ -157,6 +176,14 @@ pub struct Entry {
     pub routes: Vec<Route>,
     /// All host names, each with the thumbprint that answers its challenges, or else an empty text.
     pub names: BTreeMap<String, String>,
+    /// A hash of the options of each host name that has any.
+    pub options: BTreeMap<String, String>,
+    /// See [`Settings::trusted_proxies`].
+    pub trusted_proxies: Vec<IpNet>,
+    /// See [`Settings::compression`].
+    pub compression: bool,
+    /// See [`Settings::access_log`].
+    pub access_log: bool,
 }
 
 /// What an entry host reports.
@@ -165,6 +192,8 @@ pub struct Entry {
 pub struct Served {
     /// The names of the last [`Entry`] that it has carried out, if its proxy answers.
     pub names: BTreeMap<String, String>,
+    /// The [`Entry::options`] that its proxy carries out; `None` if its agent is too old for options.
+    pub options: Option<BTreeMap<String, String>>,
     /// The image that its Engine lacks.
     pub lacks_image: Option<String>,
     /// Whether its first pull of that image is still under way.

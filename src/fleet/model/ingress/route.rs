@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::options::RouteOptions;
+use super::stored::StoredRoute;
 use crate::records::Project;
 use crate::state::State;
 
@@ -14,14 +16,16 @@ use crate::state::State;
 pub const SEGMENTS_MAX: usize = 4;
 /// Maximum number of routes in a cluster. Those of a host have to fit into one command of the store.
 const ROUTES_MAX: usize = 1000;
+/// Maximum length of the options of all these routes, in bytes, for the same reason.
+const ALL_OPTIONS_BYTES_MAX: usize = 128 * 1024;
 /// Maximum length of a path, and of the name of a route's target, in bytes.
 const PART_BYTES_MAX: usize = 200;
 
 /// Leads the requests for a host name and a path to a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredRoute", into = "StoredRoute")]
 pub struct Route {
-    /// The host name, in lower case and in ASCII.
+    /// The host name, in lower case and in ASCII. Its first label may be `*`.
     pub host: String,
     /// The first segments of the path, such as `/api`. It is empty for all paths.
     pub path: String,
@@ -33,6 +37,8 @@ pub struct Route {
     pub port: u16,
     /// Where the certificate comes from.
     pub tls: Tls,
+    /// What else it does.
+    pub options: RouteOptions,
 }
 
 /// Where the certificate of a route comes from.
@@ -56,28 +62,54 @@ pub enum Tls {
 impl Route {
     /// The address for a browser.
     pub fn url(&self) -> String {
-        let scheme = if self.tls == Tls::Off { "http" } else { "https" };
-        format!("{scheme}://{}{}", self.host, self.path)
+        format!("{}://{}{}", self.scheme(), self.host, self.path)
     }
 
-    /// The id of the blob with its own certificate.
-    pub fn blob(&self) -> Option<&str> {
-        if let Tls::Own { id, .. } = &self.tls { Some(id) } else { None }
+    /// `http` or `https`.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls == Tls::Off { "http" } else { "https" }
     }
 
-    /// Whether all parts are safe to use as names of files.
+    /// Whether it has an option or a wildcard, which earlier releases don't know.
+    pub fn has_options(&self) -> bool {
+        self.options != RouteOptions::default() || self.host.starts_with('*')
+    }
+
+    /// The port on which the copies have to listen. A redirect needs none.
+    pub fn needed_port(&self) -> Option<u16> {
+        self.options.redirect.is_none().then_some(self.port)
+    }
+
+    /// The ids of the blobs with its own certificate and with its users.
+    pub fn blobs(&self) -> [Option<&str>; 2] {
+        let own = if let Tls::Own { id, .. } = &self.tls { Some(id.as_str()) } else { None };
+        [own, self.options.users.as_deref()]
+    }
+
+    /// Whether all parts are safe to use as names of files, and in Caddy's configuration.
     pub fn is_valid(&self) -> bool {
         let is_label = |label: &str| {
             let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
             (1..=63).contains(&label.len()) && label.bytes().all(is_valid)
         };
         let is_name = |name: &str| name.len() <= PART_BYTES_MAX && name.split('.').all(is_label);
-        is_host(&self.host)
+        is_site(&self.host)
             && is_path(&self.path)
             && is_name(&self.network)
             && is_name(&self.target)
             && self.port != 0
+            && self.options.check().is_ok()
     }
+}
+
+/// Whether a text is a host name, or a wildcard for the names that are one label longer than a host name.
+pub fn is_site(text: &str) -> bool {
+    text.len() <= 253 && is_host(text.strip_prefix("*.").unwrap_or(text))
+}
+
+/// The wildcard that covers a host name.
+pub fn wildcard_of(host: &str) -> String {
+    format!("*.{}", host.split_once('.').unwrap_or_default().1)
 }
 
 /// Whether a text is a host name in lower case, and no address.
@@ -122,9 +154,10 @@ impl crate::records::Service {
     pub fn served(&self, route: &Route) -> Route {
         let earlier =
             self.previous.iter().filter(|_| !self.has_worked).flat_map(|previous| &previous.routes);
-        let mut earlier = earlier.filter(|old| old.is_valid());
+        let mut earlier = earlier.filter(|old| old.is_valid() && old.needed_port().is_some());
         let old = earlier.find(|old| (&old.host, &old.path) == (&route.host, &route.path));
-        Route { tls: route.tls.clone(), ..old.unwrap_or(route).clone() }
+        let (tls, options) = (route.tls.clone(), route.options.clone());
+        Route { tls, options, ..old.unwrap_or(route).clone() }
     }
 }
 
@@ -137,14 +170,19 @@ pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), 
     if state.projects.get(name).is_some_and(|old| old.routes().eq(project.routes())) {
         return Ok(());
     }
+    let others = state.projects.iter().filter(|(other, _)| *other != name);
+    let all = others.clone().map(|(_, record)| record).chain([project]).flat_map(Project::routes);
+    if all.map(|(_, route)| route.options.bytes()).sum::<usize>() > ALL_OPTIONS_BYTES_MAX {
+        return Err(format!("the options of all routes may have {ALL_OPTIONS_BYTES_MAX} bytes"));
+    }
     let mut owners = BTreeMap::new();
-    for (other, record) in state.projects.iter().filter(|(other, _)| *other != name) {
+    for (other, record) in others {
         let routes = record.routes();
         owners.extend(routes.map(|(of, route)| ((&route.host, &route.path), (other.as_str(), of))));
     }
     for (service, route) in project.routes() {
         let Route { host, path, .. } = route;
-        if !route.is_valid() {
+        if !route.is_valid() || host.starts_with('*') && route.tls == Tls::Acme {
             return Err(format!("{service} has an invalid x-ingress for {host:?}"));
         } else if let Some((other, its)) = owners.insert((host, path), (name, service)) {
             return Err(format!(

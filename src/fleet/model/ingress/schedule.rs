@@ -14,7 +14,7 @@ pub const DAY: u64 = 24 * HOUR;
 const WEEK: u64 = 7 * DAY;
 /// The pause after the first failure, the second, and so on.
 const PAUSES: [u64; 8] = [15, 120, 600, HOUR, 2 * HOUR, 4 * HOUR, 8 * HOUR, DAY];
-/// The shortest pause after the authority has named a rate limit.
+/// The shortest pause after the authority has named a rate limit, but not its end.
 const LIMITED_PAUSE: u64 = 3 * HOUR;
 const FAILURES_AN_HOUR_MAX: usize = 4;
 const CERTIFICATES_A_WEEK_MAX: usize = 4;
@@ -29,8 +29,9 @@ impl Name {
         let current =
             self.certificate.as_ref().filter(|certificate| certificate.directory == directory);
         let is_interrupted = self.is_running && self.order.is_some();
+        let retry_at = self.retry_at.filter(|_| self.directory == directory);
         let pause = match self.failures.checked_sub(1) {
-            _ if is_interrupted || self.directory != directory => 0,
+            _ if is_interrupted || retry_at.is_some() || self.directory != directory => 0,
             None => 0,
             Some(_) if self.is_hurried && !self.is_limited => 0,
             Some(earlier) => {
@@ -45,6 +46,7 @@ impl Name {
         let span = current.map_or(WEEK, |certificate| certificate.lifetime().min(WEEK));
         let issued = self.issued.get(directory).map_or(&[][..], Vec::as_slice);
         (current.map_or(0, |certificate| certificate.renew_at))
+            .max(retry_at.unwrap_or(0))
             .max(after(&self.attempts, 1, pause))
             .max(after(&self.attempts, FAILURES_AN_HOUR_MAX, HOUR))
             .max(after(issued, CERTIFICATES_A_WEEK_MAX, span))
@@ -58,7 +60,18 @@ impl Name {
         self.attempts.push(now);
         self.attempts.drain(..self.attempts.len().saturating_sub(ATTEMPTS_MAX));
         self.failures = self.failures.saturating_add(1);
-        (self.is_running, self.is_hurried) = (true, false);
+        (self.is_running, self.is_hurried, self.retry_at) = (true, false, None);
+    }
+
+    /// Takes back the last attempt, because the authority has asked for a `pause`. The shortest pause doubles
+    /// each time, so that an authority that stays busy is not asked every second.
+    pub fn defer(&mut self, pause: u64, now: u64) {
+        self.attempts.pop();
+        self.failures = self.failures.saturating_sub(1);
+        let shortest = 2_u64.saturating_pow(self.deferrals).min(HOUR);
+        // A part of the second `now` has passed already.
+        self.retry_at = Some(now + 1 + pause.clamp(shortest, WEEK));
+        self.deferrals = self.deferrals.saturating_add(1);
     }
 
     /// Stores the certificate that the last attempt has brought.
@@ -72,13 +85,14 @@ impl Name {
         });
         certificate.plan_renewal(None);
         (self.certificate, self.order, self.error) = (Some(certificate), None, None);
-        (self.failures, self.is_running, self.is_limited) = (0, false, false);
+        (self.failures, self.deferrals, self.is_running, self.is_limited) = (0, 0, false, false);
     }
 
     /// Whether a name without routes has nothing left that a later route could need.
     pub fn is_spent(&self, now: u64) -> bool {
         let mut times = self.attempts.iter().chain(self.issued.values().flatten());
         self.certificate.as_ref().is_none_or(|certificate| certificate.not_after < now)
+            && self.retry_at.is_none_or(|at| at < now)
             && times.all(|at| at + WEEK < now)
     }
 }

@@ -14,6 +14,8 @@ pub struct IngressView {
     pub settings: Settings,
     /// The routes, by host name.
     pub routes: Vec<RouteView>,
+    /// The hosts that have routes to serve.
+    pub entry_hosts: BTreeSet<String>,
     /// What is wrong, each in a sentence.
     pub problems: Vec<String>,
 }
@@ -30,6 +32,8 @@ pub struct RouteView {
     pub service: String,
     /// The port of its containers.
     pub port: u16,
+    /// The URL to which it sends visitors, if it is a redirect.
+    pub redirect: Option<String>,
     /// The entry hosts that serve it now.
     pub hosts: BTreeSet<String>,
     /// The state of its certificate, in words.

@@ -61,7 +61,8 @@ pub fn inspect(bundle: &Bundle, host: &str) -> Result<Facts, BundleError> {
     let leaf = chain.first().ok_or(BundleError::Certificate)?;
     let facts = yasna::parse_der(leaf, read_certificate).or(Err(BundleError::Certificate))?;
     let parsed = webpki::EndEntityCert::try_from(leaf).or(Err(BundleError::Certificate))?;
-    let name = ServerName::try_from(host);
+    // Only a wildcard in the certificate covers this label.
+    let name = ServerName::try_from(host.replace('*', "any-name-at-all"));
     if !name.is_ok_and(|name| parsed.verify_is_valid_for_subject_name(&name).is_ok()) {
         return Err(BundleError::OtherName(host.to_owned()));
     }

@@ -110,9 +110,11 @@ fn of_copy(seen: &Observation<'_>, copy: &ObservedContainer<'_>) -> Option<(Obst
         && instance.spec.template == service.template
         && report.health.is_none_or(|health| health == Health::Healthy);
     let listens = report.route_ports.as_ref().filter(|_| is_started)?;
-    let route = service.routes.iter().find(|route| {
-        instance.spec.route_ports.contains(&route.port) && listens.get(&route.port) != Some(&true)
-    })?;
+    let route =
+        service.routes.iter().filter(|route| route.needed_port().is_some()).find(|route| {
+            instance.spec.route_ports.contains(&route.port)
+                && listens.get(&route.port) != Some(&true)
+        })?;
     let (url, container, host) = (route.url(), name.to_owned(), host.to_owned());
     let patience = if report.is_serving { Patience::NextPort } else { Patience::FirstPort };
     Some((Obstacle::RouteRefused { url, container, host, port: route.port }, patience))

@@ -186,10 +186,10 @@ impl Service {
     /// The ids of the blobs that it needs, also for a rollback.
     pub fn blobs(&self) -> impl Iterator<Item = &str> {
         let both = [self].into_iter().chain(self.previous.as_deref());
-        let certificates = both.clone().flat_map(|service| &service.routes).map(Route::blob);
+        let of_routes = both.clone().flat_map(|service| &service.routes).flat_map(Route::blobs);
         let own = both
             .flat_map(|service| [Some(service.template.as_str()), service.credentials.as_deref()]);
-        own.chain(certificates).flatten()
+        own.chain(of_routes).flatten()
     }
 
     /// Whether it starts only after another service has ended.

@@ -267,7 +267,7 @@ fn runs_as(old: &Service, new: &Service) -> bool {
         && old.replicas >= new.replicas
 }
 
-/// Adds the own certificates of routes to the blobs, and returns the routes with their ids.
+/// Adds the own certificates and the users of routes to the blobs, and returns the routes with their ids.
 fn with_blobs(
     routes: &[Route],
     deployment: &Deployment,
@@ -275,7 +275,13 @@ fn with_blobs(
     blobs: &mut BTreeMap<String, Raw>,
 ) -> Result<Vec<Route>, Refusal> {
     let mut routes = routes.to_vec();
-    for Route { host, tls, .. } in &mut routes {
+    for Route { host, tls, options, .. } in &mut routes {
+        let users = options.new_users.take();
+        if options.users.is_some() || users.as_ref().is_some_and(|users| !users.is_valid()) {
+            return refuse(format!("{host}: the users of basic_auth are invalid"));
+        } else if let Some(raw) = users.as_ref().map(Raw::of) {
+            blobs.insert(options.users.insert(blob_id(salt, &raw)).clone(), raw);
+        }
         let Tls::Own { id, not_after } = tls else { continue };
         let bundle = deployment.certificates.get(id).cloned().unwrap_or_default();
         let facts = inspect(&bundle, host).or_else(|why| refuse(format!("{host}: {why}")))?;

@@ -53,7 +53,11 @@ impl Updater<'_, '_> {
                 .upkeep
                 .autoscale
                 .is_some_and(|rule| rule.connections.is_some()),
-            route_ports: service.routes.iter().map(|route| route.port).collect(),
+            route_ports: service
+                .routes
+                .iter()
+                .filter_map(model::ingress::Route::needed_port)
+                .collect(),
         };
         next.basis = Basis {
             revision: self.view.project.revision,

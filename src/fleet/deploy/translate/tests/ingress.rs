@@ -46,7 +46,22 @@ fn what_is_no_plain_name_or_path_is_refused_with_its_line() {
     folder.write("key", &own.key);
     folder.write("other", &other.key);
     for (value, text) in [
-        ("'*.a.b'", "no host name"),
+        ("'*.a.b'", "needs your own certificate"),
+        ("'a.*.b'", "no host name"),
+        ("{host: '*.b', tls: {cert_file: cert, key_file: key}}", "not for *.b"),
+        ("{host: a.b, allow: []}", "neither an IP address"),
+        ("{host: a.b, allow: null}", "neither an IP address"),
+        ("{host: a.b, allow: [10.0.0.0/33]}", "neither an IP address"),
+        ("{host: a.b, basic_auth: null}", "an entry in secrets"),
+        ("{host: a.b, basic_auth: 'a:b'}", "an entry in secrets"),
+        ("{host: a.b, sticky: maybe}", "true or false"),
+        ("{host: a.b, redirect: A.b/c}", "leads back"),
+        ("{host: a.b, redirect: '{env.HOME}'}", "redirect takes"),
+        ("{host: a.b, redirect: 'c.d/?e'}", "redirect takes"),
+        ("{host: a.b, redirect: c.d, port: 1}", "takes no port"),
+        ("{host: a.b, headers: {'{a}': b}}", "no header"),
+        ("{host: a.b, request_headers: {Content-Length: 1}}", "no header"),
+        (r#"{host: a.b, headers: {a: "b\nc"}}"#, "one line"),
         ("'{env.HOME}'", "no host name"),
         ("'https://a.b'", "no host name"),
         ("'a.b:443'", "no host name"),
@@ -91,4 +106,28 @@ fn an_own_key_is_in_neither_the_record_nor_the_template() {
     assert_eq!(translated.deployment.certificates[id], own);
     assert_eq!(definition.template, folder.template("", ""));
     assert!(!serde_json::to_string(definition).unwrap().contains("PRIVATE"));
+}
+
+#[test]
+fn users_are_hashes_from_a_secret() {
+    let (folder, hash) = (Folder::new(), format!("$2y$05${}", "x".repeat(53)));
+    let translate = |users: &str| {
+        folder.write("users", users);
+        let keys = "x-ingress: {host: a.b, basic_auth: staff}";
+        folder.translate(keys, "secrets: {staff: {file: ./users}}", &at_home())
+    };
+    let deployment =
+        translate(&format!("\u{feff}# staff\r\nada:{hash}\r\n\r\n")).unwrap().deployment;
+    let definition = &deployment.services["a"];
+    assert_eq!(definition.service.routes[0].options.new_users.as_ref().unwrap().0["ada"], hash);
+    for (users, text) in [
+        (String::new(), "between 1 and"),
+        ("ada:xxxxxxxx".to_owned(), "line 1 "),
+        (format!("{{env.A}}:{hash}"), "line 1 "),
+        (format!("ada:{}", hash.replace("05", "31")), "line 1 "),
+        (format!("ada:{hash}\nada:{hash}"), "line 2 "),
+    ] {
+        let error = translate(&users).unwrap_err().to_string();
+        assert!(error.contains(text) && !error.contains("xxxxxxxx"), "{error}");
+    }
 }

@@ -1,0 +1,184 @@
+//! The part of Caddy's configuration that handles a request whose route is found.
+
+use model::ingress::{Headers, RouteOptions, Users, digest};
+use serde_json::{Map, Value, json};
+
+use super::caddy::{MARK, MOUNT, PATH, PORT, SITE, TARGET};
+use super::folder::NEEDS_RULE;
+use super::json::{FOUND, always, capture, equals, file, literal, not, redirect, status, when};
+use super::setup::{Rule, Setup};
+
+/// The types of content that are compressed. Streams of events are not among them.
+const COMPRESSED: [&str; 13] = [
+    "application/atom+xml*",
+    "application/javascript*",
+    "application/json*",
+    "application/rss+xml*",
+    "application/wasm*",
+    "application/xml*",
+    "image/svg+xml*",
+    "text/css*",
+    "text/csv*",
+    "text/html*",
+    "text/javascript*",
+    "text/plain*",
+    "text/xml*",
+];
+
+/// The rules of the routes with options, and then the way of all others.
+pub(super) fn all(setup: &Setup) -> Vec<Value> {
+    let protected = setup.rules.iter().filter(|rule| rule.options.is_protected());
+    let mut routes: Vec<_> =
+        protected.filter(|rule| !rule.path.is_empty()).map(refuse_other_spellings).collect();
+    routes.extend(setup.rules.iter().map(|rule| {
+        let of_path = when(&equals(PATH, &format!("{}/", rule.path)), &steps(setup, rule));
+        when(&equals(SITE, &rule.site), &[of_path])
+    }));
+    routes.push(when(&equals(MARK, NEEDS_RULE), &[status(503)]));
+    routes.extend(setup.compresses.then(compress));
+    routes.extend(by_protocol(&proxy(setup, &Headers::new())));
+    routes
+}
+
+/// A service may read `/ADMIN`, `/admin;x` or `/admin/../x` as a part of `/admin`. A route with a shorter path
+/// must not bring these to it.
+fn refuse_other_spellings(Rule { site, path, .. }: &Rule) -> Value {
+    let shorter: Vec<_> = path.match_indices('/').filter_map(|(at, _)| path.get(..=at)).collect();
+    let segments = path.replace('.', r"\.").replace('/', r"(?:[/\\]|;[^/]*)+");
+    let pattern = format!(r"(?i)^{segments}(?:$|[/;\\])|[/\\]\.\.?(?:$|[/;\\])");
+    let refuse = when(&capture("spelling", "{http.request.uri.path}", &pattern), &[status(400)]);
+    when(&equals(SITE, site), &[when(&json!({ "vars": { PATH: shorter } }), &[refuse])])
+}
+
+/// The last step answers each request.
+fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
+    let RouteOptions { allow, headers, request_headers, .. } = &rule.options;
+    if setup.is_too_old_for(rule) || rule.options.users.is_some() && rule.users.is_none() {
+        return vec![status(503)];
+    }
+    let mut steps = Vec::new();
+    if !allow.is_empty() {
+        let matcher = if setup.is_recent { "client_ip" } else { "remote_ip" };
+        steps.push(when(&not(&json!({ matcher: { "ranges": allow } })), &[status(403)]));
+    }
+    steps.extend(rule.users.as_ref().map(authenticate));
+    steps.extend(rule.options.compress.unwrap_or(setup.compresses).then(compress));
+    if !headers.is_empty() {
+        let mut response = changes(headers);
+        response["deferred"] = true.into();
+        steps.push(always(&json!({ "handler": "headers", "response": response })));
+    }
+    let proxy = proxy(setup, request_headers);
+    steps.extend(rule.options.is_sticky.then(|| stick(rule, &proxy)));
+    match &rule.options.redirect {
+        Some(url) => steps.push(redirect(&literal(url))),
+        None => steps.extend(by_protocol(&proxy)),
+    }
+    steps
+}
+
+fn authenticate(users: &Users) -> Value {
+    let accounts = users.0.iter().map(|(name, hash)| json!({ "username": name, "password": hash }));
+    let basic = json!({ "accounts": accounts.collect::<Value>(), "hash_cache": {} });
+    always(&json!({ "handler": "authentication", "providers": { "http_basic": basic } }))
+}
+
+fn changes(headers: &Headers) -> Value {
+    let (mut set, mut delete) = (Map::new(), Vec::new());
+    for (name, value) in headers {
+        match value {
+            Some(value) => drop(set.insert(name.clone(), json!([literal(value)]))),
+            None => delete.push(name),
+        }
+    }
+    json!({ "set": set, "delete": delete })
+}
+
+/// Streams go around the encoder, which holds the headers back until the body begins.
+fn compress() -> Value {
+    let others = [
+        ("Accept", "*text/event-stream*"),
+        ("Content-Type", "application/grpc*"),
+        ("Upgrade", "*"),
+        ("Range", "*"),
+    ];
+    json!({
+        "match": [{ "not": others.map(|(name, value)| json!({ "header": { name: [value] } })) }],
+        "handle": [{
+            "handler": "encode",
+            "encodings": { "gzip": {}, "zstd": {} },
+            "prefer": ["zstd", "gzip"],
+            "match": { "headers": { "Content-Type": COMPRESSED } },
+        }],
+    })
+}
+
+/// Leads a request to the copy that its cookie names, or else to a random one. Without any, the next step
+/// gets it. Caddy's own policy for cookies would need a reload for each new copy.
+fn stick(Rule { site, path, has_tls, .. }: &Rule, to_service: &Value) -> Value {
+    let mut to_copy = to_service.clone();
+    to_copy["upstreams"][0]["dial"] = format!("tcp4/{{http.regexp.copy.2}}:{PORT}").into();
+    // Caddy keeps the request's body for another attempt only if it may make one itself.
+    to_copy["load_balancing"]["try_duration"] = "1ms".into();
+    let is_unsent = capture("error", "{http.error}", "dial tcp4 ");
+    let send = always(&json!({
+        "handler": "subroute",
+        "routes": by_protocol(&to_copy),
+        "errors": { "routes": [when(&is_unsent, &by_protocol(to_service)), status(502)] },
+    }));
+    let with_copy = |pattern: &str, routes: &[Value]| {
+        let parts = capture("copy", FOUND, "@!([0-9a-f]+),([0-9.]+),");
+        when(&file(&format!("{MOUNT}/copies/{site}{path}"), &[pattern]), &[when(&parts, routes)])
+    };
+    let name = format!("portolan_{:.8}", digest(path));
+    let pattern = format!("(?:^|[; ]){name}=([0-9a-f]+)");
+    let has_cookie =
+        json!({ "header_regexp": { "Cookie": { "name": "cookie", "pattern": pattern } } });
+    let secure = if *has_tls { "; Secure" } else { "" };
+    let cookie = format!("{name}={{http.regexp.copy.1}}; Path=/; HttpOnly; SameSite=Lax{secure}");
+    let remember =
+        json!({ "handler": "headers", "response": { "add": { "Set-Cookie": [cookie] } } });
+    let known = with_copy("/@!{http.regexp.cookie.1},*", std::slice::from_ref(&send));
+    let random = with_copy("/@!*-{http.regexp.share.0}*", &[always(&remember), send]);
+    when(&capture("share", "{http.request.uuid}", "^.."), &[when(&has_cookie, &[known]), random])
+}
+
+/// Sends gRPC over HTTP/2, and all else over HTTP/1.1.
+fn by_protocol(proxy: &Value) -> [Value; 2] {
+    let mut grpc = proxy.clone();
+    grpc["transport"]["versions"] = json!(["h2c"]);
+    let is_grpc = json!({ "Content-Type": { "pattern": "^application/grpc($|[+;])" } });
+    [json!({ "match": [{ "header_regexp": is_grpc }], "handle": [grpc] }), always(proxy)]
+}
+
+/// Each request gets a connection of its own. So the kernel chooses a copy for each request and each retry,
+/// and no idle connection leads to a copy that has left or to a host that is dead.
+fn proxy(setup: &Setup, headers: &Headers) -> Value {
+    let mut proxy = json!({
+        "handler": "reverse_proxy",
+        "upstreams": [{ "dial": format!("tcp4/{TARGET}:{PORT}") }],
+        "transport": {
+            "protocol": "http",
+            "versions": ["1.1"],
+            "compression": false,
+            "dial_timeout": "750ms",
+            "keep_alive": { "enabled": false, "probe_interval": "5s" },
+        },
+        // No request has this method. Caddy would repeat a GET that makes a copy crash at all the others.
+        "load_balancing": {
+            "try_duration": "8s",
+            "try_interval": "100ms",
+            "retry_match": [{ "method": ["NEVER"] }],
+        },
+    });
+    if !headers.is_empty() {
+        proxy["headers"] = json!({ "request": changes(headers) });
+    }
+    if setup.is_recent {
+        // A reload would end all WebSockets at once.
+        proxy["stream_close_delay"] = "24h".into();
+    } else {
+        proxy["trusted_proxies"] = json!(setup.trusted);
+    }
+    proxy
+}

@@ -1,0 +1,142 @@
+//! All that Caddy's configuration depends on (pure). Caddy is reloaded only when this changes.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use model::ingress::{Entry, Route, RouteOptions, Tls, Users, digest};
+use serde::{Deserialize, Serialize};
+
+use super::folder::file_name;
+
+/// The first version of Caddy that reloads on a signal. It has all else that the configuration can use.
+const RECENT: [u32; 2] = [2, 11];
+
+/// What this host knows of its Caddy.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Local {
+    /// What `caddy version` prints.
+    pub version: String,
+    /// The host's addresses on Caddy's bridge.
+    pub gateways: Vec<IpAddr>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Setup {
+    /// Whether Caddy has at least the version [`RECENT`].
+    pub is_recent: bool,
+    pub trusted: Vec<IpNet>,
+    pub compresses: bool,
+    pub has_access_log: bool,
+    pub rules: Vec<Rule>,
+}
+
+/// The options of one route. Its target and its port are not here, so they change without a reload.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Rule {
+    /// The folder of the host name.
+    pub site: String,
+    pub path: String,
+    pub has_tls: bool,
+    pub options: RouteOptions,
+    /// `None` if the route needs no password, or if its users have not arrived.
+    pub users: Option<Users>,
+}
+
+impl Setup {
+    pub(super) fn new(entry: &Entry, users: &BTreeMap<String, Users>, local: &Local) -> Self {
+        let rule = |Route { host, path, tls, options, .. }: &Route| {
+            let users = options.users.as_ref().and_then(|id| users.get(id));
+            Rule {
+                site: file_name(host),
+                path: path.clone(),
+                has_tls: *tls != Tls::Off,
+                options: RouteOptions { allow: local.narrow(&options.allow), ..options.clone() },
+                users: users.filter(|users| users.is_valid()).cloned(),
+            }
+        };
+        let routes = entry.routes.iter().filter(|route| route.has_options() && route.is_valid());
+        Self {
+            is_recent: local.is_recent(),
+            trusted: local.narrow(&entry.trusted_proxies),
+            compresses: entry.compression,
+            has_access_log: entry.access_log,
+            rules: routes.map(rule).collect(),
+        }
+    }
+
+    /// What a Caddy with this setup reports. It is empty if the configuration of an earlier release will do,
+    /// so that an upgrade disturbs no connection.
+    pub(super) fn id(&self) -> String {
+        let has_settings = self.compresses || self.has_access_log || !self.trusted.is_empty();
+        if has_settings || !self.rules.is_empty() { digest(self) } else { String::new() }
+    }
+
+    /// Whether this Caddy would mistake a trusted proxy for the visitor whose address the rule checks.
+    pub(super) fn is_too_old_for(&self, rule: &Rule) -> bool {
+        !self.is_recent && !self.trusted.is_empty() && !rule.options.allow.is_empty()
+    }
+}
+
+impl Local {
+    fn is_recent(&self) -> bool {
+        let numbers = self.version.trim_start_matches('v').split('.');
+        numbers.map_while(|number| number.parse::<u32>().ok()).ge(RECENT)
+    }
+
+    /// Takes the gateways out of ranges. Docker's userland proxy gives their address to all visitors over
+    /// IPv6, so a private range would cover the internet. A gateway counts only if it is named alone.
+    fn narrow(&self, ranges: &[IpNet]) -> Vec<IpNet> {
+        let is_meant = |range: &IpNet| [0, range.max_prefix_len()].contains(&range.prefix_len());
+        let (mut kept, mut open): (Vec<_>, Vec<_>) = ranges.iter().copied().partition(is_meant);
+        while let Some(range) = open.pop() {
+            if self.gateways.iter().any(|gateway| range.contains(gateway)) {
+                open.extend(range.subnets(range.prefix_len() + 1).into_iter().flatten());
+            } else {
+                kept.push(range);
+            }
+        }
+        kept
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_range_does_not_cover_the_gateway() {
+        let local = Local { gateways: vec![[172, 18, 0, 1].into()], ..Local::default() };
+        for (range, expected) in [
+            ("172.16.0.0/12", [false, true]),
+            ("172.18.0.1/32", [true, false]),
+            ("0.0.0.0/0", [true; 2]),
+        ] {
+            let ranges = local.narrow(&[range.parse().unwrap()]);
+            let has =
+                |last| ranges.iter().any(|range| range.contains(&IpAddr::from([172, 18, 0, last])));
+            assert_eq!([1, 2].map(has), expected, "{range}");
+        }
+    }
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        let is_recent = |text: &str| Local { version: text.into(), ..Local::default() }.is_recent();
+        assert_eq!(["v2.11.4 h1:abc=", "2.11.4", "v3.0.0"].map(is_recent), [true; 3]);
+        assert_eq!(["2.6.2", "v2.10.2 h1:abc=", "unknown"].map(is_recent), [false; 3]);
+    }
+
+    #[test]
+    fn only_options_and_settings_need_a_reload() {
+        let id = |port, is_sticky| {
+            let [host, network, target] = ["a.b", "n", "web.n"].map(str::to_owned);
+            let options = RouteOptions { is_sticky, ..RouteOptions::default() };
+            let routes = vec![Route { host, network, target, port, options, ..Route::default() }];
+            Setup::new(&Entry { routes, ..Entry::default() }, &BTreeMap::new(), &Local::default())
+                .id()
+        };
+        assert_eq!(id(80, false), "");
+        assert_ne!(id(80, true), "");
+        assert_eq!(id(80, true), id(81, true));
+    }
+}

@@ -1,0 +1,215 @@
+//! The options of routes, trusted proxies and the access log, as a visitor on another host sees them.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::authority::{create_image, programs, self_signed};
+use super::fleet::{NO_RESOLVER, Project, start_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
+use crate::harness::skip;
+
+const SITE: &str = r#"
+services:
+  web:
+    image: caddy:test
+    command: caddy run --config /mirror.json
+    configs: [mirror.json]
+    scale: 2
+    expose: [81]
+    x-ingress:
+      - {host: a.test, tls: off}
+      - {host: a.test, tls: off, path: /admin, basic_auth: staff}
+      - {host: a.test, tls: off, path: /office, allow: ['${OFFICE:-192.0.2.0/24}']}
+      - {host: a.test, tls: off, path: /cart, sticky: true}
+      - {host: www.a.test, tls: off, redirect: a.test}
+      - {host: '*.a.test', tls: {cert_file: windows.pem, key_file: windows.key}}
+      - host: a.test
+        tls: off
+        path: /headers
+        compress: false
+        headers: {X-Out: '{env.PATH} \{file./portolan/boot} {"a": {}}', Server: null}
+        request_headers: {X-In: '{env.PATH}'}
+configs: {mirror.json: {file: mirror.json}}
+secrets: {staff: {file: staff}}
+"#;
+/// It shows in its headers what it has received, and repeats the body.
+const MIRROR: &str = r#"{"admin": {"disabled": true}, "apps": {"http": {"servers": {"a": {"listen": [":81"],
+    "routes": [{"handle": [{"handler": "static_response", "body": "{http.request.body}", "headers": {
+    "Content-Type": ["text/html"], "Copy": ["{system.hostname}"], "Got": ["{http.request.header.X-In}"],
+    "Visitor": ["{http.request.header.X-Forwarded-Proto} {http.request.header.X-Forwarded-For}"]}}]}]}}}}}"#;
+/// The user `ada` with the passwords `first` and `second`.
+const STAFF: [&str; 2] = [
+    "ada:$2y$04$AVKCtCYkia7S0H2sX3jDaOkiQfKCiaTfJzboYzL8JnWkq6fRcPzo6",
+    "ada:$2y$04$QiFRXBTupoCP2J8jEw7KMezCKJZSofmxWVWyi8ZXwZt8EsiGytcDa",
+];
+const FORWARDED: &str = "-H 'X-Forwarded-For: 192.0.2.7' -H 'X-Forwarded-Proto: https'";
+
+struct Visits<'a> {
+    site: Project<'a>,
+    visitor: &'a Host,
+}
+
+#[test]
+fn routes_have_options_and_visitors_keep_their_addresses() {
+    let Some(programs) = programs().filter(|folder| folder.join("caddy-old").exists()) else {
+        return skip("compose::ingress_options", "Caddy is missing: run 'tests/hosts/engines get'");
+    };
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::Absent], NO_RESOLVER) else { return };
+    let [entry, visitor] = hosts.all();
+    start_cluster(&[entry], 1);
+    create_image(entry, &programs);
+    let version = entry.run(&format!("{}/caddy version", programs.display())).stdout;
+    assert!(entry.run("portolan ingress set").contains(&format!("caddy:{version}\n")));
+    let site = Project::new(entry, "site", SITE);
+    site.write("mirror.json", MIRROR);
+    site.write("staff", STAFF[0]);
+    site.shell(&format!(
+        r"{}; for kind in pem key; do sed 's/$/\r/' own.$kind | iconv -t UTF-16 >windows.$kind; done
+          portolan ingress set -probes off -image caddy:test -directory https://127.0.0.1:1/ -root windows.pem
+          compose up -d --wait",
+        self_signed("own", "'DNS:*.a.test'", 30)
+    ));
+    let visits = Visits { site, visitor };
+    visits.options_hold("first");
+    visits.a_cookie_keeps_its_copy();
+    visits.behind_a_proxy();
+    visits.access_log();
+    visits.new_options_hold_when_up_returns();
+    visits.with_the_oldest_caddy(&programs);
+}
+
+impl Visits<'_> {
+    fn curl(&self, request: &str) -> String {
+        let (address, jar) = (self.site.host.address(), self.visitor.file("jar"));
+        let request = request.replace("JAR", &jar.display().to_string());
+        format!("curl -ksS -m 30 --path-as-is --connect-to ::{address}: {request}")
+    }
+
+    /// Checks what curl prints for `format`.
+    #[track_caller]
+    fn expect(&self, request: &str, format: &str, expected: &str) {
+        let line = self.curl(&format!("-o /dev/null -w '{format}' {request}"));
+        assert_eq!(self.visitor.run(&line).stdout, expected, "{request}");
+    }
+
+    #[track_caller]
+    fn expect_status(&self, request: &str, status: u16) {
+        self.expect(request, "%{http_code}", &status.to_string());
+    }
+
+    fn wait_for_status(&self, request: &str, status: u16) {
+        let line = self.curl(&format!("-I {request}"));
+        self.visitor.wait_for_text(&line, &format!("HTTP/1.1 {status}"), seconds(90));
+    }
+
+    fn options_hold(&self, password: &str) {
+        for (request, status) in [
+            ("a.test/administrator", 200),
+            ("a.test/admin", 401),
+            ("A.test//x/../%61dmin/y", 401),
+            ("a.test/ADMIN", 400),
+            ("'a.test/admin;x'", 400),
+            ("a.test/admin/../x", 400),
+            ("-u ada:wrong a.test/admin", 401),
+            (&format!("-u ada:{password} a.test/admin/x"), 200),
+            (&format!("{FORWARDED} a.test/office"), 403),
+            ("https://b.a.test", 200),
+            (&format!("{FORWARDED} b.a.test"), 308),
+            ("c.b.a.test", 404),
+        ] {
+            self.expect_status(request, status);
+        }
+        self.expect("'www.a.test/x?y'", "%{http_code} %{redirect_url}", "308 http://a.test/x?y");
+        let own = format!("http {}", self.visitor.address());
+        self.expect(&format!("{FORWARDED} a.test"), "%header{visitor}", &own);
+        let texts = r#"{env.PATH} \{file./portolan/boot} {"a": {}}||{env.PATH}"#;
+        self.expect("a.test/headers", "%header{x-out}|%header{server}|%header{got}", texts);
+        for (path, encoding) in [("", "gzip"), ("headers", "")] {
+            let request =
+                format!("-H 'Accept-Encoding: gzip' -d {} a.test/{path}", "a".repeat(999));
+            self.expect(&request, "%header{content-encoding}", encoding);
+        }
+    }
+
+    /// The copies that answer 40 requests.
+    fn copies(&self, flags: &str) -> BTreeSet<String> {
+        let line = self.curl(&format!(r"-f {flags} -w '%header{{copy}}\n' 'a.test/cart?[1-40]'"));
+        self.visitor.run(&line).stdout.lines().map(str::to_owned).collect()
+    }
+
+    fn a_cookie_keeps_its_copy(&self) {
+        let (entry, folder) =
+            (self.site.host, self.site.host.file("agent/ingress/copies/a.test/cart"));
+        let count = format!("[ $(ls {} | cut -d, -f2 | uniq | wc -l) = 2 ]", folder.display());
+        entry.wait_for_success(&count, seconds(60));
+        assert_eq!(self.copies("").len(), 2);
+        let chosen = Vec::from_iter(self.copies("-c JAR"));
+        assert_eq!(chosen.len(), 1);
+        // Without the agent, the files still name the copy that is gone.
+        entry.stop_agent();
+        entry.run(&format!(
+            "nsenter -n -t $(docker inspect -f '{{{{.State.Pid}}}}' {}) \
+                 iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
+            chosen[0]
+        ));
+        assert_eq!(self.visitor.run(&self.curl("-f -b JAR -d kept a.test/cart")).stdout, "kept");
+        entry.restart_agent();
+        entry.wait_for_success("portolan ingress ls", seconds(60));
+    }
+
+    fn behind_a_proxy(&self) {
+        let proxy = self.visitor.address();
+        self.site.fails("portolan ingress set -trusted-proxies cdn", &["neither an IP address"]);
+        self.site.shell(&format!("portolan ingress set -trusted-proxies 2001:db8::/32,{proxy}"));
+        self.wait_for_status(&format!("{FORWARDED} a.test/office"), 200);
+        self.expect_status("-H 'X-Forwarded-For: 192.0.2.7, 203.0.113.1' a.test/office", 403);
+        let seen = format!("https 192.0.2.7, {proxy}");
+        self.expect(&format!("{FORWARDED} 'b.a.test/page?token'"), "%header{visitor}", &seen);
+        self.expect_status("b.a.test", 308);
+    }
+
+    fn access_log(&self) {
+        let (entry, line) = (self.site.host, " h1 192.0.2.7 GET b.a.test/page 200 0B ");
+        entry.wait_for_text("portolan ingress logs", line, seconds(30));
+        let of_name = entry.run("portolan ingress logs -tail 2 a.test").stdout;
+        assert_eq!(of_name.matches(" a.test/office ").count(), 2, "{of_name}");
+        let all = entry.run("docker logs portolan-ingress");
+        assert!(!all.contains("token") && !all.contains("well-known"), "{all:?}");
+        self.site.shell("portolan ingress logs -f -json &>followed &");
+        self.site.wait_for("grep /page followed", seconds(30));
+        self.expect_status("a.test/later", 200);
+        self.site.wait_for(r#"grep '"url":"a.test/later"' followed"#, seconds(30));
+        assert_eq!(self.site.shell("grep -c /page followed").stdout, "1");
+    }
+
+    fn new_options_hold_when_up_returns(&self) {
+        let started =
+            || self.site.shell("docker inspect -f '{{.State.StartedAt}}' $(docker ps -q)").stdout;
+        let before = started();
+        self.site.write("staff", STAFF[1]);
+        self.site.shell("OFFICE=203.0.113.1 compose up -d --wait");
+        self.expect_status("-u ada:first a.test/admin", 401);
+        self.expect_status("-u ada:second a.test/admin", 200);
+        self.expect_status("-H 'X-Forwarded-For: 203.0.113.1' a.test/office", 200);
+        assert_eq!(started(), before);
+        let view = self.site.shell("curl -sf --unix-socket /run/portolan/admin.sock localhost/v1/internal/compose/project/site");
+        assert!(view.contains("/admin") && !view.contains("$2y$"));
+    }
+
+    fn with_the_oldest_caddy(&self, programs: &Path) {
+        let entry = self.site.host;
+        entry.run(&format!(
+            "cd {}; cp {}/caddy-old bin/caddy; tar -c . | docker import - caddy:old
+             portolan ingress set -image caddy:old",
+            entry.file("image").display(),
+            programs.display()
+        ));
+        entry.wait_for_text("portolan status", "needs Caddy 2.11", seconds(90));
+        self.expect_status("a.test/office", 503);
+        let seen = format!("https 192.0.2.7, {}", self.visitor.address());
+        self.expect(&format!("{FORWARDED} a.test"), "%header{visitor}", &seen);
+        entry.run("portolan ingress set -trusted-proxies ''");
+        self.wait_for_status("a.test/office", 403);
+        self.options_hold("second");
+    }
+}
