@@ -124,12 +124,11 @@ impl Ls {
 
 impl Set {
     async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
-        let read = |file: &String| match file.as_str() {
-            "" => Ok(String::new()),
-            _ => {
-                let bytes = std::fs::read(file).with_context(|| format!("{file} can't be read"))?;
-                Ok::<_, anyhow::Error>(base::encoding::decode_pem(&bytes))
-            }
+        let read = |file: &String| {
+            let bytes = if file.is_empty() { Ok(Vec::new()) } else { std::fs::read(file) };
+            bytes
+                .map(|bytes| base::encoding::decode_pem(&bytes))
+                .with_context(|| format!("{file} can't be read"))
         };
         let ranges = |lists: &Vec<String>| {
             lists

@@ -102,7 +102,7 @@ impl Logs {
             let (mut cursor, mut count) = (String::new(), 0_u64);
             let keep = |visit: Visit| {
                 count += 1;
-                cursor = cursor.as_str().max(&visit.time).to_owned();
+                cursor = std::mem::take(&mut cursor).max(visit.time.clone());
                 last.insert((visit.time.clone(), host, count), visit);
                 if last.len() > self.tail as usize {
                     last.pop_first();

@@ -124,7 +124,7 @@ impl Drop for Ssh {
     fn drop(&mut self) {
         // After SIGKILL at a prompt for a password, the terminal would stay without its echo.
         if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            kill_process(pid, Signal::TERM).ok();
+            kill_process(pid, Signal::TERM).unwrap_or_default(); // it may have ended
         }
     }
 }
