@@ -89,7 +89,7 @@ impl Table {
         let all = self.tokens.keys().filter_map(move |id| Some(&self.token(id, now)?.record));
         all.filter(|token| {
             let rights = self.rights(token);
-            [Resource::Acl, Resource::Deploy].iter().any(|it| rights.allows(*it, "", Level::Write))
+            rights.allows(Resource::Acl, "", Level::Write) || rights.has_projects()
         })
     }
 }

@@ -47,6 +47,18 @@ impl Parsed {
                     self.rules.add(resource, reach, name, level);
                 }
             }
+            Some(Resource::Deploy) if reach == Reach::Exact && !value.is_string() => {
+                entries(word, value)?
+                    .into_iter()
+                    .try_for_each(|(name, body)| self.project(name, body))?;
+            }
+            Some(Resource::Deploy)
+                if reach == Reach::Exact
+                    && level(Resource::Deploy, word, value) == Ok(Level::Read) =>
+            {
+                let why = "only the rule for a project can be \"read\"";
+                return Err(BadRules(format!("Invalid deploy policy: {why}")));
+            }
             Some(_) if reach == Reach::Exact && value == "" => {}
             Some(resource) if reach == Reach::Exact => {
                 self.rules.add(resource, Reach::Prefix, "", level(resource, word, value)?);
@@ -54,6 +66,20 @@ impl Parsed {
             _ if WITHOUT_EFFECT.contains(&lower.as_str()) => {}
             _ => drop(self.unknown.get_or_insert_with(|| word.to_owned())),
         }
+        Ok(())
+    }
+
+    /// Reads the rule for one Compose project.
+    fn project(&mut self, name: &str, body: &Value) -> Result<(), BadRules> {
+        let rule = format!("deploy {name:?}");
+        let level = self.body(Resource::Deploy, &rule, body)?;
+        let is_valid = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
+        if name.is_empty() || !name.bytes().all(is_valid) || level == Level::Deny {
+            return Err(BadRules(format!(
+                "Invalid deploy policy: {rule} needs the name of a project, and \"read\" or \"write\""
+            )));
+        }
+        self.rules.add(Resource::Deploy, Reach::Exact, name, level);
         Ok(())
     }
 
@@ -82,6 +108,12 @@ impl Parsed {
 /// Why the stored rules of a policy can't be read, if that is so.
 pub fn rules_error(text: &str) -> Option<String> {
     parse(text).err().map(|why| why.to_string())
+}
+
+/// Whether a policy has a rule for a single project, which servers of earlier releases can't read.
+pub fn names_projects(text: &str) -> bool {
+    let rules = parse(text).unwrap_or_default().rules;
+    rules.of(Resource::Deploy).is_some_and(|all| all.below("").any(|(name, _)| !name.is_empty()))
 }
 
 /// Reads a policy.
@@ -115,7 +147,7 @@ fn entries<'a>(what: &str, value: &'a Value) -> Result<Vec<(&'a String, &'a Valu
 
 fn level(resource: Resource, rule: &str, value: &Value) -> Result<Level, BadRules> {
     match (value.as_str().map(str::to_ascii_lowercase).as_deref(), resource) {
-        (Some("read"), _) if resource != Resource::Deploy => Ok(Level::Read),
+        (Some("read"), _) => Ok(Level::Read),
         (Some("list"), Resource::Key) => Ok(Level::List),
         (Some("write"), _) => Ok(Level::Write),
         (Some("deny"), _) => Ok(Level::Deny),

@@ -110,7 +110,7 @@ impl Rights {
     #[must_use]
     pub fn harmless(mut self: Arc<Self>) -> Arc<Self> {
         let powerful = [Resource::Acl, Resource::Deploy];
-        if powerful.iter().any(|it| self.allows(*it, "", Level::Read)) {
+        if self.allows(Resource::Acl, "", Level::Read) || self.has_projects() {
             let mut rules = Rules::default();
             for resource in powerful {
                 rules.add(resource, Reach::Exact, "", Level::Deny);
@@ -145,7 +145,7 @@ impl Rights {
             accessor => text.extend(["token with AccessorID '", accessor, "'"]),
         }
         text.extend([" lacks permission '", resource.word(), ":", wanted.word(), "'"]);
-        if resource.has_names() {
+        if resource.has_names() || !name.is_empty() {
             text.extend([" on ", &quoted(name)]);
         }
         if self.is_anonymous() {

@@ -191,6 +191,13 @@ impl Inner {
             let why = "tokens need this version on all servers; upgrade or remove the others";
             return Err(Unavailable::NotApplied(why.to_owned()));
         }
+        if !self.supports(Feature::Hardening)
+            && matches!(change, Change::PutPolicy(policy) if acl::names_projects(&policy.rules))
+        {
+            let why =
+                "a rule for one project needs this version on all servers; upgrade the others";
+            return Err(Unavailable::NotApplied(why.to_owned()));
+        }
         let full = |_| Unavailable::TooMany("changes of tokens".to_owned());
         let _permit = tokens.changes.try_acquire().map_err(full)?;
         let _turn = match change {
