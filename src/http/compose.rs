@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use acl::Level;
 use axum::http::StatusCode;
 use controller::{Admin, AdminError};
 use engines::logs::SavedLogs;
@@ -24,7 +25,9 @@ const SAVED_LOGS_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// `GET /v1/internal/compose/projects`.
 pub(super) async fn projects(call: Call) -> Outcome {
-    Ok(call.json(&admin(&call)?.projects().await?))
+    let (mut all, scope) = (admin(&call)?.projects().await?, call.scope());
+    all.retain(|view| scope.as_ref().is_none_or(|scope| scope.0.contains_key(&view.name)));
+    Ok(call.json(&all))
 }
 
 /// `GET /v1/internal/compose/summary`.
@@ -34,6 +37,7 @@ pub(super) async fn summary(call: Call) -> Outcome {
 
 /// `GET /v1/internal/compose/project/<name>`.
 pub(super) async fn project(mut call: Call) -> Outcome {
+    call.require_project(&call.rest, Level::Read)?;
     let after = number(&call, "index")?;
     if after.is_some() {
         call.permit = None; // it waits most of the time
@@ -43,6 +47,7 @@ pub(super) async fn project(mut call: Call) -> Outcome {
 
 /// `PUT /v1/internal/compose/project/<name>`.
 pub(super) async fn change(mut call: Call) -> Outcome {
+    call.require_project(&call.rest, Level::Write)?;
     let admin = admin(&call)?.clone();
     let manner =
         Manner { is_dry_run: call.params.has("dry-run"), timeout: number(&call, "timeout")? };
@@ -50,9 +55,12 @@ pub(super) async fn change(mut call: Call) -> Outcome {
     let name = call.required("Missing project name")?;
     if !manner.is_dry_run {
         admin.refresh_files_for(name, &change).await?;
-        if let Some(backups) = &call.common.guards.backups {
-            backups.prepare_for(&change).await?;
-        }
+    }
+    if call.scope().is_some() {
+        return Ok(call.json(&admin.change_confined(name, change, manner).await?));
+    }
+    if let Some(backups) = call.common.guards.backups.as_ref().filter(|_| !manner.is_dry_run) {
+        backups.prepare_for(&change).await?;
     }
     Ok(call.json(&admin.change(name, &change, manner).await?))
 }
@@ -60,6 +68,7 @@ pub(super) async fn change(mut call: Call) -> Outcome {
 /// `PUT /v1/internal/compose/files/<name>`.
 pub(super) async fn refresh_files(call: Call) -> Outcome {
     let (name, host) = (call.required("Missing project name")?, call.params.get("host"));
+    call.require_project(name, Level::Write)?;
     admin(&call)?.refresh_files(name, host).await?;
     Ok(call.json(&true))
 }
@@ -67,6 +76,7 @@ pub(super) async fn refresh_files(call: Call) -> Outcome {
 /// `GET /v1/internal/compose/use`.
 pub(super) async fn usage(call: Call) -> Outcome {
     let wanted = call.params.get("project");
+    wanted.map_or(Ok(()), |name| call.require_project(name, Level::Read))?;
     Ok(call.json(&admin(&call)?.usage(|project| Some(project) == wanted).await?))
 }
 
@@ -87,9 +97,17 @@ pub(super) async fn overview(call: Call) -> Outcome {
         search: text("search").to_lowercase(),
         page: number(&call, "page")?.unwrap_or_default(),
     };
+    match call.rest.as_str() {
+        "fleet" => {}
+        "project" | "differences" => call.require_project(&focus.project, Level::Read)?,
+        _ => call.require_all_projects()?,
+    }
     offload::costly().await; // each answer looks at all containers or hosts
     Ok(match call.rest.as_str() {
-        "fleet" => call.json(&mirror.fleet().await?),
+        "fleet" => match (mirror.fleet().await?, call.scope()) {
+            (all, Some(scope)) => call.json(&scope.overview(all)),
+            (all, None) => call.json(&all),
+        },
         "project" => call.json(&mirror.project(&focus).await?),
         "differences" => {
             let version = number(&call, "version")?.unwrap_or_default();
@@ -113,6 +131,11 @@ async fn saved_logs(mut call: Call) -> Outcome {
     let query: LogQuery = serde_json::from_str(call.params.get("query").unwrap_or_default())
         .map_err(Failure::decode)?;
     let query = LogQuery { containers: Some(SAVED_LOGS_MAX), ..query };
+    if let Some(scope) = call.scope()
+        && !admin(&call)?.has_logs(&scope, &query.log_id).await?
+    {
+        call.require_all_projects()?;
+    }
     let reading = async {
         let mut answers = SavedLogs::open(&*engines, host, &query).await?;
         let mut logs = Vec::new();
@@ -129,7 +152,10 @@ async fn saved_logs(mut call: Call) -> Outcome {
 
 /// `GET /v1/internal/compose/hosts`.
 pub(super) async fn hosts(call: Call) -> Outcome {
-    Ok(call.json(&admin(&call)?.fleet().await?))
+    Ok(match (admin(&call)?.fleet().await?, call.scope()) {
+        (all, Some(scope)) => call.json(&scope.fleet(all)),
+        (all, None) => call.json(&all),
+    })
 }
 
 /// `PUT /v1/internal/compose/host/<name>`.
@@ -204,7 +230,7 @@ pub(super) async fn change_alerts(mut call: Call) -> Outcome {
     Ok(call.json(&admin.change_alerts(&change, &call.options.datacenter).await?))
 }
 
-fn admin(call: &Call) -> Result<&Admin, Failure> {
+pub(super) fn admin(call: &Call) -> Result<&Admin, Failure> {
     call.check_datacenter()?;
     let guards = &call.common.guards;
     let may_deploy =
@@ -229,6 +255,7 @@ impl From<AdminError> for Failure {
         match error {
             AdminError::Unavailable(error) => error.into(),
             AdminError::NotFound(why) => Self::new(StatusCode::NOT_FOUND, why),
+            AdminError::Forbidden(_) => Self::new(StatusCode::FORBIDDEN, error.to_string()),
             AdminError::Refused(why) => Self::new(StatusCode::CONFLICT, why),
         }
     }

@@ -1,11 +1,14 @@
-//! The route through which an administrator reaches the Docker Engines of all hosts.
+//! The route through which an administrator reaches the Docker Engines of all hosts, and a token for single
+//! projects its own containers there.
 
 use axum::http::StatusCode;
 use axum::http::header::UPGRADE;
+use controller::confinement::Gate;
 use engines::tunnel::{PROTOCOL, Pings};
 use futures::FutureExt as _;
 
 use super::call::{Call, Outcome, Output};
+use super::compose::admin;
 use super::error::Failure;
 use super::server::Takeover;
 
@@ -16,6 +19,12 @@ pub(super) fn connect(call: &Call) -> Outcome {
     }
     let relay = call.common.guards.engines.clone();
     let relay = relay.ok_or_else(|| Failure::internal("This server reaches no Docker Engine"))?;
+    let relay = match call.scope() {
+        Some(scope) => {
+            Gate::relay(&relay, admin(call)?.clone(), scope, call.backends.tasks.clone())
+        }
+        None => relay,
+    };
     let mut output = Output::empty().status(StatusCode::SWITCHING_PROTOCOLS);
     // The command line may be suspended, so it gets no pings.
     output.takeover =

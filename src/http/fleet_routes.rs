@@ -1,5 +1,5 @@
 //! The rows of the table of routes that only the admin socket of a server answers, and some of them a token
-//! with `deploy = "write"`.
+//! with a `deploy` rule.
 
 use axum::http::Method;
 
@@ -19,6 +19,10 @@ const fn fleet(method: Method, path: &'static str, run: Handler, text: &'static 
 
 const fn deploy(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
     Route { method, path, run, right: Right::Deploy, text }
+}
+
+const fn project(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Project, text }
 }
 
 pub(super) static FLEET_ROUTES: &[Route] = &[
@@ -107,25 +111,25 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(nodes::join_line(call, true))),
         "replaces the join secret",
     ),
-    deploy(
+    project(
         GET,
         "/v1/internal/compose/projects",
         Async(|call| Box::pin(compose::projects(call))),
         "all Compose projects",
     ),
-    deploy(
+    project(
         GET,
         "/v1/internal/compose/project/",
         Async(|call| Box::pin(compose::project(call))),
         "a project with its containers",
     ),
-    deploy(
+    project(
         PUT,
         "/v1/internal/compose/project/",
         Async(|call| Box::pin(compose::change(call))),
         "deploys, changes or removes a project",
     ),
-    deploy(
+    project(
         PUT,
         "/v1/internal/compose/files/",
         Async(|call| Box::pin(compose::refresh_files(call))),
@@ -137,19 +141,19 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::summary(call))),
         "what is wrong in all projects",
     ),
-    deploy(
+    project(
         GET,
         "/v1/internal/compose/glance/",
         Async(|call| Box::pin(compose::overview(call))),
         "short answers for the web interface",
     ),
-    deploy(
+    project(
         GET,
         "/v1/internal/compose/hosts",
         Async(|call| Box::pin(compose::hosts(call))),
         "the hosts that run containers",
     ),
-    deploy(
+    project(
         GET,
         "/v1/internal/compose/use",
         Async(|call| Box::pin(compose::usage(call))),
@@ -215,7 +219,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         Async(|call| Box::pin(compose::change_alerts(call))),
         "adds, tests or removes a webhook",
     ),
-    deploy(
+    project(
         POST,
         "/v1/internal/compose/engines",
         Immediate(engines::connect),

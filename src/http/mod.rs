@@ -44,6 +44,7 @@ mod operator;
 mod params;
 mod prepared;
 mod prepared_definition;
+mod project_scope;
 mod response;
 mod routes;
 mod server;

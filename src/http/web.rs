@@ -74,6 +74,7 @@ impl ui::Api for Call {
     ) -> BoxFuture<'a, Result<Docker, ApiError>> {
         Box::pin(async move {
             // Without its header for the upgrade, this is 400 for exactly those who may use the route.
+            // The pages ask only about containers that the API has shown to this token.
             let route = "internal/compose/engines";
             let probe =
                 Question { method: axum::http::Method::POST, token, ..Question::read(route) };

@@ -21,6 +21,7 @@
 mod admin;
 pub mod alerts;
 pub mod backups;
+pub mod confinement;
 mod differences;
 mod files;
 pub mod ingress;

@@ -8,6 +8,7 @@ use bollard::Docker;
 use compose::Project;
 use engines::{Engines as _, found};
 use model::api::{Deployment, FleetView, ProjectView};
+use model::confinement::check_template;
 use model::{DataHome, Phase};
 
 use crate::error::DeployError;
@@ -124,7 +125,8 @@ impl FleetSnapshot {
     ) -> Result<Deployment> {
         self.home().clone_into(&mut context.home);
         self.check_home(project, &context)?;
-        context.is_folder_on_home = !self.fleet.is_remote() && context.home == self.hosts.server;
+        context.is_folder_on_home =
+            !self.fleet.is_remote() && !self.hosts.is_confined && context.home == self.hosts.server;
         context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;
         let (home, is_on_home) = (self.home(), context.is_folder_on_home);
         let is_dry_run = options.is_dry_run;
@@ -132,6 +134,11 @@ impl FleetSnapshot {
         files.begin(&mut context);
         // A mistake in the files shows before a long build.
         let first = translate(project, &context)?;
+        // The server decides, but would first refuse the work on a path without naming its key.
+        for (name, own) in first.deployment.services.iter().filter(|_| self.hosts.is_confined) {
+            let name = own.service.one_off_of.as_ref().unwrap_or(name);
+            check_template(&project.name, &own.template).map_err(|forbidden| forbidden.of(name))?;
+        }
         let mut with_images = project.clone();
         with_images.services.retain(|name, _| Some(name) != context.one_off.as_ref());
         let origin = context.one_off_of.as_ref();
@@ -223,7 +230,8 @@ impl FleetSnapshot {
         let services = self.stored.iter().flat_map(|view| &view.project.services);
         let stored =
             services.map(|(name, service)| (name.clone(), service.image.clone())).collect();
-        let local = self.fleet.is_remote().then(local_engine).flatten();
+        let local =
+            (self.fleet.is_remote() && !self.hosts.is_confined).then(local_engine).flatten();
         let context = images::Context {
             engines: &self.fleet,
             fleet: &self.hosts,

@@ -312,6 +312,9 @@ pub struct ContainerView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FleetView {
+    /// Whether the caller has a token for single projects, and so sees only those.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_confined: bool,
     /// The server that answers.
     pub server: String,
     /// The hosts, by name.

@@ -22,6 +22,7 @@
 
 pub mod api;
 pub mod backups;
+pub mod confinement;
 mod copy_problems;
 mod cron;
 pub mod images;

@@ -38,8 +38,11 @@ pub(in crate::http) fn admit(
     let level = if method == Method::GET { Level::Read } else { Level::Write };
     let need = match right {
         Right::Open | Right::Fleet => return Ok(Admitted::Now),
-        Right::Deploy if call.common.guards.fleet().is_ok() => return Ok(Admitted::Now),
+        Right::Deploy | Right::Project if call.common.guards.fleet().is_ok() => {
+            return Ok(Admitted::Now);
+        }
         Right::Deploy => may_deploy(call).map(|()| Some((Resource::Deploy, Level::Write)))?,
+        Right::Project => may_deploy(call).map(|()| Some((Resource::Deploy, Level::Read)))?,
         Right::Rule(resource) => Some((resource, level)),
         // A snapshot has the tokens of prepared queries.
         Right::Manager if call.lacks_secret() && !call.is_admin() => {
@@ -69,7 +72,7 @@ pub(in crate::http) fn admit(
     }
     call.acting = call.acting_client();
     // A read may wait or stream, also until after tokens have begun to count.
-    let may_last = level == Level::Read || right == Right::Deploy;
+    let may_last = level == Level::Read || matches!(right, Right::Deploy | Right::Project);
     if matches!(right, Right::Store | Right::Records) || !(mode.is_on || may_last) {
         return Ok(Admitted::Now);
     }
@@ -128,12 +131,13 @@ impl Bearer {
     /// Runs a handler with the present rights. With `may_end`, it ends as soon as the token may no longer use
     /// the route. An answer that streams always does.
     pub(in crate::http) async fn run(
-        self,
+        mut self,
         handler: Handler,
         mut call: Call,
         may_end: bool,
     ) -> Outcome {
         call.rights = self.rights().await?;
+        self.admitted.clone_from(&call.rights);
         let output = match handler {
             Handler::Infallible(run) => run(&call),
             Handler::Immediate(run) => run(&call)?,

@@ -25,6 +25,8 @@ pub(in crate::http) enum Right {
     Records,
     /// The admin socket of a server, or a token with `deploy = "write"` on its HTTPS port.
     Deploy,
+    /// The same, or a token for single projects, which the handler keeps inside of them.
+    Project,
     /// The admin socket of a server.
     Fleet,
 }

@@ -24,6 +24,8 @@ pub(in crate::http) struct Bearer {
     token: Option<String>,
     /// The rule that the route needs.
     need: Option<(Resource, Level)>,
+    /// The rights with which the handler has begun.
+    pub(super) admitted: Option<Arc<Rights>>,
 }
 
 impl Bearer {
@@ -54,6 +56,9 @@ impl Bearer {
         match (&rights, self.need) {
             (Some(rights), Some((Resource::Agent, level))) => {
                 rights.require(Resource::Agent, &self.acl.settings().node, level)?;
+            }
+            (Some(rights), Some((Resource::Deploy, Level::Read))) => {
+                rights.require_projects(self.admitted.as_deref())?;
             }
             (Some(rights), Some((resource, level))) => rights.require(resource, "", level)?,
             (None, Some((Resource::Deploy, _))) => {
@@ -118,7 +123,7 @@ impl Call {
     /// The caller, unless it has all rights at this agent.
     pub(in crate::http) fn bearer(&self, need: Option<(Resource, Level)>) -> Option<Bearer> {
         let acl = self.common.guards.acl.clone().filter(|_| !self.is_admin())?;
-        Some(Bearer { acl, token: self.token().map(str::to_owned), need })
+        Some(Bearer { acl, token: self.token().map(str::to_owned), need, admitted: None })
     }
 
     /// The credential for the servers; `None` if they need none.

@@ -1,6 +1,7 @@
 //! Why a server has not carried out a command.
 
 use base::model::Unavailable;
+use model::confinement::Forbidden;
 use overlay::DirectoryError;
 use planner::commands::Refusal;
 
@@ -13,6 +14,9 @@ pub enum AdminError {
     /// The caller has to change something. The text says what.
     #[error("{0}")]
     Refused(String),
+    /// The caller's token is for single projects, and this leads out of them.
+    #[error("Permission denied: {0}")]
+    Forbidden(#[from] Forbidden),
     /// The store did not answer.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),

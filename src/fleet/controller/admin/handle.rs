@@ -10,6 +10,7 @@ use client::{Batch, Client, Raw, Record as _, Stored};
 use model::api::{
     Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
 };
+use model::confinement::ambiguous_volume;
 use model::ingress::CLAIMS;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use model::{DataHome, Options, Project, Service, State, Summary, keys};
@@ -23,6 +24,7 @@ use planner::transfers::{add_other_projects, relocation};
 
 use super::error::{AdminError, refuse};
 use super::views;
+use crate::confinement::Review;
 use crate::{differences, networks, store};
 
 /// How often a command begins anew if others change the same record at the same moment.
@@ -153,13 +155,65 @@ impl Admin {
     ///
     /// If the command is invalid.
     pub async fn change(&self, name: &str, change: &Change, manner: Manner) -> Result<Accepted> {
+        self.carry_out(name, change, manner, false).await
+    }
+
+    /// The same for a token that may deploy only this project.
+    ///
+    /// # Errors
+    ///
+    /// Also if the command leads out of the project.
+    pub async fn change_confined(
+        &self,
+        name: &str,
+        mut change: Change,
+        manner: Manner,
+    ) -> Result<Accepted> {
+        // An administrator's `up` would look for the project's data beside these paths of the home host.
+        if let Change::Up(deployment) = &mut change {
+            let (mut state, _) = self.project_records(name).await?;
+            deployment.config_files = state.projects.remove(name).unwrap_or_default().config_files;
+        }
+        self.carry_out(name, &change, manner, true).await
+    }
+
+    /// Reads the records for a command, and fails if its sender may not have it applied to them.
+    async fn admit(
+        &self,
+        project: &str,
+        change: &Change,
+        manner: Manner,
+        is_confined: bool,
+    ) -> Result<Snapshot> {
+        let snapshot = self.read(|key| manner.is_dry_run || is_for(project, key)).await?;
+        let Snapshot { records, state } = &snapshot;
+        if let Some(key) = state.unreadable.first() {
+            return refuse(format!("a newer version wrote {key}; upgrade this server"));
+        }
+        if is_confined {
+            let review = Review { admin: self, project, state, records };
+            Box::pin(review.change(change, manner.is_dry_run)).await?;
+        } else if let Change::Up(deployment) = change
+            && let Some((volume, other)) = ambiguous_volume(state, project, deployment)
+        {
+            return refuse(format!(
+                "project {other} has a volume {volume} already; rename this one, or mark it as external to share it"
+            ));
+        }
+        Ok(snapshot)
+    }
+
+    async fn carry_out(
+        &self,
+        name: &str,
+        change: &Change,
+        manner: Manner,
+        is_confined: bool,
+    ) -> Result<Accepted> {
         let Manner { is_dry_run, timeout } = manner;
         for _ in 0..ATTEMPTS_MAX {
             let Snapshot { records, mut state } =
-                self.read(|key| is_dry_run || is_for(name, key)).await?;
-            if let Some(key) = state.unreadable.first() {
-                return refuse(format!("a newer version wrote {key}; upgrade this server"));
-            }
+                self.admit(name, change, manner, is_confined).await?;
             if let (Change::Home(host), None, Some(home)) =
                 (change, state.projects.get(name), state.data_homes.get(name))
             {
@@ -215,7 +269,10 @@ impl Admin {
                 accepted.decisions.extend(dry_run(&mut state, name, accepted.revision));
                 return Ok(accepted);
             }
-            if self.write(name, (change, &changed), &Snapshot { records, state }).await? {
+            if self
+                .write(name, (change, &changed), &Snapshot { records, state }, is_confined)
+                .await?
+            {
                 return Ok(accepted);
             }
         }
@@ -298,6 +355,7 @@ impl Admin {
         name: &str,
         (change, changed): (&Change, &Changed),
         Snapshot { records: read, state }: &Snapshot,
+        is_confined: bool,
     ) -> Result<bool> {
         let (all, key) =
             (store::records::<Raw>(&self.client, ""), format!("{}{name}", keys::PROJECT));
@@ -316,8 +374,8 @@ impl Admin {
                 None => batch.add(all.set(&key, blob), blob.0.len()),
             }
         }
-        if changed.project.routes().next().is_some() {
-            // Of two commands that claim a route at the same moment, one begins anew and sees the other.
+        if is_confined || changed.project.routes().next().is_some() {
+            // Of two commands that claim a route, a port or a name at the same moment, one begins anew and sees the other.
             let claims = all.save(CLAIMS, read.get(CLAIMS), &Raw::default());
             conditions.push(claims.with_new_version());
         }

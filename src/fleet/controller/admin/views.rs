@@ -111,5 +111,6 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
         hosts: hosts.collect(),
         volumes: volumes.collect(),
         data_homes: state.data_homes.clone(),
+        is_confined: false,
     }
 }

@@ -48,6 +48,10 @@ pub(super) async fn build(
     options: &BuildOptions,
 ) -> Result<(), ImageError> {
     let Some((service, build)) = job.builder() else { return Ok(()) };
+    if context.fleet.is_confined {
+        let why = "a token for one project may not build on a host; push the image to a registry, and name it in `image`";
+        return Err(ImageError::refused("build", why));
+    }
     if job.services.iter().any(|other| other.build.as_ref().is_some_and(|other| other != build)) {
         let (name, first) = (&job.name, &service.name);
         context

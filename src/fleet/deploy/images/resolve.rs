@@ -127,7 +127,7 @@ async fn resolve_one(
     let (mut image, origin) = resolver.obtain(&search).await?;
     if !options.is_dry_run {
         let is_new = search.stored.as_ref().is_none_or(|stored| stored.id != image.id);
-        if is_new && image.digest.is_none() {
+        if is_new && image.digest.is_none() && !context.fleet.is_confined {
             resolver.spread(&image).await;
         }
         image.tags_seen = search.tags_seen(is_new);

@@ -197,6 +197,23 @@ impl Relay {
         (self.open)(host.to_owned(), Purpose::Engine)
     }
 
+    /// The same for a stream to the agent's part for volumes.
+    pub fn volumes(&self, host: &str) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> {
+        (self.open)(host.to_owned(), Purpose::Volumes)
+    }
+
+    /// A relay with another `open`, whose streams count towards the limit of this one.
+    #[must_use]
+    pub fn through(
+        &self,
+        open: impl Fn(String, Purpose) -> BoxFuture<'static, io::Result<Box<dyn Socket>>>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self { open: Arc::new(open), permits: Arc::clone(&self.permits) }
+    }
+
     /// Serves a connection until it ends.
     pub async fn serve(self, socket: impl Socket, pings: Pings) {
         let handshake = h2::server::Builder::new()

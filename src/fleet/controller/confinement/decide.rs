@@ -1,0 +1,209 @@
+//! Decides about a request to an Engine, by the container, volume or image that it names.
+
+use std::collections::BTreeSet;
+
+use bollard::Docker;
+use bollard::models::{ContainerInspectResponse, ImageSummary};
+use bollard::query_parameters::ListContainersOptions;
+use engines::images::{Mark, list};
+use model::confinement::{Access, Scope};
+use model::images::Reference;
+use model::labels::{COMPOSE_PROJECT, PROJECT};
+use serde_json::{Value, json};
+use tokio::sync::OnceCell;
+
+use super::requests::{Kind, Listed};
+use super::review::{Review, builder, label};
+use crate::admin::{Admin, AdminError};
+
+/// Why a request doesn't reach its Engine.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum GateError {
+    #[error("Permission denied: a token for one project may not {0}")]
+    Denied(&'static str),
+    #[error("Permission denied: the token lacks permission 'deploy:{}' on the project of this {what}", if *.access == Access::Read { "read" } else { "write" })]
+    Lacks { access: Access, what: &'static str },
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    #[error(transparent)]
+    Engine(#[from] bollard::errors::Error),
+    #[error(transparent)]
+    Connection(#[from] std::io::Error),
+}
+
+pub(super) type Result<T = ()> = std::result::Result<T, GateError>;
+
+pub(super) const PRIVILEGED: GateError = GateError::Denied("use exec --privileged");
+
+/// One Engine, as one connection of a token reaches it.
+pub(super) struct Guarded {
+    pub(super) admin: Admin,
+    pub(super) scope: Scope,
+    pub(super) host: String,
+    pub(super) engine: Docker,
+    /// The ids of the images that the Engine has had before the first pull.
+    pub(super) earlier_images: OnceCell<BTreeSet<String>>,
+}
+
+impl Guarded {
+    /// Returns the answer if the Engine's own would show too much, and `None` if the request may go on.
+    pub(super) async fn decide(&self, request: &mut Listed) -> Result<Option<Value>> {
+        let name = &request.name;
+        match request.kind {
+            Kind::Version => {}
+            Kind::Container(access) => drop(self.container(name, access).await?),
+            Kind::InspectContainer => return self.inspect_container(name).await,
+            Kind::Download | Kind::Upload | Kind::Attach | Kind::CreateExec => {
+                self.enter(name).await?;
+            }
+            Kind::StartExec => self.enter(&self.container_of_exec(name).await?).await?,
+            Kind::Exec => {
+                drop(self.container(&self.container_of_exec(name).await?, Access::Write).await?);
+            }
+            Kind::Filtered => self.limit_filter(request)?,
+            Kind::Volume(access) => self.volume(name, access).await?,
+            Kind::UsersOfVolume => return self.users(request.filter("volume")).await.map(Some),
+            Kind::Network => {
+                let labels = self.engine.inspect_network(name, None).await?.labels;
+                let project = labels.and_then(|mut all| all.remove(COMPOSE_PROJECT));
+                self.require(&project.unwrap_or_default(), Access::Read, "network")?;
+            }
+            Kind::InspectImage => self.inspect_image(name).await?,
+            _ if !self.scope.deploys() => {
+                return Err(GateError::Denied("work on images with \"read\""));
+            }
+            Kind::ListImages => {
+                let ids = list(&self.engine).await?.into_keys();
+                return Ok(Some(
+                    ids.map(|id| json!(ImageSummary { id, ..Default::default() })).collect(),
+                ));
+            }
+            Kind::AskRegistry => return Ok(None),
+            Kind::Pull => {
+                self.pull(request.parameter("fromImage"), request.parameter("tag")).await?;
+            }
+            Kind::Mark => {
+                let tag = format!("{}:{}", request.parameter("repo"), request.parameter("tag"));
+                self.mark(name, &tag).await?;
+            }
+            Kind::Unmark => self.unmark(name).await?,
+        }
+        Ok(None)
+    }
+
+    fn require(&self, project: &str, access: Access, what: &'static str) -> Result {
+        if self.scope.allows(project, access) {
+            Ok(())
+        } else {
+            Err(GateError::Lacks { access, what })
+        }
+    }
+
+    async fn container(&self, id: &str, access: Access) -> Result<Box<ContainerInspectResponse>> {
+        let found = self.engine.inspect_container(id, None).await?;
+        self.require(label(&found, PROJECT), access, "container")?;
+        Ok(Box::new(found))
+    }
+
+    /// The settings of a container have secrets, so a token that only reads gets the state without them.
+    async fn inspect_container(&self, id: &str) -> Result<Option<Value>> {
+        let found = self.container(id, Access::Read).await?;
+        let sees_all = self.scope.allows(label(&found, PROJECT), Access::Write);
+        Ok((!sees_all)
+            .then(|| json!({ "Id": found.id, "Image": found.image, "State": found.state })))
+    }
+
+    async fn enter(&self, id: &str) -> Result {
+        let found = self.container(id, Access::Write).await?;
+        let (admin, project) = (&self.admin, label(&found, PROJECT));
+        let (state, records) = &admin.project_records(project).await?;
+        Ok(Review { admin, project, state, records }.entry(&self.host, &found).await?)
+    }
+
+    async fn container_of_exec(&self, id: &str) -> Result<String> {
+        let exec = self.engine.inspect_exec(id).await?;
+        let is_privileged =
+            exec.process_config.and_then(|process| process.privileged) == Some(true);
+        exec.container_id.filter(|_| !is_privileged).ok_or(PRIVILEGED)
+    }
+
+    fn limit_filter(&self, request: &mut Listed) -> Result {
+        let (label, kinds) = (request.filter("label").concat(), request.filter("type"));
+        let project = label.strip_prefix(&format!("{COMPOSE_PROJECT}=")).unwrap_or_default();
+        self.require(project, Access::Read, "list")?;
+        let mut filters = json!({ "label": [label] });
+        if !kinds.is_empty() {
+            filters["type"] = kinds.into();
+        }
+        request.parameters.insert("filters".to_owned(), filters.to_string());
+        Ok(())
+    }
+
+    async fn volume(&self, name: &str, access: Access) -> Result {
+        let mut labels = self.engine.inspect_volume(name).await?.labels;
+        self.require(&labels.remove(COMPOSE_PROJECT).unwrap_or_default(), access, "volume")
+    }
+
+    /// The ids of the containers that have a volume of the token.
+    async fn users(&self, volumes: Vec<String>) -> Result<Value> {
+        match volumes.as_slice() {
+            [one] if planner::commands::is_name(one) => self.volume(one, Access::Write).await?,
+            _ => return Err(GateError::Denied("list the containers of a host, or remove images")),
+        }
+        let filters = Some([("volume".to_owned(), volumes)].into());
+        let options = ListContainersOptions { all: true, filters, ..Default::default() };
+        let all = self.engine.list_containers(Some(options)).await?;
+        Ok(all.into_iter().map(|container| json!({ "Id": container.id })).collect())
+    }
+
+    async fn inspect_image(&self, name: &str) -> Result {
+        let found = self.engine.inspect_image(name).await?;
+        let (state, _) = self.admin.project_records("").await?;
+        builder(&state, &found).map_or(Ok(()), |owner| self.require(owner, Access::Read, "image"))
+    }
+
+    /// A pull moves a tag, and the next `up` of each project with that tag would follow it.
+    async fn pull(&self, repository: &str, version: &str) -> Result {
+        let separator = if version.contains(':') { '@' } else { ':' };
+        let wanted = Reference::parse(&format!("{repository}{separator}{version}")).ok();
+        let wanted = wanted.filter(|wanted| wanted.repository() == repository);
+        let wanted = wanted.ok_or(GateError::Denied("pull without a tag or a digest"))?;
+        let (state, _) = self.admin.project_records("").await?;
+        let is_shared = {
+            let proxy = state.ingress.settings.clone().unwrap_or_default();
+            let others =
+                state.projects.iter().filter(|(name, _)| !self.scope.allows(name, Access::Write));
+            let services = others.flat_map(|(_, project)| project.services.values());
+            let mut names = services.map(|own| &own.image.name).chain([&proxy.image]);
+            names.any(|name| Reference::parse(name).is_ok_and(|name| name == wanted))
+        };
+        if is_shared && wanted.digest.is_none() {
+            return Err(GateError::Denied(
+                "pull a tag that another project uses; give the key image a digest or another tag",
+            ));
+        }
+        let ids = || async { list(&self.engine).await.map(|all| all.into_keys().collect()) };
+        self.earlier_images.get_or_try_init(ids).await?;
+        Ok(())
+    }
+
+    /// Hosts remove marked images that no project needs, so an image that a user has brought must get no mark.
+    async fn mark(&self, image: &str, tag: &str) -> Result {
+        let (id, marks) = self.marks(image).await?;
+        let is_pulled = self.earlier_images.get().is_some_and(|earlier| !earlier.contains(&id));
+        let is_allowed = Mark::parse(tag).is_some() && (marks > 0 || is_pulled);
+        if is_allowed { Ok(()) } else { Err(GateError::Denied("tag images")) }
+    }
+
+    async fn unmark(&self, tag: &str) -> Result {
+        let is_spare = Mark::parse(tag).is_some() && self.marks(tag).await?.1 > 1;
+        if is_spare { Ok(()) } else { Err(GateError::Denied("remove images")) }
+    }
+
+    /// The id of an image, and the number of its marks.
+    async fn marks(&self, image: &str) -> Result<(String, usize)> {
+        let found = self.engine.inspect_image(image).await?;
+        let marks = found.repo_tags.iter().flatten().filter_map(|tag| Mark::parse(tag)).count();
+        Ok((found.id.unwrap_or_default(), marks))
+    }
+}
