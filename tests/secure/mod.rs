@@ -14,6 +14,7 @@ mod routes;
 mod scale;
 mod secrets;
 mod simulated_host;
+mod token_projects;
 mod token_routes;
 mod tokens;
 

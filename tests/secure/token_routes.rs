@@ -1,4 +1,4 @@
-//! Every route with no token, a wrong one, a reading, a writing and a managing one.
+//! Every route with no token, a wrong one, one for a project, a reading, a writing and a managing one.
 
 use portolan::http::{RouteText, routes};
 use serde_json::json;
@@ -12,13 +12,15 @@ use crate::harness::is_consul;
 enum Rank {
     Wrong,
     Without,
+    /// `token_projects` has what it may do over HTTPS.
+    OneProject,
     Reading,
     Writing,
     Managing,
     /// No token on a plain port.
     Nobody,
 }
-use Rank::{Managing, Nobody, Reading, Without, Writing, Wrong};
+use Rank::{Managing, Nobody, OneProject, Reading, Without, Writing, Wrong};
 
 /// Each stored name has this word, and no caller without a right may see it.
 const WORD: &str = "hush";
@@ -57,7 +59,8 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
             Wrong
         }
         _ if is(&["/v1/internal/acl/authorize"]) => Without,
-        _ if is(&["/v1/acl/token/self", "/v1/coordinate/node/"]) => Reading,
+        _ if is(&["/v1/acl/token/self"]) => OneProject,
+        _ if is(&["/v1/coordinate/node/"]) => Reading,
         _ if is(&["/v1/acl/", "/v1/snapshot"]) => Managing,
         "GET" if is(&lists) || *path == "/v1/query" => Without,
         "GET" => Reading,
@@ -148,6 +151,7 @@ async fn each_token_gives_only_its_rights_on_each_route() {
     let callers = [
         (Wrong, "0b7f2a4e-58c1-4c7e-9d0a-3f6e1b2c4d5e".to_owned()),
         (Without, String::new()),
+        (OneProject, server.token("shop", r#"deploy "shop" { policy = "write" }"#).await.secret),
         (Reading, server.token("reading", &rules("read")).await.secret),
         (Writing, server.token("writing", &rules("write")).await.secret),
         (Managing, managing["SecretID"].as_str().unwrap().to_owned()),

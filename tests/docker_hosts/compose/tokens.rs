@@ -15,6 +15,27 @@ services:
     ports: ['8080:80']
     deploy: {replicas: 5, update_config: {parallelism: 5, order: start-first, monitor: 1s}}
 ";
+const SHOP: &str = "
+services:
+  web:
+    image: ${REGISTRY}/box:1
+    command: sh -c 'echo version $$VERSION; exec httpd -f -h /etc'
+    environment: {VERSION: '${VERSION:-1}'}
+    init: true
+    stop_grace_period: 1s
+    ports: ['8081:80']
+    volumes: ['data:/data', './large:/large:ro']
+    deploy: {update_config: {monitor: 1s}, rollback_config: {monitor: 1s}}
+  tool:
+    image: box:1
+    command: sleep 1000
+    init: true
+    profiles: [admin]
+    volumes: ['/etc:/host:ro']
+volumes: {data: {}}
+";
+const WRITER: &str = "33333333-3333-3333-3333-333333333333";
+const READER: &str = "44444444-4444-4444-4444-444444444444";
 const APP: &str = "11111111-1111-1111-1111-111111111111";
 const CI: &str = "22222222-2222-2222-2222-222222222222";
 const APP_RULES: &str = r#"key_prefix "app/" { policy = "write" }
@@ -41,7 +62,12 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
     let site = Project::new(h1, "site", PROJECT);
     site.shell("compose up -d --wait");
     register(h4, "plain", &[h2, h4, h5]);
-    for (name, secret, rules) in [("app", APP, APP_RULES), ("ci", CI, r#"deploy = "write""#)] {
+    for (name, secret, rules) in [
+        ("app", APP, APP_RULES),
+        ("ci", CI, r#"deploy = "write""#),
+        ("writer", WRITER, r#"deploy "shop" { policy = "write" }"#),
+        ("reader", READER, r#"deploy "shop" { policy = "read" }"#),
+    ] {
         h1.run(&format!(
             "portolan acl policy create -name {name} -rules '{rules}'
              portolan acl token create -policy-name {name} -secret {secret}"
@@ -79,9 +105,10 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
         println!("none of {} requests and questions has failed", good.len());
     }
     println!("none of {answered} requests to the project has failed");
+    deploy_one_project(h1, h5);
     for host in all {
         host.wait_for_success("portolan status", seconds(30));
-        assert!([APP, CI].iter().all(|secret| !host.agent_log().contains(secret)));
+        assert!([APP, CI, WRITER, READER].iter().all(|secret| !host.agent_log().contains(secret)));
     }
 }
 
@@ -92,6 +119,67 @@ fn register(host: &Host, service: &str, others: &[&Host]) {
     for other in others {
         other.wait_for_success(&question, seconds(30));
     }
+}
+
+fn deploy_one_project(server: &Host, runner: &Host) {
+    let login = format!(
+        "set -e; export PORTOLAN_HOST=https://{}:8501 CONSUL_CACERT=../site/ca.pem CONSUL_HTTP_TOKEN={WRITER}
+         export DOCKER_CONFIG=$PWD/../login REGISTRY={}",
+        server.address(),
+        server.start_registry()
+    );
+    let shop = Project { prelude: &login, ..Project::new(runner, "shop", SHOP) };
+    shop.write("large", &"a".repeat(2 << 20));
+    shop.shell("docker login -u portolan --password-stdin $REGISTRY <<<portolan");
+    shop.shell("compose up -d --wait; VERSION=2 compose up -d --wait");
+    shop.shell("compose logs web | grep 'version 2'; compose rollback");
+    let as_reader = format!("CONSUL_HTTP_TOKEN={READER};");
+    for (line, expected) in [
+        ("compose ls -q", "shop"),
+        ("compose volumes -q", "shop_data"),
+        ("compose exec -T web sh -c 'cmp - /large && echo $VERSION' <large", "1"),
+        ("echo kept >a; compose cp a web:/data/a; compose cp web:/data/a b; cat b", "kept"),
+        ("compose run --rm -T web cat /data/a </dev/null", "kept"),
+        (&format!("{as_reader} compose top | grep -om1 httpd"), "httpd"),
+    ] {
+        assert_eq!(shop.shell(line).stdout, expected, "{line}");
+    }
+    shop.fails(&format!("{as_reader} compose exec -T web true"), &["deploy:write"]);
+    shop.fails(&format!("{as_reader} compose cp web:/data/a c"), &["deploy:write"]);
+    shop.fails(&format!("{as_reader} compose kill"), &["deploy:write"]);
+    stay_in_the_project(&shop, server);
+    shop.shell("compose --profile admin down -v");
+}
+
+fn stay_in_the_project(shop: &Project<'_>, server: &Host) {
+    server.run(
+        "docker volume create --label com.docker.compose.project=shop -o type=none -o o=bind -o device=/etc shop_etc
+         id=$(docker create box:1 true); docker commit -c 'ENV SERVICE_NAME=db' $id named; docker rm $id
+         portolan network create shop_lan",
+    );
+    shop.wait_for("compose volumes -q | grep shop_etc", seconds(60));
+    for (keys, words) in [
+        ("image: 'box:1', ports: ['8080:80']", "service new: ports"),
+        ("image: 'box:1', volumes: ['etc:/e']", "volumes.driver_opts"),
+        ("image: 'box:1', networks: [lan]", "does not belong"),
+        ("image: 'box:1', pull_policy: always", "a tag that another project uses"),
+        ("image: named", "SERVICE_NAME"),
+        ("build: .", "may not build"),
+    ] {
+        shop.write(
+            "new.yaml",
+            &format!("services: {{new: {{{keys}}}}}\nvolumes: {{etc: }}\nnetworks: {{lan: }}"),
+        );
+        shop.fails("compose -f new.yaml up -d", &[words]);
+    }
+    shop.write("new.yaml", "services: {web: {x-ingress: {host: shop.test, tls: 'off'}}}");
+    shop.shell("compose -f compose.yaml -f new.yaml --dry-run up -d");
+    shop.fails("compose -p site ps", &[r#"'deploy:read' on "site""#]);
+    shop.fails("compose exec -T --privileged web true", &["exec --privileged"]);
+    shop.fails("compose up -d tool", &["service tool: volumes"]);
+    shop.shell(&format!("CONSUL_HTTP_TOKEN={CI} compose up -d --wait tool; compose logs tool"));
+    shop.fails("compose exec -T tool true", &["service tool: volumes"]);
+    shop.fails("compose cp tool:/host/hostname c", &["service tool: volumes"]);
 }
 
 fn deploy_over_https(site: &Project<'_>, server: &Host, agent: &Host) {
