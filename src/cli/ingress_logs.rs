@@ -35,7 +35,7 @@ pub(super) struct Logs {
     #[command(flatten)]
     target: Servers,
     /// Keep showing new requests.
-    #[arg(short, long)]
+    #[arg(long)]
     follow: bool,
     /// Show so many of the last requests.
     #[arg(long, value_name = "number", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=TAIL_MAX))]

@@ -122,6 +122,10 @@ impl<'a> Up<'a> {
         if is_old && deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
             return Err(DeployError::BackupsUnknown.into());
         }
+        let mut routes = deployment.services.values().flat_map(|own| &own.service.routes);
+        if !snapshot.hosts.knows_route_options && routes.any(model::ingress::Route::has_options) {
+            anyhow::bail!(model::IngressProblem::ServersOutdated);
+        }
         if let Some(view) = &snapshot.stored {
             for warning in renew_mounts(&view.containers, &mut deployment) {
                 notify(Notice::Warning(&warning));

@@ -323,6 +323,8 @@ pub struct FleetView {
     pub volumes: BTreeMap<String, String>,
     /// The home host of each project that has had writable paths.
     pub data_homes: BTreeMap<String, crate::DataHome>,
+    /// False in the answer of an earlier release, which would drop the options of routes.
+    pub knows_route_options: bool,
     /// The networks of the cluster, each with the project that its label names.
     pub networks: BTreeMap<String, Option<String>>,
 }

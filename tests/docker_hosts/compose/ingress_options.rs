@@ -147,12 +147,12 @@ impl Visits<'_> {
         assert_eq!(chosen.len(), 1);
         // Without the agent, the files still name the copy that is gone.
         entry.stop_agent();
-        entry.run(&format!(
-            "nsenter -n -t $(docker inspect -f '{{{{.State.Pid}}}}' {}) \
-                 iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
-            chosen[0]
-        ));
+        let pid =
+            entry.run(&format!("docker inspect -f '{{{{.State.Pid}}}}' {}", chosen[0])).stdout;
+        let rule = "INPUT -p tcp -j REJECT --reject-with tcp-reset";
+        entry.run(&format!("nsenter -n -t {pid} iptables -A {rule}"));
         assert_eq!(self.visitor.run(&self.curl("-f -b JAR -d kept a.test/cart")).stdout, "kept");
+        entry.run(&format!("nsenter -n -t {pid} iptables -D {rule}"));
         entry.restart_agent();
         entry.wait_for_success("portolan ingress ls", seconds(60));
     }
@@ -175,7 +175,7 @@ impl Visits<'_> {
         assert_eq!(of_name.matches(" a.test/office ").count(), 2, "{of_name}");
         let all = entry.run("docker logs portolan-ingress");
         assert!(!all.contains("token") && !all.contains("well-known"), "{all:?}");
-        self.site.shell("portolan ingress logs -f -json &>followed &");
+        self.site.shell("portolan ingress logs -follow -json &>followed &");
         self.site.wait_for("grep /page followed", seconds(30));
         self.expect_status("a.test/later", 200);
         self.site.wait_for(r#"grep '"url":"a.test/later"' followed"#, seconds(30));

@@ -106,6 +106,7 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
     });
     let volumes = state.volumes.iter().map(|(name, record)| (name.clone(), record.host.clone()));
     FleetView {
+        knows_route_options: true,
         networks: [].into(),
         server: server.to_owned(),
         hosts: hosts.collect(),

@@ -41,7 +41,7 @@ impl Scope {
             .retain(|name, on| hosts.get(on).is_some_and(|on| on.host.volumes.contains_key(name)));
         data_homes.retain(|project, _| self.0.contains_key(project));
         networks.retain(|_, of| of.as_ref().is_some_and(|of| self.0.contains_key(of)));
-        FleetView { server, hosts, volumes, data_homes, networks, is_confined: true }
+        FleetView { server, hosts, volumes, data_homes, networks, is_confined: true, ..all }
     }
 
     fn host(&self, mut all: Host) -> Host {
