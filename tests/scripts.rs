@@ -46,7 +46,7 @@ scenarios! {
     recipes: [],
     restart: [],
     services: [],
-    traffic: [("PARTS", "switch backup port removal")],
+    traffic: [("PARTS", "switch backup removal"), ("SLOWDOWN", "3")],
     tunnel: [],
     tutorial: [],
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::check::Problem;
 use super::host::Overlay;
+use super::traffic::IPV6_MTU_MIN;
 
 /// How often the filter is compared with the kernel. The reload of a firewall can remove it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,8 +40,9 @@ impl Overlay {
         let state = self.inner.state.lock();
         let networks = state.all_networks().map(|network| network.number).collect();
         let hosts = self.inner.hosts.borrow();
+        let mtu = hosts.iter().flatten().map(|(_, host)| host.mtu).min().unwrap_or(IPV6_MTU_MIN);
         let hosts = hosts.as_ref().map(|all| all.values().map(|host| host.address).collect());
-        self.inner.kernel.admit(networks, hosts, state.traffic);
+        self.inner.kernel.admit(networks, hosts, state.traffic, state.traffic.mtu(mtu));
     }
 
     async fn keep_filter(self, mut shutdown: Shutdown) {

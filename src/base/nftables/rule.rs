@@ -33,6 +33,8 @@ const FIRST_WORD: u32 = 8;
 const CONNECTION_STATE: u32 = 0;
 const CONNECTION_DIRECTION: u32 = 1;
 const CONNECTION_ZONE: u32 = 17;
+const CONNECTION_STATUS: u32 = 2;
+const STATUS_TRANSLATED: u32 = 0x20;
 const STATE_NEW: u32 = 8;
 const TCP_OPTION: u32 = 1;
 /// The option of TCP with the maximum segment size. Source: RFC 9293, section 3.2.
@@ -95,6 +97,10 @@ pub enum Step<'a> {
     HasMark(u32),
     /// Sets these bits in the mark of the packet, which routing rules can read.
     MarkPacket(u32),
+    /// Ends the rule if the mark of the connection has one of these bits.
+    LacksMark(u32),
+    /// Ends the rule unless the destination of the connection was translated.
+    IsTranslated,
     /// Ends the rule if the connection has had an answer.
     IsNew,
     /// Ends the rule unless the packet goes back to the side that began the connection, or, with `false`, comes from it.
@@ -341,6 +347,12 @@ fn encode_for_connections(rule: &mut Vec<u8>, step: Step<'_>) {
     };
     match step {
         Step::HasMark(bits) => has_bits(rule, CONNECTION_MARK, bits),
+        Step::LacksMark(bits) => {
+            load(rule, c"ct", CONNECTION_MARK);
+            mask(rule, bits, 0);
+            compare(rule, CmpOps::Eq, &[0; 4]);
+        }
+        Step::IsTranslated => has_bits(rule, CONNECTION_STATUS, STATUS_TRANSLATED),
         Step::IsNew => has_bits(rule, CONNECTION_STATE, STATE_NEW),
         Step::Mark(bits) => {
             load(rule, c"ct", CONNECTION_MARK);

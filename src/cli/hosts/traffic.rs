@@ -32,7 +32,27 @@ The hosts need UDP port 4789 between them.";
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Checked {
+    hosts: Vec<CheckedHost>,
     problems: Vec<Problem>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CheckedHost {
+    /// The longest packet from each host; empty if this host has tested nothing.
+    received: Vec<u32>,
+}
+
+impl Checked {
+    /// Whether a host has received nothing from another one that has taken part.
+    fn is_blocked(&self) -> bool {
+        self.hosts.iter().enumerate().any(|(to, host)| {
+            let mut ways = host.received.iter().zip(&self.hosts).enumerate();
+            ways.any(|(from, (length, sender))| {
+                from != to && *length == 0 && !sender.received.is_empty()
+            })
+        })
+    }
 }
 
 pub(super) async fn run(
@@ -52,19 +72,21 @@ pub(super) async fn run(
         encrypt_traffic(api).await?;
         return console.print("The traffic between hosts is encrypted.").map(|()| DONE);
     }
+    let was_encrypted: bool = api.get_json("internal/network-encryption", &[]).await?;
     let last = switch(api, false).await?;
     if !last.is_done {
         bail!("{}\nThe encryption is not off yet. Run this again", obstacles(&last));
     }
-    console.print("The traffic between hosts is not encrypted.")?;
     // A cluster without networks has nothing to check.
-    if let Ok(answer) = api.put("internal/network-check", &[], Vec::new()).await {
-        let Checked { problems } = answer.json()?;
-        if !problems.is_empty() {
-            return console.fail(lines(&problems));
+    if was_encrypted && let Ok(answer) = api.put("internal/network-check", &[], Vec::new()).await {
+        let checked: Checked = answer.json()?;
+        if checked.is_blocked() {
+            console.print_error(lines(&checked.problems))?;
+            encrypt_traffic(api).await?;
+            return console.fail("Plain packets don't arrive, so the traffic is encrypted again.");
         }
     }
-    Ok(DONE)
+    console.print("The traffic between hosts is not encrypted.").map(|()| DONE)
 }
 
 /// Turns the encryption on. If the hosts can't begin with it, they return to how they were.

@@ -2,7 +2,7 @@
 //!
 //! The hosts keep their addresses inside WireGuard, so no network changes when the encryption begins or
 //! ends. A routing table has a route to each other host through the interface, and two routing rules choose
-//! that table: one for VXLAN, and one for packets with a mark, which `encryption_table` sets for forwarded
+//! that table: one for VXLAN, and one for packets with a mark, which `encryption_chains` sets for forwarded
 //! ports. All other traffic of the host keeps its way, so a fault here can't lock an administrator out.
 //!
 //! VXLAN is chosen by its port and not by a mark, because the reload of a firewall removes all tables of
@@ -11,18 +11,15 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 
 use base::netns::Namespace;
-use base::nftables::{TableWriter, remove_table};
-use parking_lot::Mutex;
 use rtnetlink::packet_route::address::AddressScope;
 use rtnetlink::packet_route::route::{RouteProtocol, RouteScope};
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage, RulePortRange};
 use rtnetlink::packet_route::{AddressFamily, IpProtocol, RouteNetlinkMessage};
 use rtnetlink::{AddressMessageBuilder, LinkUnspec, LinkWireguard, RouteMessageBuilder};
 
-use super::encryption_table::{self, PACKET_MARK, TABLE};
+use super::encryption_chains::{FOREIGN_MARKS, PACKET_MARK};
 use super::links::{self, Link, VXLAN_PORT};
 use super::netlink::{Change, Netlink};
 use super::networks::{Kernel, VXLAN_BYTES};
@@ -30,12 +27,15 @@ use super::settings::Settings;
 use super::wireguard::{Device, INTERFACE, Key, Peers, WIREGUARD_PORT, WireGuard};
 use crate::traffic::Stage;
 
-/// The number of the routing table, and the priority of its rules.
+/// The number of the routing table.
 const ROUTES: u32 = WIREGUARD_PORT as u32;
+/// The rules come before those for a second network card. A rule without a priority takes the number before them.
+const PRIORITY: u32 = 20;
 /// No packet has this address. The kernel's check of senders (`rp_filter`) fails on an interface without one.
 const PLACEHOLDER: Ipv4Addr = Ipv4Addr::new(169, 254, 47, 90);
 
 /// What the kernel should have while the encryption is not off.
+#[derive(Clone, PartialEq)]
 pub(crate) struct Encryption {
     pub(crate) stage: Stage,
     pub(crate) private_key: Key,
@@ -43,17 +43,13 @@ pub(crate) struct Encryption {
     pub(crate) peers: Option<Peers>,
     /// The longest packet of a container.
     pub(crate) mtu: u32,
-    pub(crate) writer: Arc<Mutex<TableWriter>>,
 }
 
 impl Kernel {
     /// Makes the kernel equal to `wanted`. Returns the interface with the peers that it had before.
     pub(crate) async fn keep_encryption(&self, wanted: Encryption) -> io::Result<Device> {
-        let Encryption { stage, private_key, peers, mtu, writer } = wanted;
+        let Encryption { stage, private_key, peers, mtu } = wanted;
         let (host, own, mtu) = (&self.0.host, self.0.address, mtu + VXLAN_BYTES);
-        // The table comes first: without an interface, it keeps forwarded ports from sending plain packets.
-        let table = encryption_table::table(stage, own, mtu);
-        host.run(move || writer.lock().keep(&table)).await?;
         let mut wireguard = host.run(WireGuard::open).await?;
         let mut netlink = Netlink::open(host).await?;
         let link = find_or_create(&mut netlink).await?;
@@ -84,6 +80,11 @@ impl Kernel {
         keep_rules(&mut netlink, stage).await.map(|()| device)
     }
 
+    /// Only reads the interface.
+    pub(crate) async fn read_encryption(&self) -> io::Result<Device> {
+        self.0.host.run(|| WireGuard::open()?.read()).await
+    }
+
     /// Removes all that [`Self::keep_encryption`] has created.
     pub(crate) async fn remove_encryption(&self) -> io::Result<()> {
         remove_encryption(&self.0.host).await
@@ -96,7 +97,7 @@ pub(super) async fn remove_encryption(host: &Namespace) -> io::Result<()> {
         keep_rules(&mut netlink, Stage::Off).await?;
         links::remove(&mut netlink, std::iter::once(&link)).await?;
     }
-    host.run(|| remove_table(TABLE)).await
+    Ok(())
 }
 
 async fn find(netlink: &mut Netlink) -> io::Result<Option<Link>> {
@@ -125,7 +126,10 @@ async fn switch_on(netlink: &mut Netlink, link: &Link, mtu: u32) -> io::Result<(
 }
 
 async fn keep_rules(netlink: &mut Netlink, stage: Stage) -> io::Result<()> {
-    let marked = vec![RuleAttribute::FwMark(PACKET_MARK), RuleAttribute::FwMask(PACKET_MARK)];
+    let marked = vec![
+        RuleAttribute::FwMark(PACKET_MARK),
+        RuleAttribute::FwMask(PACKET_MARK | FOREIGN_MARKS),
+    ];
     let of_tunnel = vec![
         RuleAttribute::Iifname(links::LOOPBACK.to_owned()), // what this host itself sends
         RuleAttribute::IpProtocol(IpProtocol::Udp),
@@ -136,7 +140,7 @@ async fn keep_rules(netlink: &mut Netlink, stage: Stage) -> io::Result<()> {
         (rule.header.family, rule.header.action) = (AddressFamily::Inet, RuleAction::ToTable);
         rule.attributes = attributes;
         rule.attributes.extend([
-            RuleAttribute::Priority(ROUTES),
+            RuleAttribute::Priority(PRIORITY),
             RuleAttribute::Table(ROUTES),
             // systemd-networkd removes all other rules that it doesn't know.
             RuleAttribute::Protocol(RouteProtocol::Kernel),

@@ -27,10 +27,11 @@ use base::nftables::{Chain, Field, Hook, IPV4, Key, Set, Side, Step, Table, Tabl
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 use parking_lot::Mutex;
 
+use super::encryption_chains;
 use super::entries::Entries;
 use super::links::{self, TUNNEL, VXLAN_PORT};
 use super::netlink::Netlink;
-use super::networks::{Kernel, Shared};
+use super::networks::{Kernel, Shared, VXLAN_BYTES};
 use super::wireguard::INTERFACE;
 use crate::traffic::Stage;
 
@@ -42,10 +43,11 @@ pub(crate) const PROBE_NUMBER: u32 = CHECK_NUMBER - 1;
 
 pub(super) const TABLE: &CStr = c"portolan-tunnel";
 const NETWORKS: &CStr = c"networks";
-const HOSTS: &CStr = c"hosts";
-const OWN: &CStr = c"own";
+pub(super) const HOSTS: &CStr = c"hosts";
+pub(super) const OWN: &CStr = c"own";
 const SENDERS: &CStr = c"senders";
 
+pub(super) const PROBE: &[u8] = &PROBE_NUMBER.to_be_bytes();
 const UDP: &[u8] = &[17];
 const PORT: &[u8] = &VXLAN_PORT.to_be_bytes();
 const FAMILY: &[u8] = &[IPV4.number];
@@ -73,6 +75,8 @@ pub(super) struct Filter {
 
 #[derive(Clone, Debug)]
 struct Wanted {
+    /// The longest packet of a container.
+    mtu: u32,
     stage: Stage,
     networks: BTreeSet<u32>,
     hosts: Option<BTreeSet<Ipv4Addr>>,
@@ -93,10 +97,11 @@ impl Kernel {
         networks: BTreeSet<u32>,
         hosts: Option<BTreeSet<Ipv4Addr>>,
         stage: Stage,
+        mtu: u32,
     ) {
         let mut wanted = self.0.filter.wanted.lock();
         let hosts = hosts.or_else(|| wanted.take()?.hosts);
-        *wanted = Some(Wanted { stage, networks, hosts });
+        *wanted = Some(Wanted { mtu, stage, networks, hosts });
     }
 
     /// Makes the filter in the kernel equal to the last call of [`Self::admit`].
@@ -115,7 +120,7 @@ impl Shared {
     pub(super) async fn keep_filter(&self) -> io::Result<()> {
         let _turn = self.filter.turn.lock().await;
         let wanted = self.filter.wanted.lock().clone();
-        let Some(Wanted { stage, mut networks, hosts }) = wanted else { return Ok(()) };
+        let Some(Wanted { mtu, stage, mut networks, hosts }) = wanted else { return Ok(()) };
         networks.extend(self.namespaces.list()?);
         networks.extend((stage != Stage::Off).then_some(PROBE_NUMBER));
         if networks.is_empty() {
@@ -132,7 +137,7 @@ impl Shared {
             hosts
         };
         let (table, writer) =
-            (table(self.address, networks, &hosts, stage), Arc::clone(&self.filter.writer));
+            (table(self.address, networks, &hosts, stage, mtu), Arc::clone(&self.filter.writer));
         if self.host.run(move || writer.lock().keep(&table)).await? {
             tracing::info!("put back the filter of the tunnel, which another program had changed");
         }
@@ -159,6 +164,7 @@ fn table(
     networks: BTreeSet<u32>,
     hosts: &BTreeSet<Ipv4Addr>,
     stage: Stage,
+    mtu: u32,
 ) -> Table {
     let others = hosts.iter().filter(|host| **host != own).map(|host| host.to_bits());
     let sets = vec![
@@ -175,6 +181,8 @@ fn table(
     ];
     if stage != Stage::Off {
         senders.push(vec![Meta(MetaKeys::Iifname), Equals(WIREGUARD), Accept]);
+        // A plain probe would prove nothing.
+        senders.push(vec![Load(NUMBER), Equals(PROBE), Drop]);
     }
     if stage != Stage::On {
         senders
@@ -195,6 +203,9 @@ fn table(
             [Meta(MetaKeys::Oifname), Differs(WIREGUARD), Load(NUMBER), IsIn(NETWORKS), Drop];
         let rules = vec![[&IS_IPV4[..], &IS_TO_TUNNEL, &plain].concat()];
         chains.push(Chain { name: c"leaving", hook: Some(Hook::Postrouting), rules });
+    }
+    if stage != Stage::Off {
+        chains.extend(encryption_chains::chains(stage, own, mtu + VXLAN_BYTES));
     }
     Table { name: TABLE, sets, chains }
 }

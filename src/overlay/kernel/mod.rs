@@ -35,7 +35,7 @@ mod balancer_table;
 mod balancer_tests;
 mod container_end;
 mod encryption;
-mod encryption_table;
+mod encryption_chains;
 mod entries;
 mod filter;
 mod links;

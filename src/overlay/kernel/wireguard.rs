@@ -130,7 +130,7 @@ impl WireGuard {
         self.connection.exchange(&change, |_| {})
     }
 
-    fn read(&mut self) -> io::Result<Device> {
+    pub(super) fn read(&mut self) -> io::Result<Device> {
         let question = request(self.family, DUMP, |message| {
             message.extend(GET_DEVICE);
             put(message, DEVICE_NAME, INTERFACE.to_bytes_with_nul());

@@ -2,15 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
 use base::model::{Feature, SessionId};
-use base::nftables::TableWriter;
 use base::time;
 use client::Watcher;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -20,12 +17,14 @@ use crate::host::Overlay;
 use crate::kernel::{Encryption, Key, Peers};
 use crate::records::ONLY;
 
-/// How often the kernel is compared and probes are sent. It is multiplied for many hosts, so that the cost of
+/// How often probes are sent. It is multiplied for many hosts, so that the cost of
 /// a host doesn't grow with the cluster.
 const ROUND: Duration = Duration::from_secs(2);
 const HOSTS_A_ROUND: usize = 100;
 /// How often the records of this host are compared with the store, which a restore may have changed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
+/// How often this host puts back what other programs have removed from the kernel.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(7);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// What this host publishes.
@@ -44,7 +43,8 @@ struct Keeper<'a> {
     /// The other hosts by name; `None` until they were read.
     peers: Option<BTreeMap<String, PeerRecord>>,
     prober: Prober,
-    writer: Arc<Mutex<TableWriter>>,
+    /// What the kernel has got, and when.
+    applied: Option<(Encryption, Instant)>,
     own: Own,
 }
 
@@ -106,7 +106,7 @@ impl Overlay {
                 watcher: self.directory().traffic_peers().watch(),
                 peers: None,
                 prober: Prober::default(),
-                writer: Arc::default(),
+                applied: None,
                 own: Own::default(),
             };
             // The kernel must not wait for the store. Dropping a write is safe: it is compared again.
@@ -206,11 +206,19 @@ impl Keeper<'_> {
         });
         let peers: Option<Peers> = (self.peers.as_ref())
             .map(|peers| peers.values().map(|peer| (peer.key, peer.address)).collect());
-        let (private_key, writer) = (self.private_key, Arc::clone(&self.writer));
-        let wanted = Encryption { stage, private_key, peers: peers.clone(), mtu, writer };
-        let device = inner.kernel.keep_encryption(wanted).await?;
+        let wanted = Encryption { stage, private_key: self.private_key, peers: peers.clone(), mtu };
+        let applied = self
+            .applied
+            .take()
+            .filter(|(last, at)| *last == wanted && at.elapsed() < REPAIR_INTERVAL);
+        let device = if applied.is_some() {
+            inner.kernel.read_encryption().await?
+        } else {
+            let device = inner.kernel.keep_encryption(wanted.clone()).await?;
+            inner.kernel.keep_filter().await.map(|()| device)?
+        };
+        self.applied = applied.or_else(|| Some((wanted, time::now())));
         self.own.peer = Some(PeerRecord { key: device.public_key, address: inner.options.address });
-        inner.kernel.keep_filter().await?;
         if time::now() >= *next_round {
             let peers = peers.unwrap_or_default();
             *next_round =

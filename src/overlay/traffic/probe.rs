@@ -19,7 +19,7 @@ use crate::kernel::{Device, Network, PROBE_NUMBER, Peers};
 /// After so many rounds of silence, probes count as lost. WireGuard needs up to 20 s to replace a session.
 const LOST_ROUNDS: u32 = 12;
 /// For so many rounds, a probe shows that the way is open.
-const RECENT_ROUNDS: u32 = 3;
+const RECENT_ROUNDS: u32 = 5;
 /// WireGuard's own packets of a round have fewer bytes, and the probes have more.
 const PROBE_BYTES_MIN: u64 = 1000;
 /// Maximum number of hosts that a report names.

@@ -97,7 +97,7 @@ impl Loss {
                 "Encrypted packets get lost",
                 format!(
                     "Allow UDP port {WIREGUARD_PORT} in both directions, in the firewalls of these hosts \
-                     and of their providers."
+                     and of their providers. No rule of \"ip rule\" may overrule those of table 4790."
                 ),
             ),
             Self::Decrypted => (

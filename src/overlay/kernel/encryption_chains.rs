@@ -1,4 +1,4 @@
-//! The table that leads the connections of forwarded ports (`ports`) through WireGuard.
+//! The chains in the filter's table that lead the connections of forwarded ports (`ports`) through WireGuard.
 //!
 //! The host that forwards a connection marks it at its first packet. The host with the copy marks each
 //! connection that arrives through WireGuard, so that the answers return there. A connection from before the
@@ -8,31 +8,30 @@ use std::ffi::CStr;
 use std::net::Ipv4Addr;
 
 use base::nftables::Step::{
-    Address, Differs, Drop, Equals, Goto, HasMark, IsAnswer, IsNew, IsNotIn, LimitSegments, Load,
-    Mark, MarkPacket, Meta, Translate,
+    Address, Differs, Drop, Equals, Goto, HasMark, IsAnswer, IsIn, IsNew, IsNotIn, IsTranslated,
+    LacksMark, LimitSegments, Load, Mark, MarkPacket, Meta, Translate,
 };
-use base::nftables::{Chain, Hook, IPV4, Key, Set, Side, Table};
+use base::nftables::{Chain, Hook, IPV4, Side};
 use netlink_bindings::nftables::MetaKeys;
 
-use super::filter::{IS_IPV4, IS_TO_TUNNEL, NUMBER, PROBE_NUMBER, WIREGUARD};
+use super::filter::{HOSTS, IS_IPV4, IS_TO_TUNNEL, NUMBER, OWN, PROBE, WIREGUARD};
 use super::ports::FORWARDED;
 use crate::traffic::Stage;
 
-pub(super) const TABLE: &CStr = c"portolan-traffic";
-const OWN: &CStr = c"own";
 const MARKS: &CStr = c"marks";
 /// The bit in the mark of a packet that goes through WireGuard.
 pub(super) const PACKET_MARK: u32 = 0x1000;
 /// The bits in the mark of a connection whose requests, or whose answers, go through WireGuard.
 const REQUESTS: u32 = 0x1000;
 const ANSWERS: u32 = 0x0800;
+/// The marks of wg-quick and NetBird have the bits above too. These tell them from ours.
+pub(super) const FOREIGN_MARKS: u32 = 0xc000;
 const TCP: &[u8] = &[6];
 /// The headers of IPv4 and TCP.
 const TCP_HEADER_BYTES: u32 = 40;
-const PROBE: &[u8] = &PROBE_NUMBER.to_be_bytes();
 
-/// The table of the host with the address `own`, whose WireGuard interface has this `mtu`.
-pub(super) fn table(stage: Stage, own: Ipv4Addr, mtu: u32) -> Table {
+/// The chains of the host with the address `own`, whose WireGuard interface has this `mtu`.
+pub(super) fn chains(stage: Stage, own: Ipv4Addr, mtu: u32) -> Vec<Chain> {
     let was_encrypted = [&IS_IPV4[..], &[Meta(MetaKeys::Iifname), Equals(WIREGUARD)]].concat();
     let segment = u16::try_from(mtu.saturating_sub(TCP_HEADER_BYTES)).unwrap_or(u16::MAX);
     let is_for_others = [Load(IPV4.address(Side::Destination)), IsNotIn(OWN)];
@@ -44,13 +43,29 @@ pub(super) fn table(stage: Stage, own: Ipv4Addr, mtu: u32) -> Table {
             .concat(),
     ];
     let routing = vec![[&was_encrypted[..], &[IsNew, Mark(ANSWERS)]].concat(), vec![Goto(MARKS)]];
-    let is_request = [HasMark(FORWARDED), HasMark(REQUESTS), IsAnswer(false)];
-    let mut marks = vec![vec![HasMark(ANSWERS), IsAnswer(true), MarkPacket(PACKET_MARK)]];
+    let to_host =
+        [HasMark(FORWARDED), IsTranslated, Load(IPV4.address(Side::Destination)), IsIn(HOSTS)];
+    let is_forwarded = [&IS_IPV4[..], &to_host].concat();
+    let is_request = [&is_forwarded[..], &[HasMark(REQUESTS), IsAnswer(false)]].concat();
+    let mut marks = vec![vec![
+        HasMark(ANSWERS),
+        LacksMark(FOREIGN_MARKS),
+        IsAnswer(true),
+        MarkPacket(PACKET_MARK),
+    ]];
     let mut leaving = Vec::new();
     if stage >= Stage::Sending {
-        marks.push(vec![HasMark(FORWARDED), IsNew, Mark(REQUESTS)]);
-        leaving
-            .push([&is_request[..], &[Meta(MetaKeys::Oifname), Differs(WIREGUARD), Drop]].concat());
+        marks.push([&is_forwarded[..], &[IsNew, Mark(REQUESTS)]].concat());
+        let if_plain = [Meta(MetaKeys::Oifname), Differs(WIREGUARD), Drop];
+        // This one also covers an open connection to a host that has gone.
+        let was_request = [
+            HasMark(FORWARDED),
+            HasMark(REQUESTS),
+            LacksMark(FOREIGN_MARKS),
+            IsTranslated,
+            IsAnswer(false),
+        ];
+        leaving.extend([&is_request[..], &was_request].map(|steps| [steps, &if_plain].concat()));
     } else {
         // The probes try the way before the containers depend on it.
         let of_probe = [Load(NUMBER), Equals(PROBE), MarkPacket(PACKET_MARK)];
@@ -58,19 +73,17 @@ pub(super) fn table(stage: Stage, own: Ipv4Addr, mtu: u32) -> Table {
     }
     marks.push([&is_request[..], &[MarkPacket(PACKET_MARK)]].concat());
     // Other hosts accept only this address from this one, and masquerading may choose another.
-    let source = [&IS_IPV4[..], &is_request, &[Address(own), Translate(Side::Source, IPV4)]];
-    let chains = vec![
-        Chain { name: c"arriving", hook: Some(Hook::Prerouting), rules: arriving },
+    let source = [&is_request[..], &[Address(own), Translate(Side::Source, IPV4)]];
+    vec![
+        Chain { name: c"decrypted", hook: Some(Hook::Prerouting), rules: arriving },
         Chain { name: c"routing", hook: Some(Hook::RoutingArriving), rules: routing },
         Chain {
-            name: c"programs",
+            name: c"routing-programs",
             hook: Some(Hook::RoutingOutput),
             rules: vec![vec![Goto(MARKS)]],
         },
         Chain { name: MARKS, hook: None, rules: marks },
-        Chain { name: c"leaving", hook: Some(Hook::Postrouting), rules: leaving },
+        Chain { name: c"forwarded", hook: Some(Hook::Postrouting), rules: leaving },
         Chain { name: c"sources", hook: Some(Hook::NewLeavingFirst), rules: vec![source.concat()] },
-    ];
-    let own = Set { name: OWN, key: Key::Ipv4Address, elements: [own.to_bits()].into() };
-    Table { name: TABLE, sets: vec![own], chains }
+    ]
 }
