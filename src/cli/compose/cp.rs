@@ -84,6 +84,17 @@ impl<'a> Remote<'a> {
             let options = ContainerArchiveInfoOptions { path: path.to_owned() };
             match self.engine.get_container_archive_info(self.id, Some(options)).await {
                 Err(error) if is_missing(&error) => Ok(None),
+                // A server refuses a download for the same reason, and names it there.
+                Err(
+                    error @ bollard::errors::Error::DockerResponseServerError {
+                        status_code: 403,
+                        ..
+                    },
+                ) => {
+                    let options = DownloadFromContainerOptions { path: path.to_owned() };
+                    let mut archive = self.engine.download_from_container(self.id, Some(options));
+                    Err(engine_error(archive.next().await.and_then(Result::err).unwrap_or(error)))
+                }
                 // The answer has no body, so it has no reason either.
                 Err(bollard::errors::Error::DockerResponseServerError { status_code, .. }) => {
                     Err(anyhow!("the Engine can't look at {path} (status {status_code})"))
