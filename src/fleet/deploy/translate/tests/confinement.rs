@@ -97,8 +97,8 @@ fn a_key_is_allowed_or_named_whatever_stands_beside_it() {
 
 #[test]
 fn a_deployment_that_no_file_gives_is_refused() {
-    let keys = "volumes: ['v:/v', './conf:/c:ro'], ports: ['8081:80'], x-ingress: shop.test";
-    let honest = translated(&Folder::new(), keys, "volumes: {v: {}}").unwrap();
+    let keys = "volumes: ['own:/v', './conf:/c:ro'], ports: ['8081:80'], x-ingress: shop.test";
+    let honest = translated(&Folder::new(), keys, "volumes: {own: {}}").unwrap();
     assert_eq!(result(&honest), "ok");
     let driver = json!({ "DriverConfig": { "Options": { "device": "/" } } });
     for (path, value) in [
@@ -134,9 +134,9 @@ fn a_deployment_that_no_file_gives_is_refused() {
 
 #[test]
 fn a_service_keeps_what_an_administrator_has_given_it() {
-    let keys = "ports: ['127.0.0.1:443:80'], x-ingress: {host: blog.test, path: /shop}, x-backup: true, volumes: ['v:/v']";
+    let keys = "ports: ['127.0.0.1:443:80'], x-ingress: {host: blog.test, path: /shop}, x-backup: true, volumes: ['own:/v']";
     let (folder, mut state) = (Folder::new(), neighbours());
-    let deployment = |keys: &str| translated(&folder, keys, "volumes: {v: {}}").unwrap();
+    let deployment = |keys: &str| translated(&folder, keys, "volumes: {own: {}}").unwrap();
     let given = deployment(keys).services.remove("a").unwrap();
     state.projects.get_mut("p").unwrap().services = [("a".to_owned(), given.service)].into();
     let claims = Claims::new(&state, "p", |_| Some(given.template.clone()));
