@@ -199,7 +199,8 @@ impl Visits<'_> {
     fn with_the_oldest_caddy(&self, programs: &Path) {
         let entry = self.site.host;
         entry.run(&format!(
-            "cd {}; cp {}/caddy-old bin/caddy; tar -c . | docker import - caddy:old
+            "cd {}; cp {}/caddy-old bin/caddy; cp --parents $(ldd bin/caddy | grep -o '/[^ ]*') .
+             tar -c . | docker import - caddy:old
              portolan ingress set -image caddy:old",
             entry.file("image").display(),
             programs.display()
