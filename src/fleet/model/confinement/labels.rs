@@ -29,11 +29,16 @@ pub(super) fn check_labels(project: &str, key: &str, all: &BTreeMap<String, Stri
     })
 }
 
+/// The end of the variables for which the runtimes of NVIDIA and AMD add devices. One may be an Engine's default.
+const DEVICES: &str = "_VISIBLE_DEVICES";
+
 /// Checks variables of the form `NAME=VALUE`.
 pub(super) fn check_variables<'a>(key: &str, all: impl IntoIterator<Item = &'a str>) -> Result {
     let names = all.into_iter().filter_map(|variable| Some(variable.split_once('=')?.0));
     // A host would fill in a placeholder, and so make another name.
-    require_each(key, names, |name| !steers_catalog(name) && !name.contains("{{"))
+    require_each(key, names, |name| {
+        !steers_catalog(name) && !name.contains("{{") && !name.ends_with(DEVICES)
+    })
 }
 
 /// Checks the names of the labels, and the variables, that a container inherits from its image.

@@ -163,8 +163,22 @@ fn check_logging(logging: &Object) -> Result {
             require_each("logging.driver", [read(key, value)?], among("json-file local none"))
         }
         "Config" => {
-            let names = read::<BTreeMap<&str, &str>>(key, value)?.into_keys();
-            require_each("logging.options", names, among(LOG_OPTIONS))
+            let options: BTreeMap<&str, &str> = read(key, value)?;
+            // The Engine runs the tag as a template, outside of any container's limits.
+            let mut actions =
+                options.get("tag").into_iter().flat_map(|tag| tag.split("{{").skip(1));
+            let is_field = |action: &str| {
+                action
+                    .split_once("}}")
+                    .and_then(|(inside, _)| inside.trim().strip_prefix('.'))
+                    .is_some_and(|name| name.chars().all(char::is_alphabetic))
+            };
+            require(
+                actions.all(is_field),
+                "logging.options",
+                Why::Only("a tag with plain fields"),
+            )?;
+            require_each("logging.options", options.into_keys(), among(LOG_OPTIONS))
         }
         _ => Err(Forbidden::new(key, Why::Malformed)),
     })
