@@ -22,10 +22,10 @@ pub(crate) const FORWARDED_PORTS: Acceptance = Acceptance {
 };
 
 /// Accepts the connections of containers to published ports of their own host. Without the userland proxy,
-/// these stay on the gateway bridge, where Docker drops all traffic between containers.
+/// Docker drops them within the gateway bridge, and on their way to another bridge such as that of the ingress.
 pub(crate) const HAIRPIN: Acceptance = Acceptance {
     name: "portolan-hairpin",
-    condition: "-i docker_gwbridge -o docker_gwbridge -m conntrack --ctstate DNAT ! --ctorigdst 127.0.0.0/8",
+    condition: "-i docker_gwbridge -m conntrack --ctstate DNAT ! --ctorigdst 127.0.0.0/8",
     after: &["DOCKER-USER"],
 };
 

@@ -60,6 +60,10 @@ fn the_settings_of_engines_and_firewalls_hold() {
     h2.wait_for_success("docker exec shop-far-1 ping -c 1 -W 2 -s 1330 shop-near-1", seconds(10));
     only_published_ports_lead_over_the_gateway(h1, "shop-near-1", 7002);
     only_published_ports_lead_over_the_gateway(h2, "shop-far-1", 7003);
+    h2.run("docker run -d -p 7004:80 box:1 httpd -f -h /etc");
+    let on_other_bridge =
+        format!("docker exec client timeout 3 wget -qO- http://{}:7004/hosts", h2.address());
+    h2.wait_for_text(&on_other_bridge, "localhost", seconds(20));
     h1.wait_for_success("portolan status", seconds(30));
 
     h2.run("iptables -I DOCKER-USER -j REJECT");
