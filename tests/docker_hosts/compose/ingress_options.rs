@@ -18,7 +18,7 @@ services:
     expose: [81]
     x-ingress:
       - {host: a.test, tls: off}
-      - {host: a.test, tls: off, path: /admin, basic_auth: staff}
+      - {host: a.test, tls: off, path: /admin, basic_auth: staff, headers: {X-Out: staff}}
       - {host: a.test, tls: off, path: /office, allow: ['${OFFICE:-192.0.2.0/24}']}
       - {host: a.test, tls: off, path: /cart, sticky: true}
       - {host: www.a.test, tls: off, redirect: a.test}
@@ -35,7 +35,7 @@ secrets: {staff: {file: staff}}
 /// It shows in its headers what it has received, and repeats the body.
 const MIRROR: &str = r#"{"admin": {"disabled": true}, "apps": {"http": {"servers": {"a": {"listen": [":81"],
     "routes": [{"handle": [{"handler": "static_response", "body": "{http.request.body}", "headers": {
-    "Content-Type": ["text/html"], "Copy": ["{system.hostname}"], "Got": ["{http.request.header.X-In}"],
+    "Content-Type": ["text/html"], "Copy": ["{system.hostname}"], "Got": ["{http.request.header.X-In}{http.request.header.X-Real-IP}"],
     "Visitor": ["{http.request.header.X-Forwarded-Proto} {http.request.header.X-Forwarded-For}"]}}]}]}}}}}"#;
 /// The user `ada` with the passwords `first` and `second`.
 const STAFF: [&str; 2] = [
@@ -120,6 +120,7 @@ impl Visits<'_> {
             self.expect_status(request, status);
         }
         self.expect("'www.a.test/x?y'", "%{http_code} %{redirect_url}", "308 http://a.test/x?y");
+        self.expect("a.test/admin", "%{http_code} %header{x-out}", "401 staff");
         let own = format!("http {}", self.visitor.address());
         self.expect(&format!("{FORWARDED} a.test"), "%header{visitor}", &own);
         let texts = r#"{env.PATH} \{file./portolan/boot} {"a": {}}||{env.PATH}"#;
@@ -166,6 +167,11 @@ impl Visits<'_> {
         let seen = format!("https 192.0.2.7, {proxy}");
         self.expect(&format!("{FORWARDED} 'b.a.test/page?token'"), "%header{visitor}", &seen);
         self.expect_status("b.a.test", 308);
+        self.expect_status("-H 'X-Forwarded-Proto: https, http' b.a.test", 200);
+        self.expect(&format!("{FORWARDED} www.a.test/x"), "%{redirect_url}", "https://a.test/x");
+        let claim = self.curl("-f -w '%header{got}' -H 'X-Real-IP: 192.0.2.7' https://b.a.test");
+        assert_eq!(self.visitor.run(&claim).stdout, "192.0.2.7");
+        assert_eq!(self.site.host.run(&claim).stdout, "", "only the proxy is trusted");
     }
 
     fn access_log(&self) {

@@ -33,10 +33,7 @@ pub(super) fn configuration(setup: &Setup) -> Value {
     let mut needs_https = equals(SCHEME, "https");
     if !setup.trusted.is_empty() {
         // A proxy that has ended TLS would pass the redirect on, and the visitor would come back for ever.
-        needs_https["not"] = json!([{
-            "remote_ip": { "ranges": setup.trusted },
-            "header": { "X-Forwarded-Proto": ["https"] },
-        }]);
+        needs_https["not"] = json!([was_https(setup)]);
     }
     let to_https = when(&needs_https, &[redirect(&format!("https://{HOST}"))]);
     let http = public_server(setup, ":80", &["h1", "h2", "h2c"], Some(to_https));
@@ -64,6 +61,22 @@ pub(super) fn configuration(setup: &Setup) -> Value {
     })
 }
 
+/// Matches a request that a trusted proxy has received with TLS. A chain of proxies lists the visitor's scheme first.
+pub(super) fn was_https(setup: &Setup) -> Value {
+    json!({
+        "remote_ip": { "ranges": setup.trusted },
+        "header": { "X-Forwarded-Proto": ["https", "https,*", "wss"] },
+    })
+}
+
+/// Caddy itself replaces only three headers of proxies. Until the proxies are named, the others may be from a real one.
+fn remove_forged_headers(setup: &Setup) -> Option<Value> {
+    let names = ["CF-Connecting-IP", "Forwarded", "True-Client-IP", "X-Forwarded-*", "X-Real-IP"];
+    let remove = always(&json!({ "handler": "headers", "request": { "delete": names } }));
+    let is_stranger = not(&json!({ "remote_ip": { "ranges": setup.trusted } }));
+    (!setup.trusted.is_empty()).then(|| when(&is_stranger, &[remove]))
+}
+
 fn server(listen: &str, protocols: &[&str], mut routes: Vec<Value>) -> Value {
     routes.push(status(404));
     json!({
@@ -77,7 +90,8 @@ fn server(listen: &str, protocols: &[&str], mut routes: Vec<Value>) -> Value {
 
 /// `first` may answer in place of a route.
 fn public_server(setup: &Setup, listen: &str, protocols: &[&str], first: Option<Value>) -> Value {
-    let handlers: Vec<_> = first.into_iter().chain(rules::all(setup)).collect();
+    let handlers: Vec<_> =
+        first.into_iter().chain(remove_forged_headers(setup)).chain(rules::all(setup)).collect();
     let routes = vec![probe(setup), lower_case(), of_site(&[challenge(), route(&handlers)])];
     let mut server = server(listen, protocols, routes);
     if setup.has_access_log {

@@ -3,7 +3,7 @@
 use model::ingress::{Headers, RouteOptions, Users, digest};
 use serde_json::{Map, Value, json};
 
-use super::caddy::{MARK, MOUNT, PATH, PORT, SITE, TARGET};
+use super::caddy::{MARK, MOUNT, PATH, PORT, SITE, TARGET, was_https};
 use super::folder::NEEDS_RULE;
 use super::json::{FOUND, always, capture, equals, file, literal, not, redirect, status, when};
 use super::setup::{Rule, Setup};
@@ -57,6 +57,10 @@ fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
         return vec![status(503)];
     }
     let mut steps = Vec::new();
+    if !headers.is_empty() {
+        // This is for Caddy's own errors. The headers of a service are changed further down.
+        steps.push(always(&json!({ "handler": "headers", "response": changes(headers) })));
+    }
     if !allow.is_empty() {
         let matcher = if setup.is_recent { "client_ip" } else { "remote_ip" };
         steps.push(when(&not(&json!({ matcher: { "ranges": allow } })), &[status(403)]));
@@ -71,7 +75,14 @@ fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
     let proxy = proxy(setup, request_headers);
     steps.extend(rule.options.is_sticky.then(|| stick(rule, &proxy)));
     match &rule.options.redirect {
-        Some(url) => steps.push(redirect(&literal(url))),
+        Some(url) => {
+            let plain =
+                url.strip_prefix("http:").filter(|_| !rule.has_tls && !setup.trusted.is_empty());
+            let keep_tls =
+                |rest| when(&was_https(setup), &[redirect(&literal(&format!("https:{rest}")))]);
+            steps.extend(plain.map(keep_tls));
+            steps.push(redirect(&literal(url)));
+        }
         None => steps.extend(by_protocol(&proxy)),
     }
     steps
