@@ -174,6 +174,9 @@ impl Logs {
         let LoggedRequest { remote_ip, client_ip, method, host, uri } = request;
         let name = host.split(':').next()?;
         let is_wanted = |wanted: &String| {
+            // `ingress ls` prints the names as URLs.
+            let wanted =
+                wanted.split_once("://").map_or(&**wanted, |(_, rest)| rest.trim_end_matches('/'));
             wanted.eq_ignore_ascii_case(name) || wanted.eq_ignore_ascii_case(&wildcard_of(name))
         };
         let micros = std::time::Duration::try_from_secs_f64(ts).ok()?.as_micros();

@@ -351,7 +351,10 @@ fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<
         .filter(|container| project.services.contains_key(&container.instance.service));
     let routes = view.project.routes().filter(|(name, _)| project.services.contains_key(*name));
     for (service, route) in routes.take(LINES_MAX) {
-        console.print_error(shown(&format!("{service} is at {}", route.url())))?;
+        console.print_error(shown(&match &route.options.redirect {
+            Some(target) => format!("{} redirects to {target}", route.url()),
+            None => format!("{service} is at {}", route.url()),
+        }))?;
     }
     for container in own
         .filter(|container| container.is_host_up && !container.report.ports.is_empty())

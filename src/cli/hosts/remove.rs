@@ -105,6 +105,12 @@ async fn remove(api: &Api, name: &str, restores: bool, console: &mut Console<'_>
                 let Placement { home, volumes, stays_for, .. } = &service.placement;
                 home.is_some() || !volumes.is_empty() || *stays_for == Some(OwnData::Named)
             });
+            if !restores && service.is_some_and(|service| !service.placement.volumes.is_empty()) {
+                console.print(format_args!(
+                    "The volumes of {} are on that host. Keep its disk.",
+                    container.name
+                ))?;
+            }
             if let Some(why) = container.report.keeps_data.as_ref().filter(|_| !waits) {
                 let text = format!(
                     "{} starts elsewhere without its data on that host: it {why}.",

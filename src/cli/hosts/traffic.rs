@@ -21,7 +21,7 @@ const SWITCH_MAX: Duration = Duration::from_mins(5);
 const PAUSE: Duration = Duration::from_secs(1);
 
 const TO_ON: &str = "\
-The traffic of containers between hosts goes through WireGuard. Their connections stay open. Afterwards:
+The traffic of containers between hosts will go through WireGuard, if their kernels have it. Connections stay open.
   - The hosts need UDP port 4790 between them. This is tried first.
   - The MTU of containers is 60 bytes lower.
   - A host without WireGuard in its kernel can't join.";

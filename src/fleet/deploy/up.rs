@@ -127,7 +127,9 @@ impl<'a> Up<'a> {
             anyhow::bail!(model::IngressProblem::ServersOutdated);
         }
         if let Some(view) = &snapshot.stored {
-            for warning in renew_mounts(&view.containers, &mut deployment) {
+            let opened = opened_routes(&view.project, &deployment);
+            for warning in renew_mounts(&view.containers, &mut deployment).into_iter().chain(opened)
+            {
                 notify(Notice::Warning(&warning));
             }
         }
@@ -149,6 +151,21 @@ impl<'a> Up<'a> {
         deployment.needs_health = options.needs_health;
         deployment.wait_seconds = options.wait_seconds;
     }
+}
+
+/// A warning for each protected route that the deployment opens, as an outdated file would.
+fn opened_routes(stored: &model::Project, deployment: &Deployment) -> Vec<String> {
+    let stays = |name: &str| {
+        stored.services.contains_key(name)
+            && (!deployment.services.contains_key(name) || deployment.keep.contains(name))
+    };
+    let kept = stored.routes().filter(|(name, _)| stays(name)).map(|(_, route)| route);
+    let new = deployment.services.iter().filter(|(name, _)| !stays(name));
+    let next: Vec<_> = new.flat_map(|(_, own)| &own.service.routes).chain(kept).collect();
+    let warnings = stored.routes().filter_map(|(_, route)| {
+        Some(format!("{} loses its {}", route.url(), route.lost_protection(next.iter().copied())?))
+    });
+    warnings.collect()
 }
 
 /// The named services, with their dependencies unless `no_deps`. The server then skips their conditions.

@@ -110,6 +110,7 @@ impl Visits<'_> {
             ("a.test/ADMIN", 400),
             ("'a.test/admin;x'", 400),
             ("a.test/admin/../x", 400),
+            ("-u eve:first a.test/admin", 401),
             ("-u ada:wrong a.test/admin", 401),
             (&format!("-u ada:{password} a.test/admin/x"), 200),
             (&format!("{FORWARDED} a.test/office"), 403),
@@ -192,6 +193,15 @@ impl Visits<'_> {
         let started =
             || self.site.shell("docker inspect -f '{{.State.StartedAt}}' $(docker ps -q)").stdout;
         let before = started();
+        assert_eq!(self.site.shell("compose up -d --dry-run").stdout, "Nothing would change.");
+        let plan = self
+            .site
+            .shell("grep -v /admin compose.yaml >open.yaml; compose -f open.yaml up -d --dry-run");
+        assert!(
+            plan.contains("http://a.test/admin loses its basic_auth")
+                && plan.contains("x-ingress of web"),
+            "{plan:?}"
+        );
         self.site.write("staff", STAFF[1]);
         self.site.shell("OFFICE=203.0.113.1 compose up -d --wait");
         self.expect_status("-u ada:first a.test/admin", 401);

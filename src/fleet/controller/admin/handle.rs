@@ -17,7 +17,7 @@ use model::{DataHome, Options, Project, Service, State, Summary, keys};
 use overlay::Directory;
 use planner::commands::{
     Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
-    rollback_effects,
+    rollback_effects, route_changes,
 };
 use planner::dry_run;
 use planner::transfers::{add_other_projects, relocation};
@@ -265,8 +265,7 @@ impl Admin {
             }
             if is_dry_run {
                 assume_brought_home(&mut state, name, change, blob);
-                state.projects.insert(name.to_owned(), changed.project);
-                accepted.decisions.extend(dry_run(&mut state, name, accepted.revision));
+                accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
                 return Ok(accepted);
             }
             if self
@@ -498,4 +497,13 @@ fn is_for(project: &str, key: &str) -> bool {
     let is_of_containers =
         [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|kind| key.starts_with(kind));
     !is_of_containers || key.rsplit_once('/').is_some_and(|(_, name)| name == project)
+}
+
+/// The decisions that would follow if a change made this `project`.
+fn foresee(state: &mut State, name: &str, change: &Change, project: Project) -> Vec<Decision> {
+    let routes =
+        matches!(change, Change::Up(_)).then(|| route_changes(state.projects.get(name), &project));
+    let revision = project.revision;
+    state.projects.insert(name.to_owned(), project);
+    dry_run(state, name, revision).into_iter().chain(routes.unwrap_or_default()).collect()
 }

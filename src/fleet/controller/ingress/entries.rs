@@ -51,7 +51,7 @@ impl Site {
     pub(super) fn options(&self) -> Option<String> {
         let routes =
             self.claims.iter().map(|claim| &claim.route).filter(|route| route.has_options());
-        let all: Vec<_> = routes.map(|route| (route.path.clone(), route.options.clone())).collect();
+        let all: Vec<_> = routes.map(|route| (route.url(), route.options.clone())).collect();
         (!all.is_empty()).then(|| digest(&all))
     }
 

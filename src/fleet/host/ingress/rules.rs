@@ -1,5 +1,7 @@
 //! The part of Caddy's configuration that handles a request whose route is found.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use model::ingress::{Headers, RouteOptions, Users, digest};
 use serde_json::{Map, Value, json};
 
@@ -65,7 +67,9 @@ fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
         let matcher = if setup.is_recent { "client_ip" } else { "remote_ip" };
         steps.push(when(&not(&json!({ matcher: { "ranges": allow } })), &[status(403)]));
     }
-    steps.extend(rule.users.as_ref().map(authenticate));
+    steps.extend(
+        rule.users.iter().flat_map(|users| [forget_unknown_user(users), authenticate(users)]),
+    );
     steps.extend(rule.options.compress.unwrap_or(setup.compresses).then(compress));
     if !headers.is_empty() {
         let mut response = changes(headers);
@@ -86,6 +90,26 @@ fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
         None => steps.extend(by_protocol(&proxy)),
     }
     steps
+}
+
+/// For an unknown user, Caddy compares with a hash that takes a second of processor time. So anybody could stall
+/// an entry host. A request without credentials is refused at once.
+fn forget_unknown_user(users: &Users) -> Value {
+    let beginnings = users.0.keys().map(|name| {
+        // The last character of `NAME:` in base64 may have up to four bits of the password.
+        let encode =
+            |bits: u8| BASE64_STANDARD.encode([name.as_bytes(), &[b':', bits << 4]].concat());
+        let fixed = ((name.len() + 1) * 8 - 1) / 6;
+        let last: String = (0..16).filter_map(|bits| encode(bits).chars().nth(fixed)).collect();
+        format!(r"\Q{:.fixed$}\E[{last}]", encode(0))
+    });
+    let pattern = format!("^(?i:basic) (?:{})", beginnings.collect::<Vec<_>>().join("|"));
+    let remove = json!({ "handler": "headers", "request": { "delete": ["Authorization"] } });
+    // This placeholder begins with the first of several such headers, which is the one that counts.
+    when(
+        &not(&capture("user", "{http.request.header.Authorization}", &pattern)),
+        &[always(&remove)],
+    )
 }
 
 fn authenticate(users: &Users) -> Value {

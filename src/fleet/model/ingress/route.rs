@@ -75,6 +75,24 @@ impl Route {
         self.options != RouteOptions::default() || self.host.starts_with('*')
     }
 
+    /// The key that protects this route, if its requests are served without it by the routes that follow.
+    pub fn lost_protection<'a>(
+        &self,
+        next: impl Iterator<Item = &'a Self>,
+    ) -> Option<&'static str> {
+        let covers = |route: &&Self| {
+            let rest = self.path.strip_prefix(&route.path);
+            route.host == self.host
+                && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let new = &next.filter(covers).max_by_key(|route| route.path.len())?.options;
+        if self.options.users.is_some() && new.users.is_none() && new.new_users.is_none() {
+            Some("basic_auth")
+        } else {
+            (!self.options.allow.is_empty() && new.allow.is_empty()).then_some("allow")
+        }
+    }
+
     /// The port on which the copies have to listen. A redirect needs none.
     pub fn needed_port(&self) -> Option<u16> {
         self.options.redirect.is_none().then_some(self.port)

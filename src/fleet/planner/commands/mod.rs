@@ -10,6 +10,7 @@ mod history;
 mod home;
 mod refusal;
 mod rollback_effects;
+mod route_changes;
 
 pub use brought_home::assume_brought_home;
 pub use change::{Changed, Given, apply, is_name};
@@ -18,3 +19,4 @@ pub use home::{data_home, move_data_home};
 pub use refusal::Refusal;
 pub(crate) use refusal::refuse;
 pub use rollback_effects::rollback_effects;
+pub use route_changes::route_changes;

@@ -12,6 +12,8 @@ enum Lack<'a> {
     Job(u64),
     #[error("version {0} doesn't have this route of {1}")]
     Route(u64, &'a str),
+    #[error("version {0} serves this address without {1}")]
+    Protection(u64, &'a str),
     #[error("version {0} doesn't publish this port of {1}")]
     Port(u64, &'a str),
     #[error("version {0} doesn't run {1} on a schedule")]
@@ -29,7 +31,12 @@ pub fn rollback_effects(name: &str, before: &Project, after: &Project) -> Vec<De
         .services
         .iter()
         .flat_map(|(service, old)| losses(version, service, old, after.services.get(service)));
-    let removed = removed.map(|(name, lack)| decision(Action::Remove, name, lack.to_string()));
+    let opened = before.routes().filter_map(|(_, route)| {
+        let key = route.lost_protection(after.routes().map(|(_, route)| route))?;
+        Some((format!("protection of {}", route.url()), Lack::Protection(version, key)))
+    });
+    let removed =
+        removed.chain(opened).map(|(name, lack)| decision(Action::Remove, name, lack.to_string()));
     [decision(Action::RollBack, name.to_owned(), reason)].into_iter().chain(removed).collect()
 }
 
