@@ -23,11 +23,19 @@ pub(crate) const FORWARDED_PORTS: Acceptance = Acceptance {
 
 /// Accepts the connections of containers to published ports of their own host. Without the userland proxy,
 /// Docker drops them within the gateway bridge, and on their way to another bridge such as that of the ingress.
-pub(crate) const HAIRPIN: Acceptance = Acceptance {
-    name: "portolan-hairpin",
-    condition: "-i docker_gwbridge -m conntrack --ctstate DNAT ! --ctorigdst 127.0.0.0/8",
-    after: &["DOCKER-USER"],
-};
+/// It drops the replies from another bridge too.
+pub(crate) const HAIRPIN: [Acceptance; 2] = [
+    Acceptance {
+        name: "portolan-hairpin",
+        condition: "-i docker_gwbridge -m conntrack --ctstate DNAT ! --ctorigdst 127.0.0.0/8",
+        after: &["DOCKER-USER"],
+    },
+    Acceptance {
+        name: "portolan-replies",
+        condition: "-o docker_gwbridge -m conntrack --ctstate DNAT --ctdir REPLY",
+        after: &["DOCKER-USER"],
+    },
+];
 
 #[derive(Debug, PartialEq, Eq)]
 enum Change {
@@ -129,15 +137,15 @@ mod tests {
     #[test]
     fn a_rule_follows_dockers_chains_and_precedes_those_of_a_firewall() {
         for (rule, targets, expected) in [
-            (FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD REJECT", Some(Insert(3))),
-            (FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD REJECT own", Some(Remove)),
-            (FORWARDED_PORTS, "own DOCKER-USER DOCKER-FORWARD", Some(Remove)),
-            (FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD own ufw-before-forward", None),
-            (FORWARDED_PORTS, "DOCKER-USER DOCKER-ISOLATION-STAGE-1 ACCEPT DOCKER own", None),
-            (FORWARDED_PORTS, "REJECT", Some(Append)),
-            (FORWARDED_PORTS, "REJECT own", None),
-            (HAIRPIN, "DOCKER-USER DOCKER-FORWARD", Some(Insert(2))),
-            (HAIRPIN, "DOCKER-USER DOCKER-FORWARD own", Some(Remove)),
+            (&FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD REJECT", Some(Insert(3))),
+            (&FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD REJECT own", Some(Remove)),
+            (&FORWARDED_PORTS, "own DOCKER-USER DOCKER-FORWARD", Some(Remove)),
+            (&FORWARDED_PORTS, "DOCKER-USER DOCKER-FORWARD own ufw-before-forward", None),
+            (&FORWARDED_PORTS, "DOCKER-USER DOCKER-ISOLATION-STAGE-1 ACCEPT DOCKER own", None),
+            (&FORWARDED_PORTS, "REJECT", Some(Append)),
+            (&FORWARDED_PORTS, "REJECT own", None),
+            (&HAIRPIN[0], "DOCKER-USER DOCKER-FORWARD", Some(Insert(2))),
+            (&HAIRPIN[0], "DOCKER-USER DOCKER-FORWARD own", Some(Remove)),
         ] {
             let lines = targets.split(' ').map(|target| match target {
                 "own" => format!("-A FORWARD -m comment --comment {} -j ACCEPT", rule.name),

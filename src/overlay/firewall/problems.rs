@@ -4,7 +4,7 @@ use std::fs;
 
 use tokio::task::spawn_blocking;
 
-use super::iptables::{HAIRPIN, programs, run};
+use super::iptables::{Acceptance, HAIRPIN, programs, run};
 use super::obstacle::{NftRule, Way, in_iptables, in_nftables};
 use crate::check::Problem;
 use crate::host::Overlay;
@@ -99,7 +99,11 @@ impl Overlay {
         let why = if uses_nftables {
             "its firewall-backend nftables drops these packets".to_owned()
         } else {
-            spawn_blocking(|| HAIRPIN.keep()).await.ok()?.err()?.to_string()
+            spawn_blocking(|| HAIRPIN.iter().try_for_each(Acceptance::keep))
+                .await
+                .ok()?
+                .err()?
+                .to_string()
         };
         let host = self.host();
         Some(Problem {

@@ -44,7 +44,9 @@ pub async fn remove_networks(folder: PathBuf, keep_used: bool) -> io::Result<()>
     }
     if namespaces.list()?.is_empty() {
         host.run(|| {
-            HAIRPIN.remove();
+            for rule in &HAIRPIN {
+                rule.remove();
+            }
             Ok(())
         })
         .await?;
