@@ -18,6 +18,7 @@ pub mod nftables;
 pub mod proxy;
 pub mod seal;
 pub mod sockets;
+pub mod space;
 pub mod telemetry;
 pub mod terminal;
 pub mod time;

@@ -24,6 +24,7 @@ mod prepared;
 mod query;
 mod reply;
 mod session;
+mod space;
 mod template;
 mod topic;
 mod txn;
@@ -61,6 +62,7 @@ pub use prepared::{
 pub use query::{Consistency, Query, ReadOptions};
 pub use reply::{Refusal, Reply, Unavailable, Written};
 pub use session::{Behavior, Session, SessionSpec};
+pub use space::{Space, SpaceOperation, SpaceRefusal, SpaceReply, SpaceRow};
 pub use template::{InvalidTemplate, Template};
 pub use topic::Topic;
 pub use txn::{RecordKey, RecordVerb, TxnError, TxnOp, TxnResult};

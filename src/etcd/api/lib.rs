@@ -1,0 +1,1 @@
+//! The gRPC and HTTP APIs of etcd.

@@ -1,0 +1,1 @@
+//! The state machine behind etcd's v3 API.
