@@ -19,6 +19,12 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// close the connection. An implementation that wants to report its own error needs a shorter
 /// timeout.
 pub trait Encryption: Debug + Send + Sync + 'static {
+    /// Opens a connection in the application's own way, for example to a URL. With `None`, the node
+    /// connects to `address` over TCP and calls [`Encryption::connect`].
+    fn dial(&self, _address: &str) -> Option<BoxFuture<'static, io::Result<Halves>>> {
+        None
+    }
+
     /// Sets up the encryption of a connection that this node opened.
     fn connect(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Halves>>;
 

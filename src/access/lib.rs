@@ -54,4 +54,4 @@ pub use registry::{Caller, ClusterRecord, Edit, HostRecord, Presented, Registry,
 pub use report::{Problem, Report};
 pub use scheduled::leave_scheduler;
 pub use stored::{IDENTITY_FILE, SECRET_CHARS_MIN, StoredRole, stored_role};
-pub use wire::Wire;
+pub use wire::{Wire, halves};

@@ -217,7 +217,8 @@ fn explain(error: &io::Error) -> io::Error {
     })
 }
 
-fn halves(stream: impl AsyncRead + AsyncWrite + Send + Sync + 'static) -> Halves {
+/// The halves of a stream that buffers its writes, as TLS does.
+pub fn halves(stream: impl AsyncRead + AsyncWrite + Send + Sync + 'static) -> Halves {
     let (reader, writer) = tokio::io::split(stream);
     let writer = Flushing { writer, accepted: None };
     Halves {

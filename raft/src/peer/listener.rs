@@ -6,6 +6,7 @@ use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
 use support::transport::{Encryption, Halves};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 
 use super::messages::Hello;
 use crate::limits::{KEEPALIVE, KEEPALIVE_PROBES};
@@ -15,6 +16,8 @@ use crate::limits::{KEEPALIVE, KEEPALIVE_PROBES};
 pub enum Listener {
     /// A TCP port.
     Tcp(TcpListener),
+    /// Connections that the application has accepted and set up, each with the address of its peer.
+    Queue(mpsc::Receiver<(Halves, String)>),
     /// An address in a simulated network.
     #[cfg(feature = "sim")]
     Simulated(crate::sim::Listener),
@@ -37,6 +40,7 @@ impl Listener {
             Listener::Tcp(listener) => {
                 Ok(Listener::Tcp(TcpListener::from_std(listener.into_std()?)?))
             }
+            queue @ Listener::Queue(_) => Ok(queue),
             #[cfg(feature = "sim")]
             simulated @ Listener::Simulated(_) => Ok(simulated),
         }
@@ -49,20 +53,23 @@ impl Listener {
                 let (stream, address) = listener.accept().await?;
                 Ok((Incoming::Tcp(stream), address.to_string()))
             }
+            Listener::Queue(queue) => match queue.recv().await {
+                Some((halves, from)) => Ok((Incoming::Ready(halves), from)),
+                None => std::future::pending().await,
+            },
             #[cfg(feature = "sim")]
             Listener::Simulated(listener) => {
                 let (halves, from) = listener.accept().await;
-                Ok((Incoming::Simulated(halves), from))
+                Ok((Incoming::Ready(halves), from))
             }
         }
     }
 }
 
-/// An accepted connection, not encrypted yet.
+/// An accepted connection. One over TCP is not encrypted yet.
 pub(super) enum Incoming {
     Tcp(TcpStream),
-    #[cfg(feature = "sim")]
-    Simulated(Halves),
+    Ready(Halves),
 }
 
 impl Incoming {
@@ -76,8 +83,7 @@ impl Incoming {
                     None => Ok((Halves::plain(stream), Bytes::new())),
                 }
             }
-            #[cfg(feature = "sim")]
-            Incoming::Simulated(halves) => Ok((halves, Bytes::new())),
+            Incoming::Ready(halves) => Ok((halves, Bytes::new())),
         }
     }
 }
@@ -95,6 +101,9 @@ pub(super) async fn dial(
     #[cfg(feature = "sim")]
     if crate::sim::is_on() {
         return crate::sim::dial(hello.from, address).await;
+    }
+    if let Some(opening) = wire.and_then(|wire| wire.dial(address)) {
+        return opening.await;
     }
     let stream = TcpStream::connect(address).await?;
     set_tcp_options(&stream)?;
