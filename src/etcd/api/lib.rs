@@ -1,1 +1,25 @@
 //! The gRPC and HTTP APIs of etcd.
+//!
+//! This crate has no socket. A listener passes each request to [`Etcd::answer`]; start reading there.
+//! `grpc` and the JSON `gateway` turn it into encoded messages, and `rpc` calls the handler that the table
+//! in `methods` names. Handlers reach the keyspaces through [`base::space::Replicated`].
+//!
+//! Answers travel as encoded pieces. So a large range is never in memory as a whole, and an event is
+//! encoded once for all its watchers. A server that tonic generates could do neither.
+
+mod cluster;
+mod etcd;
+mod gateway;
+mod grpc;
+mod methods;
+mod metrics;
+mod rpc;
+mod settings;
+mod unavailable;
+mod web;
+
+pub use cluster::{Changed, Cluster, ClusterError, Member, MemberChange, RaftState};
+pub use etcd::{Backends, Etcd, VERSION};
+pub(crate) use rpc::{Caller, Encoded, Messages};
+pub use settings::Settings;
+pub use web::{Connection, Serves};

@@ -1,0 +1,91 @@
+//! [`Etcd`]: the state that all handlers of one server share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use base::lifecycle::Tasks;
+use base::space::Replicated;
+use etcd_proto::etcdserverpb::ResponseHeader;
+use etcd_v2::Tree;
+use etcd_v3::Keyspace;
+
+use crate::metrics::Metrics;
+use crate::rpc::{self, Calls};
+use crate::{Cluster, Settings};
+
+/// The version of etcd whose behaviour this API has. Kubernetes chooses features by it.
+pub const VERSION: &str = "3.5.16";
+
+/// What the API is served from.
+pub struct Backends {
+    /// The keyspace of the v3 API.
+    pub v3: Arc<dyn Replicated<Keyspace>>,
+    /// The keyspace of the v2 API.
+    pub v2: Arc<dyn Replicated<Tree>>,
+    /// The servers.
+    pub cluster: Arc<dyn Cluster>,
+    /// Returns the metrics of the process in the text format of Prometheus. `/metrics` appends them.
+    pub process_metrics: Box<dyn Fn() -> String + Send + Sync>,
+}
+
+/// The API of one server.
+pub struct Etcd {
+    pub(crate) v3: Arc<dyn Replicated<Keyspace>>,
+    pub(crate) v2: Arc<dyn Replicated<Tree>>,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) settings: Settings,
+    pub(crate) tasks: Tasks,
+    pub(crate) metrics: Metrics,
+    pub(crate) calls: Calls,
+    refuses_anonymous: AtomicBool,
+}
+
+impl Etcd {
+    /// Starts the work in the background. It ends with `tasks`, and so do all streams.
+    pub fn start(backends: Backends, settings: Settings, tasks: &Tasks) -> Arc<Self> {
+        let metrics = Metrics::new(&settings, backends.process_metrics);
+        let etcd = Arc::new(Self {
+            v3: metrics.proposals.count(backends.v3),
+            v2: metrics.proposals.count(backends.v2),
+            cluster: backends.cluster,
+            tasks: tasks.clone(),
+            calls: Calls::new(crate::methods::all(), &metrics),
+            refuses_anonymous: AtomicBool::new(false),
+            metrics,
+            settings,
+        });
+        tasks.spawn_until_shutdown(rpc::follow_leader(Arc::clone(&etcd)));
+        etcd
+    }
+
+    /// Sets whether clients without a user or a certificate are refused. Beginning to refuse them ends
+    /// all streams, so that their clients are checked again.
+    pub fn refuse_anonymous(&self, refuses: bool) {
+        if !self.refuses_anonymous.swap(refuses, Ordering::SeqCst) && refuses {
+            self.calls.end_streams();
+        }
+    }
+
+    pub(crate) fn refuses_anonymous(&self) -> bool {
+        self.refuses_anonymous.load(Ordering::SeqCst)
+    }
+
+    /// Whether `etcdctl auth enable` is in force, so that clients of v3 need a user.
+    pub fn has_authentication(&self) -> bool {
+        self.v3.read().auth().is_enabled()
+    }
+
+    pub(crate) fn has_leader(&self) -> bool {
+        self.cluster.raft().leader.is_some()
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "this is the type of the field in every answer")]
+    pub(crate) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        Some(ResponseHeader {
+            cluster_id: self.cluster.cluster_id(),
+            member_id: self.cluster.member_id(),
+            revision,
+            raft_term: self.cluster.term(),
+        })
+    }
+}
