@@ -90,6 +90,7 @@ pub mod sim;
 mod snapshot;
 mod start;
 mod status;
+mod stopwatch;
 #[cfg(test)]
 mod storage_suite;
 mod types;
@@ -102,5 +103,6 @@ pub use options::{NodeId, Options, Peer, Sync};
 pub use peer::{Caller, CallerOptions, Encryption, Halves, Listener, ReadHalf, WriteHalf};
 pub use recover::{FolderSummary, Recovery};
 pub use status::{Leadership, Status};
+pub use stopwatch::{LOG_SYNCS, Stopwatch};
 pub use support::codec;
 pub use support::tasks::{Shutdown, Tasks};

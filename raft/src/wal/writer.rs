@@ -165,7 +165,7 @@ impl Writer {
     fn sync(&mut self) -> io::Result<()> {
         if self.options.sync == Sync::Always {
             failpoint!("wal.sync.before", io::Error::other);
-            self.end.segment.file.sync_data()?;
+            crate::LOG_SYNCS.measure(|| self.end.segment.file.sync_data())?;
             failpoint!("wal.sync.after", io::Error::other);
             self.synced = self.end.offset;
         }
