@@ -158,6 +158,7 @@ impl Check<'_> {
             | Command::SessionExpire { .. }
             | Command::TombstoneReap(_)
             | Command::ClusterId(_)
+            | Command::Space { .. }
             | Command::RestoreAll { .. } => Err(Denied::OfServers),
             Command::SessionCreate(_)
             | Command::Register(_)

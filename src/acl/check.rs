@@ -145,6 +145,7 @@ impl Checker<'_> {
             | Command::SessionExpire { .. }
             | Command::TombstoneReap(_)
             | Command::ClusterId(_)
+            | Command::Space { .. }
             | Command::RestoreAll { .. } => Err(of_servers()),
         }
     }

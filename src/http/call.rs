@@ -471,6 +471,7 @@ fn command_kind(command: &Command) -> &'static str {
         | Command::Restore(_)
         | Command::RestorePart { .. }
         | Command::RestoreParts { .. }
+        | Command::Space { .. }
         | Command::RestoreAll { .. }
         | Command::CoordinateUpdate(_)
         | Command::Autopilot { .. }

@@ -114,7 +114,7 @@ async fn run(mut call: Call, verb: KvVerb) -> Outcome {
     let done = match reply {
         Reply::Flag(done) => done,
         Reply::Done => true,
-        Reply::Session(_) | Reply::Txn(_) | Reply::Refused(_) => wrong_answer(),
+        Reply::Session(_) | Reply::Txn(_) | Reply::Refused(_) | Reply::Space(_) => wrong_answer(),
     };
     Ok(call.flag(done).written(index))
 }

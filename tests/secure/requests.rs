@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use access::Denied;
 use base::codec;
-use base::model::{
+use base::model::{Space, SpaceOperation, 
     Answer, Backup, Behavior, Command, Consistency, Deregistration, Index, KvEntry, KvOp, KvVerb,
     PreparedId, PreparedQuery, PreparedService, PreparedTemplate, Query, ReadOptions, SessionId,
     SessionSpec, TxnOp,
@@ -253,6 +253,14 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
         (Nobody, Command::Restore(planted.clone())),
         (Nobody, Command::RestorePart { id: 2, part: 0, records: planted }),
         (Nobody, Command::RestoreAll { id: 2, parts: 1 }),
+        (
+            Nobody,
+            Command::Space {
+                space: Space::ETCD,
+                version: 1,
+                operation: SpaceOperation::Discard { id: 2 },
+            },
+        ),
         (Nobody, Command::Tick),
         (Nobody, Command::SessionExpire { id: lease, sequence: 0 }),
         (Nobody, Command::TombstoneReap(Index(1))),

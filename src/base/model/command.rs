@@ -11,11 +11,12 @@ use super::coordinate::NodeCoordinate;
 use super::ids::{ClusterTime, Index, SessionId};
 use super::prepared::{PreparedId, PreparedQuery};
 use super::session::SessionSpec;
+use super::space::{Space, SpaceOperation};
 use super::txn::TxnOp;
 
 /// The number of commands that this program can read. Each server announces it in the tag
 /// [`COMMANDS_TAG`](super::COMMANDS_TAG), which servers of version 1 compare with their own number.
-pub const COMMANDS: usize = 20;
+pub const COMMANDS: usize = 21;
 
 /// A write, as the protocol modules build it.
 ///
@@ -102,6 +103,28 @@ pub enum Command {
         /// The number of parts.
         parts: u32,
     },
+    /// Changes the keyspace of another protocol, and no index. Returns `Reply::Space`. Only a server
+    /// itself may write this.
+    Space {
+        /// The keyspace.
+        space: Space,
+        /// The version that its machine needs to apply the operation.
+        version: u8,
+        /// What to do.
+        operation: SpaceOperation,
+    },
+}
+
+impl Command {
+    /// The keyspace and the version of an encoded [`Command::Space`], also if its operation is of a later
+    /// release. `None` for other commands.
+    pub fn space_of(encoded: &[u8]) -> Option<(Space, u8)> {
+        const VARIANT: u8 = 20;
+        match *encoded {
+            [_, VARIANT, space, version, ..] => Some((Space(space), version)),
+            _ => None,
+        }
+    }
 }
 
 /// One operation on a key: a write, a read or a condition.
@@ -253,7 +276,9 @@ mod tests {
 
     #[test]
     fn the_last_command_is_counted() {
-        let bytes = codec::encode(&Command::RestoreAll { id: 0, parts: 0 });
+        let (space, operation) = (Space::ETCD_V2, SpaceOperation::Discard { id: 0 });
+        let bytes = codec::encode(&Command::Space { space, version: 255, operation });
+        assert_eq!(Command::space_of(&bytes), Some((space, 255)));
         assert_eq!(
             usize::from(bytes[1]) + 1,
             COMMANDS,

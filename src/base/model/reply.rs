@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{Index, SessionId};
 use super::prepared::PreparedId;
+use super::space::SpaceReply;
 use super::txn::{RecordKey, TxnError, TxnResult};
 
 /// The store's reply to a command. It is the same on every replica.
@@ -23,6 +24,8 @@ pub enum Reply {
     Txn(Result<Vec<TxnResult>, Vec<TxnError>>),
     /// The state does not allow the command.
     Refused(Refusal),
+    /// The reply of a keyspace.
+    Space(SpaceReply),
 }
 
 /// A reply with the store's index.

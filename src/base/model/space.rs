@@ -19,7 +19,6 @@ pub type SpaceRow = (Bytes, Bytes);
 
 /// What to do with a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SpaceOperation {
     /// An operation that the keyspace's machine defines.
     Apply(Bytes),

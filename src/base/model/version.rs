@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 6;
+pub const SERVER_VERSION: u32 = 7;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -33,6 +33,8 @@ pub enum Feature {
     Backups,
     /// Encrypted traffic, tokens for one project, the rights of local users, and the options of routes.
     Hardening,
+    /// [`Command::Space`], with the machines for etcd.
+    Spaces,
 }
 
 impl Feature {
@@ -45,6 +47,7 @@ impl Feature {
             Self::Tokens => 4,
             Self::Backups => 5,
             Self::Hardening => 6,
+            Self::Spaces => 7,
         }
     }
 
@@ -73,6 +76,7 @@ impl Command {
             Self::ClusterId(_) => Some(Feature::ClusterId),
             Self::RestoreAll { .. } => Some(Feature::Identities),
             Self::SessionCreate(spec) if spec.id.is_lease() => Some(Feature::Identities),
+            Self::Space { .. } => Some(Feature::Spaces),
             Self::Tick
             | Self::Kv(_)
             | Self::Txn(_)

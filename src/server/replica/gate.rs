@@ -13,6 +13,10 @@ use super::handle::Inner;
 impl Inner {
     /// Whether every server can read what this feature needs.
     pub(super) fn supports(&self, feature: Feature) -> bool {
+        // An older server can't follow a log that has such commands already, so it must not hold up the others.
+        if feature == Feature::Spaces && self.view.spaces().are_used() {
+            return true;
+        }
         let members = self.members();
         let members: Vec<&Member> = members.iter().map(|member| &**member).collect();
         let status = self.raft.now();
@@ -28,11 +32,17 @@ impl Inner {
 
     /// Refuses an encoded command that this server or another one can't read.
     pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
-        let why = match codec::decode::<Command>(command).map(|command| command.needs()) {
-            Ok(None) => return Ok(()),
-            Ok(Some(feature)) if self.supports(feature) => return Ok(()),
-            Ok(Some(_)) => "not all servers can read this command yet; upgrade them",
-            Err(_) => "the servers run an older version; upgrade them",
+        let needs = match Command::space_of(command) {
+            Some((space, version)) => {
+                self.view.spaces().reads(space, version).then_some(Some(Feature::Spaces))
+            }
+            None => codec::decode::<Command>(command).ok().map(|command| command.needs()),
+        };
+        let why = match needs {
+            Some(None) => return Ok(()),
+            Some(Some(feature)) if self.supports(feature) => return Ok(()),
+            Some(Some(_)) => "not all servers can read this command yet; upgrade them",
+            None => "the servers run an older version; upgrade them",
         };
         Err(Unavailable::NotApplied(why.to_owned()))
     }

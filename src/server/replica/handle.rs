@@ -26,6 +26,7 @@ use super::machine::Replaced;
 use super::quorum::Unconfirmed;
 use super::renewals::Renewals;
 use super::shared::SharedReads;
+use super::space::SpaceWrites;
 use super::start::Options;
 use crate::store::View;
 use crate::watch::Hub;
@@ -58,6 +59,7 @@ pub(super) struct Inner {
     pub(super) node: NodeId,
     /// The permits for writes.
     pub(super) writes: Semaphore,
+    pub(super) space_writes: SpaceWrites,
     pub(super) shared: SharedReads,
     pub(super) agents: AgentBounds,
     /// The cluster members, as gossip reports them.
@@ -92,6 +94,7 @@ impl Replica {
             options,
             node,
             writes: Semaphore::new(limits::WRITES_IN_FLIGHT_MAX),
+            space_writes: SpaceWrites::default(),
             shared,
             agents: AgentBounds::default(),
             members,

@@ -8,7 +8,7 @@
 use std::sync::{Arc, OnceLock};
 
 use access::Presented;
-use base::model::{Query, Unavailable};
+use base::model::{Command, Query, Unavailable};
 use base::{codec, limits};
 use bytes::Bytes;
 use client::{Action, Credential, Request, Response};
@@ -153,6 +153,12 @@ impl Inner {
         request: Request,
     ) -> Result<Response, Unavailable> {
         self.authorize(presented, &request).await?;
+        // An operation names its own user, so no agent may send one, also in a cluster without identities.
+        if let Request::Write(command) | Request::As(_, Action::Write(command)) = &request
+            && Command::space_of(command).is_some()
+        {
+            return Err(Unavailable::NotApplied("only a server may change a keyspace".to_owned()));
+        }
         if let Request::Enrol(enrolment) = &request {
             let enrolled = Box::pin(self.enrol(presented, enrolment)).await?;
             return Ok(Response::Enrolled(Box::new(enrolled)));

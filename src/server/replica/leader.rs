@@ -15,6 +15,7 @@ use super::access::keep_identities;
 use super::autopilot;
 use super::handle::Inner;
 use super::leader_requests::LeaderResponse;
+use super::space::keep_spaces;
 
 /// The pause between two rounds of each duty.
 pub(super) const ROUND: Duration = Duration::from_millis(250);
@@ -65,6 +66,7 @@ async fn lead(inner: &Arc<Inner>) {
         () = autopilot::watch_servers(inner) => {}
         () = autopilot::keep_servers(inner) => {}
         () = autopilot::keep_nodes(inner) => {}
+        () = keep_spaces(inner) => {}
         () = keep_identities(inner) => {}
         // An error means that Raft has stopped.
         _ = lost => {}

@@ -36,6 +36,7 @@ mod renewals;
 mod requests;
 mod server_client;
 mod shared;
+mod space;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -49,4 +50,5 @@ pub use handle::Replica;
 pub use raft::Sync;
 pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
 pub use server_client::ServerClient;
+pub use space::SpaceHandle;
 pub use start::{Options, StartError, open_state_machine, start, start_as};

@@ -64,6 +64,11 @@ fn dispatch(step: &mut Step<'_>, command: Command) -> Reply {
             step.tables.cluster.get_or_insert(id);
             Reply::Done
         }
+        Command::Space { space, version, operation } => {
+            let (now, changes) = (step.clock(), &mut step.journal.spaces);
+            let reply = step.tables.spaces.apply((space, version), operation, now, changes);
+            reply.map_or(Reply::Refused(Refusal::UnknownCommand), Reply::Space)
+        }
         Command::CoordinateUpdate(updates) => {
             coordinates::update(step, updates);
             Reply::Done

@@ -158,7 +158,8 @@ fn replace_all(step: &mut Step<'_>, staged: Staged, scope: Scope) {
         last: all_indexes_at(index),
     };
     let (kv, catalog, cluster) = (built.kv, built.catalog, step.tables.cluster);
-    let next = Tables { counters, kv, catalog, cluster, ..Tables::default() };
+    let spaces = std::mem::take(&mut step.tables.spaces);
+    let next = Tables { counters, kv, catalog, cluster, spaces, ..Tables::default() };
     let replaced = std::mem::replace(step.tables, next);
     touch_catalog(&mut step.tables.catalog, index);
     let records = || parts.iter().map(|part| &part.records);

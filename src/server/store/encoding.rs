@@ -1,4 +1,4 @@
-//! The encoding of stored rows. Only this file defines how the name of a row is built.
+//! The encoding of stored rows. Only this file defines how the name of a table's row is built.
 //!
 //! The first byte of a name is the number of a kind of data. The second byte is the number of a
 //! table for this kind. All texts in a name except the last one are preceded by their length, so
@@ -13,8 +13,11 @@ use base::model::{KvEntry, PreparedQuery, Session};
 use super::fault::Fault;
 use super::tables::{Record, Row};
 
-/// The version of the stored format. A folder with another version is not opened.
+/// The version of the stored format. A folder with an unknown version is not opened.
 pub(crate) const FORMAT: u32 = 2;
+/// The format of a folder with rows in [`SPACES_RANGE`]. It is written with the first such row, so that
+/// other clusters can go back to an earlier release.
+pub(crate) const FORMAT_WITH_SPACES: u32 = 3;
 /// Name of the row that holds [`FORMAT`].
 pub(crate) const FORMAT_ROW: &[u8] = &[SPACE_META, b'f'];
 /// Name of the row that holds the counters.
@@ -26,7 +29,9 @@ pub(crate) const POSITION_ROW: &[u8] = &[SPACE_META, b'p'];
 pub(crate) const CLUSTER_ROW: &[u8] = &[SPACE_META, b'i'];
 /// The names of all rows that belong to tables. The rows before this range hold other data, such as
 /// the counters.
-pub(crate) const TABLES_RANGE: Range<&[u8]> = &[SPACE_META + 1]..&[0xff];
+pub(crate) const TABLES_RANGE: Range<&[u8]> = &[SPACE_CONSUL_KV]..&[0xff];
+/// The names of the rows of other protocols' keyspaces, which `spaces` builds.
+pub(crate) const SPACES_RANGE: Range<&[u8]> = &[SPACE_META + 1]..&[SPACE_CONSUL_KV];
 
 const SPACE_META: u8 = 0;
 const SPACE_CONSUL_KV: u8 = 4;

@@ -11,9 +11,11 @@ use uuid::Uuid;
 
 use super::database::{Changes, Database, Failure};
 use super::encoding::{
-    self, CLUSTER_ROW, COUNTERS_ROW, FORMAT, FORMAT_ROW, POSITION_ROW, TABLES_RANGE,
+    self, CLUSTER_ROW, COUNTERS_ROW, FORMAT, FORMAT_ROW, FORMAT_WITH_SPACES, POSITION_ROW,
+    SPACES_RANGE, TABLES_RANGE,
 };
 use super::fault::Fault;
+use super::spaces::SpaceChange;
 use super::tables::{Counters, Record, RemovalId, Removed, Row, Tables};
 
 /// A row and its new record. `None` if the row was deleted.
@@ -35,6 +37,8 @@ pub(crate) struct Batch {
     pub(crate) removals: Vec<RemovalId>,
     /// Tables that were replaced. They are freed after the batch is written.
     pub(crate) replaced: Vec<Tables>,
+    /// The changes of keyspaces, which `wiped` does not affect.
+    pub(crate) spaces: Vec<SpaceChange>,
     /// The counters after the batch.
     pub(crate) counters: Counters,
     /// The id of the cluster after the batch.
@@ -50,7 +54,8 @@ impl Batch {
         const RESTORED: usize = 32; // the entry itself is shared with the tables
         let records = self.rows.iter().filter_map(|(_, record)| record.as_ref());
         let rows = records.map(encoding::weight).sum::<usize>() + self.rows.len() * FIXED / 2;
-        FIXED + rows + self.restored.len() * RESTORED
+        let spaces: usize = self.spaces.iter().map(SpaceChange::weight).sum();
+        FIXED + rows + spaces + self.restored.len() * RESTORED
     }
 
     /// Adds the rows of the batch's removals. `removed` must have the same order as the removals.
@@ -91,10 +96,11 @@ impl Engine {
         let db = Database::open(path).map_err(|error| Fault::at("open", path, error))?;
         let engine = Self { db, path: path.to_owned() };
         match engine.get::<u32>(FORMAT_ROW)? {
-            Some(FORMAT) => {}
+            Some(FORMAT | FORMAT_WITH_SPACES) => {}
             Some(other) => {
-                let why =
-                    format!("it has format {other}, but this version reads only format {FORMAT}");
+                let why = format!(
+                    "it has format {other}, but this version reads only format {FORMAT} or {FORMAT_WITH_SPACES}"
+                );
                 return Err(Fault::at("open", path, why));
             }
             None if engine.is_empty()? => {
@@ -116,8 +122,13 @@ impl Engine {
     pub(crate) fn load(&self) -> Result<(Tables, Option<Bytes>), Fault> {
         let mut tables = Tables::default();
         let (mut keys, mut replaced) = (Vec::new(), Vec::new());
-        let mut rows = self.db.rows_from(TABLES_RANGE.start);
+        let mut rows = self.db.rows_from(SPACES_RANGE.start);
         while let Some((name, bytes)) = rows.next().map_err(|error| self.read_fault(error))? {
+            if name < SPACES_RANGE.end {
+                let fault = |why| Fault::at("read", &self.path, format!("row {name:02x?}: {why}"));
+                tables.spaces.load(name, bytes).map_err(fault)?;
+                continue;
+            }
             let (row, record) = encoding::read(name, bytes)?;
             if let Record::Kv(entry) = record {
                 keys.push(entry);
@@ -181,6 +192,7 @@ impl Engine {
         if let Some(id) = last.cluster {
             changes.put(CLUSTER_ROW, &codec::encode(&id));
         }
+        add_spaces(batches, &mut changes);
         let mut value = Vec::new();
         newest_changes(&batches[wiped.unwrap_or(0)..], |name, record| match record {
             Some(record) => {
@@ -233,6 +245,30 @@ impl Engine {
         let found = made.map_err(|error| Fault::at("write checkpoint", to, error))?;
         failpoint!("checkpoint.make.after");
         found.map_or(Ok(Bytes::new()), |bytes| encoding::parse(POSITION_ROW, &bytes))
+    }
+}
+
+/// Adds the changes of all keyspaces.
+fn add_spaces(batches: &[Batch], changes: &mut Changes) {
+    if batches.iter().any(|batch| !batch.spaces.is_empty()) {
+        changes.put(FORMAT_ROW, &codec::encode(&FORMAT_WITH_SPACES));
+    }
+    let mut name = Vec::new();
+    for change in batches.iter().flat_map(|batch| &batch.spaces) {
+        match change {
+            SpaceChange::Row(prefix, (rest, value)) => {
+                name.clear();
+                name.extend_from_slice(prefix);
+                name.extend_from_slice(rest);
+                match value {
+                    Some(value) => changes.put(&name, value),
+                    None => changes.delete(&name),
+                }
+            }
+            SpaceChange::Clear { prefix, .. } => {
+                changes.delete_range(&(&prefix[..]..&[prefix[0], prefix[1] + 1]));
+            }
+        }
     }
 }
 

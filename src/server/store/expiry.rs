@@ -38,4 +38,5 @@ pub(crate) fn has_deadlines(tables: &Tables) -> bool {
     !tables.sessions.deadlines().is_empty()
         || !tables.kv.lock_delays().is_empty()
         || tables.kv.has_tombstones()
+        || tables.spaces.have_deadlines()
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::engine::Batch;
+use super::spaces::SpaceChange;
 use super::step::{Journal, Step};
 use super::tables::{Counters, Progress, RemovalId, Removed, Tables};
 use super::{apply, backup, encoding, invariants, machine, view};
@@ -43,6 +44,7 @@ pub const TARGETS: &[Target] = &[
 struct Machine {
     tables: Tables,
     stored: BTreeMap<Vec<u8>, Vec<u8>>,
+    spaces: BTreeMap<Vec<u8>, Option<Bytes>>,
     counters: Vec<u8>,
     cluster: Option<Uuid>,
 }
@@ -53,6 +55,10 @@ impl Machine {
         let mut journal = Journal::default();
         let mut replies = Vec::new();
         for envelope in envelopes {
+            let space = Command::space_of(&envelope.command);
+            if space.is_some_and(|(space, version)| !self.tables.spaces.reads(space, version)) {
+                continue; // a server stops before it applies this
+            }
             replies.push(apply::apply(Step::begin(&mut self.tables, &mut journal), envelope));
             invariants::check_all(&self.tables);
         }
@@ -85,6 +91,16 @@ impl Machine {
                 None => drop(self.stored.remove(&name)),
             }
         }
+        for change in &batch.spaces {
+            match change {
+                SpaceChange::Row(prefix, (name, value)) => {
+                    self.spaces.insert([&prefix[..], name].concat(), value.clone());
+                }
+                SpaceChange::Clear { prefix, .. } => {
+                    self.spaces.retain(|name, _| !name.starts_with(prefix))
+                }
+            }
+        }
         self.counters = codec::encode(&batch.counters);
         self.cluster = batch.cluster;
     }
@@ -98,6 +114,10 @@ impl Machine {
                 loaded.load(row.clone(), record),
                 "the record that row {row:?} belongs to is missing"
             );
+        }
+        for (name, value) in &self.spaces {
+            let Some(value) = value else { continue };
+            loaded.spaces.load(name, value).expect("a stored row of a keyspace can be loaded");
         }
         if !self.counters.is_empty() {
             let counters: Counters =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::codec;
-use base::model::{COMMANDS, Envelope, Index, Topic, Written};
+use base::model::{COMMANDS, Command, Envelope, Index, Topic, Written};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
@@ -15,9 +15,12 @@ use super::engine::{Batch, Engine};
 use super::fault::Fault;
 use super::folder::Folders;
 use super::persist::{Persister, Ticket};
+use super::spaces::{Notifier, Spaces};
 use super::step::{Journal, Step};
 use super::tables::Tables;
 use super::view::View;
+
+const LATER_VERSION: &str = "the log has a command of a later version; upgrade this server";
 
 /// A function that writes a checkpoint into the given folder, which must not exist, and returns the
 /// log position of the checkpoint. It may run on any thread while commands are applied.
@@ -39,6 +42,7 @@ pub struct Store {
     /// tables are locked for writing.
     applied: Arc<Mutex<Option<Bytes>>>,
     durable: Arc<Mutex<Durable>>,
+    notifier: Notifier,
 }
 
 /// The newest log position whose state survives a crash.
@@ -72,6 +76,8 @@ impl Store {
         let folders = Folders::open(dir)?;
         let engine = Arc::new(Engine::open(&folders.path())?);
         let (tables, position) = engine.load()?;
+        let notifier = Notifier::default();
+        notifier.publish(&tables.spaces);
         let tables = Arc::new(RwLock::new(tables));
         let store = Self {
             persister: Persister::start(Arc::clone(&engine), Arc::clone(&tables))?,
@@ -81,8 +87,10 @@ impl Store {
             changes: Arc::default(),
             applied: Arc::new(Mutex::new(position.clone())),
             durable: Arc::new(Mutex::new(Durable { ticket: 0, position })),
+            notifier: notifier.clone(),
         };
-        let view = View::new(tables, Arc::clone(&store.changes), Arc::clone(&store.applied));
+        let view =
+            View::new(tables, Arc::clone(&store.changes), Arc::clone(&store.applied), notifier);
         Ok((store, view))
     }
 
@@ -112,6 +120,7 @@ impl Store {
         let envelopes = payloads.iter().map(read).collect::<Result<Vec<_>, Fault>>()?;
         let mut journal = Journal::default();
         let mut tables = self.tables.write();
+        check_versions(&envelopes, &tables.spaces)?;
         let mut replies = Vec::with_capacity(envelopes.len());
         for envelope in &envelopes {
             replies.push(apply::apply(Step::begin(&mut tables, &mut journal), envelope));
@@ -124,6 +133,7 @@ impl Store {
         *self.applied.lock() = Some(position.clone());
         // The changes are collected under a read lock, so that readers can continue.
         let tables = RwLockWriteGuard::downgrade(tables);
+        self.notifier.publish(&tables.spaces);
         let index = tables.counters.index;
         let batch = batch(&tables, &mut journal, position);
         drop(tables);
@@ -185,6 +195,7 @@ impl Store {
         let replaced = std::mem::replace(&mut *shown, tables);
         *self.applied.lock() = Some(position.clone());
         self.changes.fetch_add(1, Ordering::Relaxed);
+        self.notifier.publish(&shown.spaces);
         drop(shown);
         drop(replaced);
         // The old persister writes its queue before it ends: a running checkpoint may be waiting
@@ -231,9 +242,16 @@ fn read(payload: &Bytes) -> Result<Envelope<&[u8]>, Fault> {
     // The number of the variant follows the version of the encoding. A server that skipped such a
     // command would differ from the others for ever.
     if envelope.command.get(1).is_some_and(|number| usize::from(*number) >= COMMANDS) {
-        return Err(Fault::new("the log has a command of a later version; upgrade this server"));
+        return Err(Fault::new(LATER_VERSION));
     }
     Ok(envelope)
+}
+
+/// A machine would refuse an operation of a later version, and then differ from the other replicas.
+fn check_versions(envelopes: &[Envelope<&[u8]>], spaces: &Spaces) -> Result<(), Fault> {
+    let mut needed = envelopes.iter().filter_map(|envelope| Command::space_of(envelope.command));
+    let reads_all = needed.all(|(space, version)| spaces.reads(space, version));
+    if reads_all { Ok(()) } else { Err(Fault::new(LATER_VERSION)) }
 }
 
 /// Collects the changes of a batch that must be stored: each changed row once, in its current
@@ -255,6 +273,7 @@ pub(super) fn batch(tables: &Tables, journal: &mut Journal, position: Bytes) -> 
         restored: std::mem::take(&mut journal.restored),
         removals: std::mem::take(&mut journal.removals),
         replaced: std::mem::take(&mut journal.replaced),
+        spaces: tables.spaces.with_heads(std::mem::take(&mut journal.spaces)),
         counters: tables.counters.clone(),
         cluster: tables.cluster,
         position,

@@ -7,7 +7,7 @@
 //! changes are lost in a crash are applied again from Raft's log.
 //!
 //! To follow a command, start in `machine.rs`, then `apply.rs`, `step.rs` and the file for the kind
-//! of command, such as `kv.rs`. Queries start in `view.rs`.
+//! of command, such as `kv.rs`. Queries start in `view.rs`. The keyspaces of other protocols are in `spaces`.
 //!
 //! - The same commands give the same state on every replica, however they are split into batches.
 //!   So this module reads no clock and no configuration, and never iterates over a hash map. Random
@@ -39,6 +39,7 @@ mod persist;
 mod prepared;
 mod records;
 mod sessions;
+mod spaces;
 mod step;
 mod tables;
 mod txn;
@@ -54,4 +55,5 @@ pub use fault::Fault;
 pub use machine::{Applied, Checkpoint, Store};
 #[cfg(feature = "sim")]
 pub use memory::{cut_power, simulate};
+pub(crate) use spaces::Spaces;
 pub use view::{Evaluation, View};

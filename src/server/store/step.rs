@@ -12,6 +12,7 @@ use base::model::{
     Check, CheckStatus, ClusterTime, Index, KvEntry, Node, RESERVED_PREFIX, Session, Topic,
 };
 
+use super::spaces::SpaceChange;
 use super::tables::{Record, RemovalId, Row, Tables, Tombstone, fold};
 use super::undo::Undo;
 
@@ -31,6 +32,8 @@ pub(crate) struct Journal {
     pub(crate) removals: Vec<RemovalId>,
     /// Tables that were replaced. The persister frees them, because this takes long.
     pub(crate) replaced: Vec<Tables>,
+    /// The changes of keyspaces, which `wiped` does not affect.
+    pub(crate) spaces: Vec<SpaceChange>,
 }
 
 /// Maximum number of keys or tombstones that a command removes one by one. If there are more, the

@@ -12,14 +12,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base::codec;
 use base::model::{
     Answer, Backup, Check, CheckStatus, ClusterTime, Command, Execution, Index, Instance,
-    NodeServices, Query, Service, Session, SessionId, Topic, Unresolved,
+    NodeServices, Query, Service, Session, SessionId, Space, Topic, Unresolved,
 };
+use base::space::Progress;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::backup::Scope;
 use super::encoding::{self, Digest};
+use super::spaces::{Notifier, Spaces};
 use super::step::ANY_STATE;
 use super::tables::{NodeRecord, OnNode, Tables, fold};
 use super::{backup, expiry, txn};
@@ -32,6 +35,7 @@ pub struct View {
     tables: Arc<RwLock<Tables>>,
     changes: Arc<AtomicU64>,
     applied: Arc<Mutex<Option<Bytes>>>,
+    notifier: Notifier,
 }
 
 /// The answer to a query, with its indexes.
@@ -65,8 +69,9 @@ impl View {
         tables: Arc<RwLock<Tables>>,
         changes: Arc<AtomicU64>,
         applied: Arc<Mutex<Option<Bytes>>>,
+        notifier: Notifier,
     ) -> Self {
-        Self { tables, changes, applied }
+        Self { tables, changes, applied, notifier }
     }
 
     /// Counts the batches that changed anything, including changes that increase no index, such as
@@ -189,6 +194,16 @@ impl View {
         expiry::has_deadlines(&self.tables.read())
     }
 
+    /// The keyspaces of other protocols. No command is applied while the guard lives.
+    pub(crate) fn spaces(&self) -> MappedRwLockReadGuard<'_, Spaces> {
+        RwLockReadGuard::map(self.tables.read(), |tables| &tables.spaces)
+    }
+
+    /// Is notified after each batch that changes a keyspace.
+    pub(crate) fn subscribe_space(&self, space: Space) -> watch::Receiver<Progress> {
+        self.notifier.subscribe(space)
+    }
+
     /// The id of the cluster; `None` if it has none yet.
     pub fn cluster(&self) -> Option<Uuid> {
         self.tables.read().cluster
@@ -225,6 +240,13 @@ pub(super) fn digest(tables: &Tables) -> (Index, u64) {
         let record = tables.record(&row).expect("a row that is listed has its record");
         digest.add(&encoding::name(&row));
         digest.add(&encoding::value(&record));
+    }
+    for (head, rows) in tables.spaces.contents() {
+        digest.add(&head);
+        for (name, value) in rows {
+            digest.add(&name);
+            digest.add(&value);
+        }
     }
     (tables.counters.index, digest.value())
 }

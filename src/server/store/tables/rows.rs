@@ -15,6 +15,7 @@ use super::kv::{KvTable, Tombstone};
 use super::prepared::PreparedTable;
 use super::sessions::SessionTable;
 use super::staged::Staged;
+use crate::store::spaces::Spaces;
 
 /// The whole state of the store.
 #[derive(Debug, Default)]
@@ -35,6 +36,8 @@ pub(crate) struct Tables {
     pub(crate) autopilot: Option<Arc<Autopilot>>,
     /// The id of the cluster. It is not part of a backup, so a restore keeps it.
     pub(crate) cluster: Option<Uuid>,
+    /// The keyspaces of other protocols. They have rows and backups of their own.
+    pub(crate) spaces: Spaces,
 }
 
 /// A part of a backup that waits for the other parts.

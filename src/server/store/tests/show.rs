@@ -27,6 +27,7 @@ pub(super) fn reply(reply: &Reply) -> String {
         Reply::Flag(flag) => flag.to_string(),
         Reply::Session(id) => session_id(*id),
         Reply::Txn(outcome) => txn(outcome),
+        Reply::Space(reply) => format!("{reply:?}"),
         Reply::Refused(what) => format!("refused: {}", refusal(what)),
     }
 }

@@ -1,0 +1,192 @@
+//! How a protocol such as etcd's reaches its keyspace, and what the leader does for the keyspaces.
+
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use base::model::{
+    ClusterTime, Command, Feature, Reply, SpaceOperation, SpaceRefusal, SpaceRow, Unavailable,
+};
+use base::space::{Machine, Pending, Progress, Replicated};
+use base::{codec, limits, time};
+use bytes::Bytes;
+use parking_lot::MappedRwLockReadGuard;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+
+use super::handle::{Inner, Replica};
+use super::leader::{ROUND, propose};
+use crate::store::Spaces;
+
+/// The permits for the writes of all keyspaces. The rest of the log's capacity stays free for Consul's
+/// clients and the leases of hosts.
+const PERMITS: usize = limits::WRITES_IN_FLIGHT_MAX / 2;
+/// A write takes one permit for each of these many bytes, so that large ones can't fill the log's queue.
+const PERMIT_BYTES: usize = 8 * 1024;
+/// Maximum number of writes that wait for permits.
+const WAITING_MAX: usize = 16 * 1024;
+/// The size of a part of a backup in bytes. Loading it takes about a millisecond.
+const PART_BYTES: usize = 256 * 1024;
+
+pub(super) struct SpaceWrites {
+    permits: Semaphore,
+    waiting: Semaphore,
+    /// For each number of a keyspace, its [`Progress::changes`] after the last write through this server.
+    acknowledged: [AtomicU64; 4],
+}
+
+impl Default for SpaceWrites {
+    fn default() -> Self {
+        Self {
+            permits: Semaphore::new(PERMITS),
+            waiting: Semaphore::new(WAITING_MAX),
+            acknowledged: Default::default(),
+        }
+    }
+}
+
+impl SpaceWrites {
+    /// A burst waits instead of failing, because etcd's clients don't repeat a write.
+    async fn admit(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let count = u32::try_from(bytes.div_ceil(PERMIT_BYTES).min(PERMITS)).ok()?;
+        if let Ok(permit) = self.permits.try_acquire_many(count) {
+            return Some(permit);
+        }
+        let _waiting = self.waiting.try_acquire().ok()?;
+        tokio::time::timeout(limits::WRITE_TIMEOUT, self.permits.acquire_many(count))
+            .await
+            .ok()?
+            .ok()
+    }
+}
+
+/// The replica of one keyspace on this server.
+#[derive(Debug)]
+pub struct SpaceHandle<M> {
+    replica: Replica,
+    progress: watch::Receiver<Progress>,
+    machine: PhantomData<M>,
+}
+
+impl Replica {
+    /// The keyspace whose machine is `M`, which must be one of the store's machines.
+    pub fn space<M: Machine>(&self) -> SpaceHandle<M> {
+        let progress = self.inner.view.subscribe_space(M::SPACE);
+        SpaceHandle { replica: self.clone(), progress, machine: PhantomData }
+    }
+
+    /// Whether every server of the cluster has keyspaces. False until this server knows the others.
+    pub fn serves_spaces(&self) -> bool {
+        !self.inner.raft.now().peers.is_empty() && self.inner.supports(Feature::Spaces)
+    }
+}
+
+impl<M: Machine> SpaceHandle<M> {
+    /// Replaces the keyspace with these rows, at once or not at all. They must be in the order of their
+    /// names. Without `overwrite`, a keyspace that has data is refused.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`], which says whether the keyspace may have been replaced.
+    pub async fn restore(
+        &self,
+        rows: impl Iterator<Item = SpaceRow>,
+        overwrite: bool,
+    ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
+        let (id, mut parts, mut rows) = (time::random(), 0, rows.peekable());
+        while parts == 0 || rows.peek().is_some() {
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            let size = |(name, value): &SpaceRow| size_of::<SpaceRow>() + name.len() + value.len();
+            while let Some(row) = rows.next_if(|row| bytes == 0 || bytes + size(row) <= PART_BYTES)
+            {
+                bytes += size(&row);
+                part.push(row);
+            }
+            match self.send(SpaceOperation::Stage { id, part: parts, rows: part }).await {
+                Ok(Ok(_)) => parts += 1,
+                Ok(Err(refusal)) => return Ok(Err(refusal)),
+                Err(Unavailable::Unknown(why)) => return Err(Unavailable::NotApplied(why)),
+                Err(other) => return Err(other),
+            }
+        }
+        Ok(self.send(SpaceOperation::Restore { id, parts, overwrite }).await?.map(drop))
+    }
+
+    fn acknowledged(&self) -> &AtomicU64 {
+        &self.replica.inner.space_writes.acknowledged[usize::from(M::SPACE.0)]
+    }
+
+    async fn send(
+        &self,
+        operation: SpaceOperation,
+    ) -> Result<Result<Bytes, SpaceRefusal>, Unavailable> {
+        let inner = &self.replica.inner;
+        let command =
+            codec::to_bytes(&Command::Space { space: M::SPACE, version: M::VERSION, operation });
+        let permit = inner.space_writes.admit(command.len()).await;
+        let _permit = permit.ok_or_else(|| Unavailable::TooMany("writes in flight".to_owned()))?;
+        match inner.write_encoded(command).await?.reply {
+            Reply::Space(reply) => {
+                self.acknowledged().fetch_max(reply.changes, Ordering::SeqCst);
+                Ok(reply.outcome)
+            }
+            other => Err(Unavailable::Unknown(format!("the leader answered {other:?}"))),
+        }
+    }
+}
+
+impl<M: Machine> Replicated<M> for SpaceHandle<M> {
+    fn write(&self, operation: Bytes) -> Pending<'_, Bytes> {
+        Box::pin(async {
+            let outcome = self.send(SpaceOperation::Apply(operation)).await?;
+            outcome.map_err(|refusal| Unavailable::NotApplied(refusal.to_string()))
+        })
+    }
+
+    fn barrier(&self) -> Pending<'_, ()> {
+        Box::pin(self.replica.inner.barrier())
+    }
+
+    fn catch_up(&self) -> Pending<'_, ()> {
+        let wanted = self.acknowledged().load(Ordering::SeqCst);
+        if self.progress.borrow().changes >= wanted {
+            return Box::pin(std::future::ready(Ok(())));
+        }
+        Box::pin(async move {
+            let mut progress = self.progress.clone();
+            // The barrier fetches the commit index, and fails if there is no leader for long.
+            tokio::select! {
+                biased;
+                _ = progress.wait_for(|progress| progress.changes >= wanted) => Ok(()),
+                passed = self.barrier() => passed,
+            }
+        })
+    }
+
+    fn read(&self) -> MappedRwLockReadGuard<'_, M> {
+        MappedRwLockReadGuard::map(self.replica.inner.view.spaces(), Spaces::machine)
+    }
+
+    fn subscribe(&self) -> watch::Receiver<Progress> {
+        self.replica.inner.view.subscribe_space(M::SPACE)
+    }
+
+    fn now(&self) -> ClusterTime {
+        let inner = &self.replica.inner;
+        inner.clock.now(inner.view.clock())
+    }
+}
+
+/// The leader's duty to propose what is due in the keyspaces. It has a loop of its own, so that the
+/// removal of a long history delays no expiry of a session.
+pub(super) async fn keep_spaces(inner: &Inner) {
+    loop {
+        let now = inner.clock.now(inner.view.clock());
+        let due = inner.view.spaces().due(now);
+        let mut has_worked = false;
+        for command in due {
+            has_worked |= propose(inner, &command).await;
+        }
+        if !has_worked {
+            tokio::time::sleep(ROUND).await;
+        }
+    }
+}
