@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use access::Denied;
 use base::codec;
-use base::model::{Space, SpaceOperation, 
+use base::model::{
     Answer, Backup, Behavior, Command, Consistency, Deregistration, Index, KvEntry, KvOp, KvVerb,
     PreparedId, PreparedQuery, PreparedService, PreparedTemplate, Query, ReadOptions, SessionId,
-    SessionSpec, TxnOp,
+    SessionSpec, Space, SpaceOperation, TxnOp,
 };
 use bytes::Bytes;
 use client::{Credential, Request, Response};

@@ -130,8 +130,7 @@ impl Create {
         };
         if self.encrypted {
             return console.fail(
-                "Networks can't be encrypted yet. Use TLS between the containers, or hosts that are \
-                 connected by a private network or a VPN.",
+                "A network can't be encrypted alone. \"portolan secure -traffic\" encrypts all of them.",
             );
         }
         let mut body = json!({"EnableIPv6": self.ipv6});

@@ -109,7 +109,11 @@ impl NetworkOptions {
     pub fn check_driver(&self, has_ipv6: bool, link: u32) -> Result<(), String> {
         for (name, value) in &self.driver {
             if name == "encrypted" {
-                return Err("networks can't be encrypted yet; leave out --opt encrypted".to_owned());
+                return Err(
+                    "a network can't be encrypted alone; leave out --opt encrypted, and encrypt \
+                    all with \"portolan secure -traffic\""
+                        .to_owned(),
+                );
             }
             let Some(short) = name.strip_prefix(DOCKERS) else { continue };
             let why = match name.as_str() {
