@@ -22,6 +22,7 @@ mod age;
 mod autopilot;
 mod board;
 mod clock;
+mod consensus;
 mod gate;
 mod handle;
 mod inbound;
@@ -46,8 +47,9 @@ mod write;
 
 pub use self::access::{Invitation, NodeReport, NodesReport, Survey};
 pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClientOptions};
+pub use consensus::Consensus;
 pub use handle::Replica;
-pub use raft::Sync;
+pub use raft::{Peer, Sync};
 pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
 pub use server_client::ServerClient;
 pub use space::SpaceHandle;

@@ -1,0 +1,55 @@
+//! Raft's state by the numbers of the servers, which etcd's protocol uses as the ids of members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use raft::{NodeId, Peer};
+
+use super::handle::Replica;
+
+/// What this server knows about the leader and the log.
+#[derive(Clone, Copy, Debug)]
+pub struct Consensus {
+    /// The leader, if a majority has answered it lately.
+    pub leader: Option<NodeId>,
+    /// The index of the last entry that is known to be committed.
+    pub committed: u64,
+    /// The index of the last applied entry.
+    pub applied: u64,
+}
+
+impl Replica {
+    /// The number of this server in Raft.
+    pub fn number(&self) -> NodeId {
+        self.inner.node
+    }
+
+    /// The term of Raft.
+    pub fn term(&self) -> u64 {
+        self.inner.raft.leadership().borrow().term
+    }
+
+    /// The leader and the indexes. This is much cheaper than [`Replica::status`].
+    pub fn consensus(&self) -> Consensus {
+        let leader = self.inner.raft.leader().0.filter(|_| self.inner.has_leader());
+        let status = self.inner.raft.status();
+        let status = status.borrow();
+        Consensus { leader, committed: status.committed, applied: status.applied }
+    }
+
+    /// The servers in Raft's membership, including the learners.
+    pub fn peers(&self) -> Arc<BTreeMap<NodeId, Peer>> {
+        self.inner.raft.now().peers
+    }
+
+    /// Whether a server has a vote that no unfinished change of the membership can take away.
+    pub fn is_voter(&self, server: NodeId) -> bool {
+        self.inner.raft.now().settled_voters.contains(&server)
+    }
+
+    /// The value of a tag that a server announces.
+    pub fn tag_of(&self, server: NodeId, tag: &str) -> Option<String> {
+        let members = self.inner.members.borrow();
+        members.iter().find(|member| member.raft == server)?.tags.get(tag).cloned()
+    }
+}
