@@ -9,6 +9,7 @@ use etcd_proto::etcdserverpb::ResponseHeader;
 use etcd_v2::Tree;
 use etcd_v3::Keyspace;
 
+use crate::auth::{Passwords, Renewals};
 use crate::metrics::Metrics;
 use crate::rpc::{self, Calls};
 use crate::{Cluster, Settings};
@@ -37,6 +38,8 @@ pub struct Etcd {
     pub(crate) tasks: Tasks,
     pub(crate) metrics: Metrics,
     pub(crate) calls: Calls,
+    pub(crate) passwords: Passwords,
+    pub(crate) token_renewals: Renewals,
     refuses_anonymous: AtomicBool,
 }
 
@@ -51,6 +54,8 @@ impl Etcd {
             tasks: tasks.clone(),
             calls: Calls::new(crate::methods::all(), &metrics),
             refuses_anonymous: AtomicBool::new(false),
+            passwords: Passwords::default(),
+            token_renewals: Renewals::default(),
             metrics,
             settings,
         });

@@ -7,6 +7,7 @@
 //! Answers travel as encoded pieces. So a large range is never in memory as a whole, and an event is
 //! encoded once for all its watchers. A server that tonic generates could do neither.
 
+mod auth;
 mod cluster;
 mod etcd;
 mod gateway;
@@ -18,6 +19,7 @@ mod settings;
 mod unavailable;
 mod web;
 
+pub use auth::{AuthSettings, Jwt, TokenKind, TokenOptionError};
 pub use cluster::{Changed, Cluster, ClusterError, Member, MemberChange, RaftState};
 pub use etcd::{Backends, Etcd, VERSION};
 pub(crate) use rpc::{Caller, Encoded, Messages};

@@ -4,14 +4,15 @@ use crate::grpc::health;
 use crate::rpc::{Method, bidirectional, server_stream, unary};
 
 pub(crate) fn all() -> Vec<Method> {
-    vec![
+    let mut methods = vec![
         // Keys and leases.
         // Watches, locks and elections.
-        // Users and roles.
         // Members.
         // Maintenance.
         // Health.
         unary("/grpc.health.v1.Health/Check", health::check),
         server_stream("/grpc.health.v1.Health/Watch", health::watch),
-    ]
+    ];
+    methods.extend(crate::auth::methods());
+    methods
 }

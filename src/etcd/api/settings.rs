@@ -17,6 +17,8 @@ pub struct Settings {
     pub enable_gateway: bool,
     /// Whether the common name of a client's certificate is its user.
     pub client_cert_auth: bool,
+    /// Tokens and passwords.
+    pub auth: crate::AuthSettings,
     /// Whether the metrics have a histogram of each method's durations.
     pub extensive_metrics: bool,
     /// The origins whose pages may read answers. `*` allows all, and so does an empty list without
@@ -37,6 +39,7 @@ impl Default for Settings {
             enable_v2: false,
             enable_gateway: true,
             client_cert_auth: false,
+            auth: crate::AuthSettings::default(),
             extensive_metrics: false,
             cors: Vec::new(),
             refuse_other_origins: false,

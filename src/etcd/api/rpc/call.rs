@@ -174,7 +174,7 @@ async fn admit(
     if caller.requires_leader && !etcd.has_leader() {
         return Err(Error::NoLeader.into());
     }
-    Ok(())
+    crate::auth::admit(etcd, caller, path).await
 }
 
 fn is_for_learners(path: &str, request: &[u8]) -> bool {
