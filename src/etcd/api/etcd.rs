@@ -12,7 +12,7 @@ use etcd_v3::Keyspace;
 use crate::auth::{Passwords, Renewals};
 use crate::metrics::Metrics;
 use crate::rpc::{self, Calls};
-use crate::{Cluster, Settings};
+use crate::{Cluster, Settings, kv, lease};
 
 /// The version of etcd whose behaviour this API has. Kubernetes chooses features by it.
 pub const VERSION: &str = "3.5.16";
@@ -36,6 +36,8 @@ pub struct Etcd {
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) settings: Settings,
     pub(crate) tasks: Tasks,
+    pub(crate) read_budget: kv::ReadBudget,
+    pub(crate) renewals: lease::Renewals,
     pub(crate) metrics: Metrics,
     pub(crate) calls: Calls,
     pub(crate) passwords: Passwords,
@@ -52,6 +54,8 @@ impl Etcd {
             v2: metrics.proposals.count(backends.v2),
             cluster: backends.cluster,
             tasks: tasks.clone(),
+            read_budget: kv::ReadBudget::default(),
+            renewals: lease::Renewals::default(),
             calls: Calls::new(crate::methods::all(), &metrics),
             refuses_anonymous: AtomicBool::new(false),
             passwords: Passwords::default(),
@@ -59,6 +63,9 @@ impl Etcd {
             metrics,
             settings,
         });
+        tasks.spawn_until_shutdown(kv::compact_automatically(Arc::clone(&etcd)));
+        tasks.spawn_until_shutdown(kv::log_quota(Arc::clone(&etcd)));
+        tasks.spawn_until_shutdown(lease::send_renewals(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(rpc::follow_leader(Arc::clone(&etcd)));
         etcd
     }

@@ -2,13 +2,28 @@
 
 use crate::grpc::health;
 use crate::rpc::{Method, bidirectional, server_stream, unary};
+use crate::{kv, lease};
 
 pub(crate) fn all() -> Vec<Method> {
     let mut methods = vec![
         // Keys and leases.
+        unary("/etcdserverpb.KV/Range", kv::range),
+        unary("/etcdserverpb.KV/Put", kv::put),
+        unary("/etcdserverpb.KV/DeleteRange", kv::delete_range),
+        unary("/etcdserverpb.KV/Txn", kv::txn),
+        unary("/etcdserverpb.KV/Compact", kv::compact),
+        unary("/etcdserverpb.Lease/LeaseGrant", lease::grant),
+        unary("/etcdserverpb.Lease/LeaseRevoke", lease::revoke),
+        bidirectional("/etcdserverpb.Lease/LeaseKeepAlive", lease::keep_alive),
+        unary("/etcdserverpb.Lease/LeaseTimeToLive", lease::time_to_live),
+        unary("/etcdserverpb.Lease/LeaseLeases", lease::leases),
         // Watches, locks and elections.
         // Members.
         // Maintenance.
+        unary("/etcdserverpb.Maintenance/Alarm", kv::alarm),
+        unary("/etcdserverpb.Maintenance/Defragment", kv::defragment),
+        unary("/etcdserverpb.Maintenance/Hash", kv::hash),
+        unary("/etcdserverpb.Maintenance/HashKV", kv::hash_kv),
         // Health.
         unary("/grpc.health.v1.Health/Check", health::check),
         server_stream("/grpc.health.v1.Health/Watch", health::watch),

@@ -11,6 +11,12 @@ const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 pub struct Settings {
     /// Maximum length of an encoded write, in bytes.
     pub max_request_bytes: usize,
+    /// Maximum number of operations in a branch of a transaction.
+    pub max_txn_ops: usize,
+    /// Maximum size of the keys of v3 with their history and leases, in bytes.
+    pub quota_bytes: u64,
+    /// How much history is kept.
+    pub auto_compaction: crate::AutoCompaction,
     /// Whether `/v2` is served.
     pub enable_v2: bool,
     /// Whether `/v3` is served as JSON.
@@ -36,6 +42,9 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             max_request_bytes: 1536 * 1024,
+            max_txn_ops: 128,
+            quota_bytes: etcd_v3::DEFAULT_QUOTA_BYTES,
+            auto_compaction: crate::AutoCompaction::Off,
             enable_v2: false,
             enable_gateway: true,
             client_cert_auth: false,

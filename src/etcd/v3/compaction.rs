@@ -40,6 +40,11 @@ struct Run {
 }
 
 impl Sweep {
+    /// Visits all versions again, and ends the reads that began in the replaced keyspace.
+    pub(crate) fn after_restore(compacted: i64) -> Self {
+        Self { floor: compacted.max(0), ..Self::default() }
+    }
+
     pub(crate) fn is_within(&self, compacted: i64) -> bool {
         let target = self.running.map_or(self.floor, |run| run.target);
         [0, self.finished, self.floor, target, compacted.max(0)].is_sorted()

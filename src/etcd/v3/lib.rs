@@ -9,6 +9,8 @@
 mod alarms;
 pub mod auth;
 mod compaction;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 mod hash;
 mod history;
 mod keyspace;
@@ -16,6 +18,8 @@ mod leases;
 mod machine;
 mod operation;
 mod row;
+#[cfg(test)]
+mod tests;
 mod txn;
 
 pub use alarms::DEFAULT_QUOTA_BYTES;

@@ -138,7 +138,7 @@ impl Machine for Keyspace {
             self.state.revision = highest.saturating_add(2).min(REVISION_MAX);
             self.state.compacted = self.state.revision;
         }
-        self.state.sweep = Sweep::default();
+        self.state.sweep = Sweep::after_restore(self.compacted());
         self.state.quota_bytes = replaced.state.quota_bytes;
         self.state.alarms.clear();
         self.save_state(changes);

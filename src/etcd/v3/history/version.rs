@@ -121,8 +121,11 @@ impl Version {
         &self.0[HEADER_BYTES..]
     }
 
-    /// The parts of the encoded `KeyValue` before and after its value.
-    pub fn encoded_without_value(&self) -> [&[u8]; 2] {
+    /// The encoded `KeyValue` in two parts, between which the value may be left out.
+    pub fn encoded_parts(&self, omits_value: bool) -> [&[u8]; 2] {
+        if !omits_value {
+            return [self.encoded(), &[]];
+        }
         let Fields { value, lease, .. } = self.fields();
         let field_length = |number| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
         let encoded = self.encoded();

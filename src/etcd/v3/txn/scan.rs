@@ -25,6 +25,8 @@ pub struct Scan {
     pub has_more: bool,
     /// The encoded length of all versions that were found.
     pub(super) found_bytes: usize,
+    #[serde(skip)]
+    answer_bytes: usize,
 }
 
 impl Scan {
@@ -38,12 +40,18 @@ impl Scan {
             count: 0,
             has_more: false,
             found_bytes: 0,
+            answer_bytes: 0,
         }
     }
 
     /// Whether the client wants no values.
     pub fn is_keys_only(&self) -> bool {
         self.options.keys_only
+    }
+
+    /// The length of the found versions as a repeated field of an answer. It is known when the scan is finished.
+    pub fn answer_bytes(&self) -> usize {
+        self.answer_bytes
     }
 
     fn limit(&self) -> usize {
@@ -106,6 +114,10 @@ impl Scan {
         }
         self.has_more = self.found.len() > self.limit();
         self.found.truncate(self.limit());
+        let parts = self.found.iter().map(|version| version.encoded_parts(self.options.keys_only));
+        let lengths = parts.map(|[start, end]| start.len() + end.len());
+        self.answer_bytes =
+            lengths.map(|length| 1 + prost::length_delimiter_len(length) + length).sum();
     }
 }
 
