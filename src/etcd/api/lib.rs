@@ -22,7 +22,10 @@ mod unavailable;
 mod web;
 
 pub use auth::{AuthSettings, Jwt, TokenKind, TokenOptionError};
-pub use cluster::{Changed, Cluster, ClusterError, Member, MemberChange, RaftState};
+pub use cluster::{
+    Address, Changed, Cluster, ClusterError, ClusterIdentity, Conditions, Member, MemberChange,
+    RaftState, Roster, RosterEntry, Url, UrlError,
+};
 pub use etcd::{Backends, Etcd, VERSION};
 pub use kv::AutoCompaction;
 pub(crate) use rpc::{Caller, Encoded, Messages};

@@ -18,7 +18,6 @@ pub(crate) fn all() -> Vec<Method> {
         unary("/etcdserverpb.Lease/LeaseTimeToLive", lease::time_to_live),
         unary("/etcdserverpb.Lease/LeaseLeases", lease::leases),
         // Watches, locks and elections.
-        // Members.
         // Maintenance.
         unary("/etcdserverpb.Maintenance/Alarm", kv::alarm),
         unary("/etcdserverpb.Maintenance/Defragment", kv::defragment),
@@ -29,5 +28,6 @@ pub(crate) fn all() -> Vec<Method> {
         server_stream("/grpc.health.v1.Health/Watch", health::watch),
     ];
     methods.extend(crate::auth::methods());
+    methods.extend(crate::cluster::methods());
     methods
 }
