@@ -12,6 +12,7 @@ use etcd_v3::Keyspace;
 use crate::auth::{Passwords, Renewals};
 use crate::metrics::Metrics;
 use crate::rpc::{self, Calls};
+use crate::watch::Hub;
 use crate::{Cluster, Settings, kv, lease};
 
 /// The version of etcd whose behaviour this API has. Kubernetes chooses features by it.
@@ -42,6 +43,7 @@ pub struct Etcd {
     pub(crate) calls: Calls,
     pub(crate) passwords: Passwords,
     pub(crate) token_renewals: Renewals,
+    pub(crate) watches: Arc<Hub>,
     refuses_anonymous: AtomicBool,
 }
 
@@ -50,6 +52,7 @@ impl Etcd {
     pub fn start(backends: Backends, settings: Settings, tasks: &Tasks) -> Arc<Self> {
         let metrics = Metrics::new(&settings, backends.process_metrics);
         let etcd = Arc::new(Self {
+            watches: Hub::new(Arc::clone(&backends.v3)),
             v3: metrics.proposals.count(backends.v3),
             v2: metrics.proposals.count(backends.v2),
             cluster: backends.cluster,
@@ -67,6 +70,7 @@ impl Etcd {
         tasks.spawn_until_shutdown(kv::log_quota(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(lease::send_renewals(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(rpc::follow_leader(Arc::clone(&etcd)));
+        tasks.spawn_until_shutdown(Arc::clone(&etcd.watches).run());
         etcd
     }
 

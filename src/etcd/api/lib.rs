@@ -9,6 +9,7 @@
 
 mod auth;
 mod cluster;
+mod concurrency;
 mod etcd;
 mod gateway;
 mod grpc;
@@ -19,6 +20,7 @@ mod metrics;
 mod rpc;
 mod settings;
 mod unavailable;
+mod watch;
 mod web;
 
 pub use auth::{AuthSettings, Jwt, TokenKind, TokenOptionError};

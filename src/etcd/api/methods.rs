@@ -2,7 +2,7 @@
 
 use crate::grpc::health;
 use crate::rpc::{Method, bidirectional, server_stream, unary};
-use crate::{kv, lease};
+use crate::{concurrency, kv, lease, watch};
 
 pub(crate) fn all() -> Vec<Method> {
     let mut methods = vec![
@@ -18,6 +18,14 @@ pub(crate) fn all() -> Vec<Method> {
         unary("/etcdserverpb.Lease/LeaseTimeToLive", lease::time_to_live),
         unary("/etcdserverpb.Lease/LeaseLeases", lease::leases),
         // Watches, locks and elections.
+        bidirectional("/etcdserverpb.Watch/Watch", watch::watch),
+        unary("/v3lockpb.Lock/Lock", concurrency::lock),
+        unary("/v3lockpb.Lock/Unlock", concurrency::unlock),
+        unary("/v3electionpb.Election/Campaign", concurrency::campaign),
+        unary("/v3electionpb.Election/Proclaim", concurrency::proclaim),
+        unary("/v3electionpb.Election/Leader", concurrency::leader),
+        server_stream("/v3electionpb.Election/Observe", concurrency::observe),
+        unary("/v3electionpb.Election/Resign", concurrency::resign),
         // Maintenance.
         unary("/etcdserverpb.Maintenance/Alarm", kv::alarm),
         unary("/etcdserverpb.Maintenance/Defragment", kv::defragment),

@@ -36,6 +36,8 @@ pub struct Settings {
     pub host_whitelist: Vec<String>,
     /// etcd's election timeout, from which other times follow.
     pub election_timeout: Duration,
+    /// How often an idle watcher that asks for it is notified of the revision.
+    pub watch_progress_interval: Duration,
 }
 
 impl Default for Settings {
@@ -54,6 +56,7 @@ impl Default for Settings {
             refuse_other_origins: false,
             host_whitelist: Vec::new(),
             election_timeout: Duration::from_secs(1),
+            watch_progress_interval: Duration::from_mins(10),
         }
     }
 }

@@ -75,6 +75,7 @@ impl Keyspace {
         if revision > self.revision() {
             return Err(Error::FutureRev);
         }
+        self.spare_unread(revision);
         self.state.compacted = revision;
         self.schedule_sweep(now);
         self.save_state(changes);

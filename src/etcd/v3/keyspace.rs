@@ -5,6 +5,7 @@ use bytes::Bytes;
 use etcd_proto::mvccpb::KeyValue;
 
 use crate::auth::Auth;
+use crate::feed::Feed;
 use crate::history::History;
 use crate::leases::Leases;
 use crate::{Position, Row, State, Version, Versions};
@@ -13,6 +14,7 @@ use crate::{Position, Row, State, Version, Versions};
 #[derive(Default)]
 pub struct Keyspace {
     pub(crate) history: History,
+    pub(crate) feed: Feed,
     pub(crate) leases: Leases,
     pub(crate) auth: Auth,
     pub(crate) state: State,

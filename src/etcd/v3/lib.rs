@@ -9,6 +9,7 @@
 mod alarms;
 pub mod auth;
 mod compaction;
+mod feed;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod hash;
@@ -23,6 +24,7 @@ mod tests;
 mod txn;
 
 pub use alarms::DEFAULT_QUOTA_BYTES;
+pub use feed::{Change, Unread};
 pub use hash::HistoryHash;
 pub use history::{KeyRange, Position, Version, Versions};
 pub use keyspace::Keyspace;
