@@ -44,6 +44,8 @@ pub struct Etcd {
     pub(crate) passwords: Passwords,
     pub(crate) token_renewals: Renewals,
     pub(crate) watches: Arc<Hub>,
+    pub(crate) v2_waits: crate::v2::Waits,
+    pub(crate) v2_stats: crate::v2::Stats,
     refuses_anonymous: AtomicBool,
 }
 
@@ -63,6 +65,8 @@ impl Etcd {
             refuses_anonymous: AtomicBool::new(false),
             passwords: Passwords::default(),
             token_renewals: Renewals::default(),
+            v2_waits: crate::v2::Waits::default(),
+            v2_stats: crate::v2::Stats::default(),
             metrics,
             settings,
         });
@@ -71,6 +75,7 @@ impl Etcd {
         tasks.spawn_until_shutdown(lease::send_renewals(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(rpc::follow_leader(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(Arc::clone(&etcd.watches).run());
+        tasks.spawn_until_shutdown(crate::v2::notify_waits(Arc::clone(&etcd)));
         etcd
     }
 

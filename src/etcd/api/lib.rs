@@ -20,6 +20,7 @@ mod metrics;
 mod rpc;
 mod settings;
 mod unavailable;
+mod v2;
 mod watch;
 mod web;
 

@@ -76,7 +76,7 @@ impl Tree {
 
     fn plan(&self, write: &Write, time: ClusterTime) -> Result<Event, Failure> {
         let (action, index) = (write.action(), self.index() + 1);
-        let path = target(write, index)?;
+        let path = write.target(index)?;
         if path.is_root() && action != Action::CompareAndDelete {
             return Err(Code::RootReadOnly.because("/"));
         }
@@ -124,22 +124,29 @@ impl Tree {
     }
 }
 
-/// The path that `write` changes, if the request is within the limits.
-fn target(write: &Write, index: u64) -> Result<Path, Failure> {
-    let path = match write.method {
-        Method::Post => Path::new(&[&write.key, format!("/{index:020}").as_bytes()].concat()),
-        Method::Put | Method::Delete => Path::new(&write.key),
-    };
-    if path.0.len() > KEY_BYTES_MAX || path.ancestors().count() > DEPTH_MAX {
-        return Err(Code::InvalidField
-            .because(format!("a key has at most {KEY_BYTES_MAX} bytes and {DEPTH_MAX} levels")));
+impl Write {
+    /// The path that this request changes if it gets `index`.
+    ///
+    /// # Errors
+    ///
+    /// If the key or a value is too large.
+    pub fn target(&self, index: u64) -> Result<Path, Failure> {
+        let path = match self.method {
+            Method::Post => Path::new(&[&self.key, format!("/{index:020}").as_bytes()].concat()),
+            Method::Put | Method::Delete => Path::new(&self.key),
+        };
+        if path.0.len() > KEY_BYTES_MAX || path.ancestors().count() > DEPTH_MAX {
+            return Err(Code::InvalidField.because(format!(
+                "a key has at most {KEY_BYTES_MAX} bytes and {DEPTH_MAX} levels"
+            )));
+        }
+        if self.value.len().max(self.previous_value.len()) > VALUE_BYTES_MAX {
+            return Err(
+                Code::InvalidField.because(format!("a value has at most {VALUE_BYTES_MAX} bytes"))
+            );
+        }
+        Ok(path)
     }
-    if write.value.len().max(write.previous_value.len()) > VALUE_BYTES_MAX {
-        return Err(
-            Code::InvalidField.because(format!("a value has at most {VALUE_BYTES_MAX} bytes"))
-        );
-    }
-    Ok(path)
 }
 
 fn compare(write: &Write, value: &[u8], index: u64) -> Result<(), Failure> {

@@ -14,7 +14,7 @@ use tonic::Status;
 use super::TokenKind;
 use super::passwords::random_bytes;
 use crate::unavailable::read_failed;
-use crate::{Caller, Etcd};
+use crate::{Caller, Etcd, kv};
 
 pub(super) fn digest_of(secret: &str) -> TokenDigest {
     digest(&SHA256, secret.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
@@ -74,16 +74,9 @@ async fn store_token(etcd: &Arc<Etcd>, name: String, revision: u64) -> Result<St
     let secret = format!("{:032x}", u128::from_be_bytes(random_bytes()?));
     let lifetime = etcd.settings.auth.lifetime();
     let login = AuthOperation::Login { name, revision, digest: digest_of(&secret), lifetime };
-    let (_, Applied::Auth(number)) = submit(etcd, &Operation::Auth(login)).await? else {
+    let (_, Applied::Auth(number)) = kv::propose(etcd, &Operation::Auth(login)).await? else {
         return Err(Status::internal("the reply doesn't belong to a login"));
     };
     etcd.v3.catch_up().await.map_err(read_failed)?;
     Ok(format!("{secret}.{number}"))
-}
-
-pub(super) async fn submit(etcd: &Etcd, operation: &Operation) -> Result<(i64, Applied), Status> {
-    let reply =
-        etcd.v3.write(operation.encode()).await.map_err(crate::unavailable::write_failed)?;
-    let reply = etcd_v3::Reply::decode(&reply).ok_or(Error::NotCapable)?;
-    Ok((reply.revision, reply.result?))
 }

@@ -11,10 +11,10 @@ use etcd_v3::auth::{Auth, AuthOperation, Change, Identity};
 use tonic::Status;
 
 use super::identify;
-use super::login::{authenticate, submit};
+use super::login::authenticate;
 use crate::rpc::{Method, unary};
 use crate::unavailable::read_failed;
-use crate::{Caller, Etcd};
+use crate::{Caller, Etcd, kv};
 
 /// The highest cost of a hash that a client has made. Checking it takes a processor some seconds.
 const GIVEN_COST_MAX: u32 = 16;
@@ -46,7 +46,7 @@ pub(crate) fn methods() -> Vec<Method> {
 /// Makes a change, and waits until this server's own checks use it.
 async fn propose(etcd: &Arc<Etcd>, caller: &Caller, change: Change) -> Result<Header, Status> {
     let operation = AuthOperation::Change(identify(etcd, caller).await?, change);
-    let (revision, _) = submit(etcd, &Operation::Auth(operation)).await?;
+    let (revision, _) = kv::propose(etcd, &Operation::Auth(operation)).await?;
     // The change is committed, so a failure here must not make the client repeat it.
     drop(etcd.v3.catch_up().await);
     Ok(etcd.header(revision))
@@ -91,6 +91,7 @@ async fn enable(
     _: pb::AuthEnableRequest,
 ) -> Result<pb::AuthEnableResponse, Status> {
     let header = propose(&etcd, &caller, Change::Enable).await?;
+    crate::v2::report_protection(&etcd);
     Ok(pb::AuthEnableResponse { header })
 }
 

@@ -11,8 +11,9 @@ mod management;
 mod passwords;
 mod settings;
 
-pub(crate) use identity::{Renewals, admit, identify, require_admin};
+pub(crate) use identity::{ANONYMOUS_REFUSED, Renewals, admit, identify, require_admin};
 pub use jwt::Jwt;
+pub(crate) use login::check_password;
 pub(crate) use management::methods;
 pub(crate) use passwords::Passwords;
 pub use settings::{AuthSettings, TokenKind, TokenOptionError};

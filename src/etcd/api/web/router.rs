@@ -92,6 +92,9 @@ async fn route(
     let (method, uri) = (request.method().clone(), request.uri().clone());
     match split_path(&uri) {
         _ if method == Method::OPTIONS => Response::default(),
+        ("v2", Some(_)) if etcd.settings.enable_v2 => {
+            crate::v2::answer(etcd, connection, request).await
+        }
         ("v3" | "v3beta", Some(path)) if etcd.settings.enable_gateway => {
             if connection.user(&etcd.settings).is_some() && etcd.has_authentication() {
                 let text = "CommonName of client sending a request against gateway will be ignored and not used as expected";
