@@ -19,6 +19,7 @@ mod methods;
 mod metrics;
 mod rpc;
 mod settings;
+pub mod transfer;
 mod unavailable;
 mod v2;
 mod watch;

@@ -31,6 +31,8 @@ pub(crate) fn all() -> Vec<Method> {
         unary("/etcdserverpb.Maintenance/Defragment", kv::defragment),
         unary("/etcdserverpb.Maintenance/Hash", kv::hash),
         unary("/etcdserverpb.Maintenance/HashKV", kv::hash_kv),
+        server_stream("/etcdserverpb.Maintenance/Snapshot", crate::transfer::snapshot),
+        bidirectional(crate::transfer::IMPORT_PATH, crate::transfer::import),
         // Health.
         unary("/grpc.health.v1.Health/Check", health::check),
         server_stream("/grpc.health.v1.Health/Watch", health::watch),

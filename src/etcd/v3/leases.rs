@@ -12,9 +12,9 @@ use crate::row::lease_name;
 use crate::{Keyspace, Row, Version};
 
 /// What the quota counts for a lease, which is about its memory.
-pub(crate) const LEASE_BYTES: u64 = 96;
+pub const LEASE_BYTES: u64 = 96;
 /// The longest time to live in seconds, as in etcd.
-const TTL_MAX: i64 = 9_000_000_000;
+pub const TTL_MAX: i64 = 9_000_000_000;
 /// An expiry takes no further lease when it has this many leases and keys.
 const EXPIRY_BATCH: usize = 2048;
 

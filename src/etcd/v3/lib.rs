@@ -28,7 +28,7 @@ pub use feed::{Change, Unread};
 pub use hash::HistoryHash;
 pub use history::{KeyRange, Position, Version, Versions};
 pub use keyspace::Keyspace;
-pub use leases::Lease;
+pub use leases::{LEASE_BYTES, Lease, TTL_MAX};
 pub use operation::{Applied, Operation, Origin, Reply};
 pub use row::{Row, State};
 pub use txn::{Outcome, Query, Scan, Step, validate};

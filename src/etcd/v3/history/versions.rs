@@ -36,7 +36,8 @@ impl Versions {
         first[skipped..].iter().chain(self.chunks.range(start..).flat_map(|(_, chunk)| &chunk.0))
     }
 
-    pub(crate) fn into_versions(self) -> impl Iterator<Item = Version> {
+    /// All versions, the oldest first. Each chunk is released when it is done.
+    pub fn into_versions(self) -> impl Iterator<Item = Version> {
         self.chunks.into_values().flat_map(|chunk| Arc::unwrap_or_clone(chunk).0)
     }
 
