@@ -137,7 +137,7 @@ impl Converter {
         match (bucket, str::from_utf8(key).unwrap_or_default()) {
             (schema::AUTH, schema::AUTH_ENABLED) => self.auth.enabled = value == [1],
             (schema::AUTH, schema::AUTH_REVISION) => {
-                self.auth.revision = number().filter(|revision| *revision < u64::MAX / 2)?
+                self.auth.revision = number().filter(|revision| *revision < u64::MAX / 2)?;
             }
             (schema::USERS, _) => self
                 .auth

@@ -161,7 +161,7 @@ impl Iterator for Writer {
         while self.root == 0 && self.out.len() < PIECE_BYTES {
             match self.unwritten.last_mut().map(|(name, entries)| (*name, entries.next())) {
                 Some((_, Some((key, value)))) => {
-                    self.push(0, Element { key, value, ..Element::default() })
+                    self.push(0, Element { key, value, ..Element::default() });
                 }
                 Some((name, None)) => {
                     let value = [self.finish_tree().to_le_bytes(), [0; 8]].concat().into();
