@@ -31,7 +31,7 @@ pub(in crate::cli) enum Network {
 pub(in crate::cli) struct Create {
     #[command(flatten)]
     target: Target,
-    /// Encrypt packets between hosts. This version can't do that yet, and says so.
+    /// Is refused, with a hint at the command that encrypts all networks.
     #[arg(long, hide = true)]
     encrypted: bool,
     /// Let the containers reach nothing but each other.

@@ -97,7 +97,7 @@ impl Machine {
                     self.spaces.insert([&prefix[..], name].concat(), value.clone());
                 }
                 SpaceChange::Clear { prefix, .. } => {
-                    self.spaces.retain(|name, _| !name.starts_with(prefix))
+                    self.spaces.retain(|name, _| !name.starts_with(prefix));
                 }
             }
         }
