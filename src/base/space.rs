@@ -81,11 +81,17 @@ pub trait Replicated<M>: Send + Sync {
     /// Applies an operation through the leader, and returns its reply. This replica may apply it later.
     fn write(&self, operation: Bytes) -> Pending<'_, Bytes>;
 
+    /// Like [`Replicated::write`], but passes the writes that wait for room, as the renewal of a lease must.
+    /// The caller limits their number.
+    fn write_urgently(&self, operation: Bytes) -> Pending<'_, Bytes> {
+        self.write(operation)
+    }
+
     /// Waits until this replica has every write that any server acknowledged before the call.
     fn barrier(&self) -> Pending<'_, ()>;
 
-    /// Waits until this replica has every write that this server acknowledged before the call. If it has
-    /// them already, this needs no leader.
+    /// Waits until this replica has every write that this server acknowledged before the call. A server that is
+    /// cut off from the leader gives up after a few seconds, so that it can go on with stale reads.
     fn catch_up(&self) -> Pending<'_, ()>;
 
     /// The local state. No command of any keyspace is applied while the guard lives, and the holder must not

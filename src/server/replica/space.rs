@@ -21,8 +21,8 @@ use crate::store::Spaces;
 const PERMITS: usize = limits::WRITES_IN_FLIGHT_MAX / 2;
 /// A write takes one permit for each of these many bytes, so that large ones can't fill the log's queue.
 const PERMIT_BYTES: usize = 8 * 1024;
-/// Maximum number of writes that wait for permits.
-const WAITING_MAX: usize = 16 * 1024;
+/// Maximum number of permits that writes wait for, which is 256 MiB.
+const WAITING_MAX: usize = 32 * 1024;
 /// The size of a part of a backup in bytes. Loading it takes about a millisecond.
 const PART_BYTES: usize = 256 * 1024;
 
@@ -50,7 +50,7 @@ impl SpaceWrites {
         if let Ok(permit) = self.permits.try_acquire_many(count) {
             return Some(permit);
         }
-        let _waiting = self.waiting.try_acquire().ok()?;
+        let _waiting = self.waiting.try_acquire_many(count).ok()?;
         tokio::time::timeout(limits::WRITE_TIMEOUT, self.permits.acquire_many(count))
             .await
             .ok()?
@@ -118,12 +118,18 @@ impl<M: Machine> SpaceHandle<M> {
         &self,
         operation: SpaceOperation,
     ) -> Result<Result<Bytes, SpaceRefusal>, Unavailable> {
-        let inner = &self.replica.inner;
-        let command =
-            codec::to_bytes(&Command::Space { space: M::SPACE, version: M::VERSION, operation });
-        let permit = inner.space_writes.admit(command.len()).await;
+        let command = Self::encode(operation);
+        let permit = self.replica.inner.space_writes.admit(command.len()).await;
         let _permit = permit.ok_or_else(|| Unavailable::TooMany("writes in flight".to_owned()))?;
-        match inner.write_encoded(command).await?.reply {
+        self.send_now(command).await
+    }
+
+    fn encode(operation: SpaceOperation) -> Bytes {
+        codec::to_bytes(&Command::Space { space: M::SPACE, version: M::VERSION, operation })
+    }
+
+    async fn send_now(&self, command: Bytes) -> Result<Result<Bytes, SpaceRefusal>, Unavailable> {
+        match self.replica.inner.write_encoded(command).await?.reply {
             Reply::Space(reply) => {
                 self.acknowledged().fetch_max(reply.changes, Ordering::SeqCst);
                 Ok(reply.outcome)
@@ -141,6 +147,13 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
         })
     }
 
+    fn write_urgently(&self, operation: Bytes) -> Pending<'_, Bytes> {
+        Box::pin(async {
+            let outcome = self.send_now(Self::encode(SpaceOperation::Apply(operation))).await?;
+            outcome.map_err(|refusal| Unavailable::NotApplied(refusal.to_string()))
+        })
+    }
+
     fn barrier(&self) -> Pending<'_, ()> {
         Box::pin(self.replica.inner.barrier())
     }
@@ -152,12 +165,18 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
         }
         Box::pin(async move {
             let mut progress = self.progress.clone();
-            // The barrier fetches the commit index, and fails if there is no leader for long.
+            let cut_off = async {
+                while self.replica.inner.has_leader() {
+                    tokio::time::sleep(ROUND).await;
+                }
+            };
+            // The barrier fetches the commit index.
             tokio::select! {
-                biased;
-                _ = progress.wait_for(|progress| progress.changes >= wanted) => Ok(()),
-                passed = self.barrier() => passed,
-            }
+                            biased;
+                            _ = progress.wait_for(|progress| progress.changes >= wanted) => Ok(()),
+            () = cut_off => Ok(()),
+                            passed = self.barrier() => passed,
+                        }
         })
     }
 
