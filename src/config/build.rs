@@ -18,6 +18,7 @@ use super::autopilot::read_autopilot;
 use super::dns::read_dns;
 use super::docker::read_docker;
 use super::encrypt::read_encrypt;
+use super::etcd::read_etcd;
 use super::http::{read_allowed_hosts, read_http};
 use super::layer::{ConfigError, Layer};
 use super::listen::read_listen_addresses;
@@ -150,6 +151,7 @@ pub(super) fn build(
         http_allowed_hosts: read_allowed_hosts(&layer)?,
         encrypt: read_encrypt(&layer),
         tls: read_tls(&layer, &mut warnings)?,
+        etcd: read_etcd(&layer, &mut warnings)?,
         secure: read_secure(&layer)?,
         autopilot: read_autopilot(&layer),
         warnings,
@@ -294,6 +296,7 @@ fn read_ports(layer: &Layer) -> Result<Ports, ConfigError> {
         ("HTTPS", optional_port(layer, "ports.https")),
         ("dns_tls", optional_port(layer, "ports.dns_tls")),
         ("dns_https", optional_port(layer, "ports.dns_https")),
+        ("etcd", optional_port(layer, "ports.etcd")),
     ];
     let mut seen: BTreeMap<u16, &str> = BTreeMap::new();
     for (name, port) in all {

@@ -15,8 +15,9 @@ use super::interfaces::host_addresses;
 use super::layer::{ConfigError, Layer};
 use super::values::Ports;
 
-/// The only option that may name Unix sockets.
+/// The only options that may name Unix sockets.
 const HTTP_KEY: &str = "addresses.http";
+const ETCD_KEY: &str = "addresses.etcd";
 
 /// Where a server listens.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,9 +108,9 @@ impl AddressList {
         let (key, port) = (self.key, self.port.unwrap_or_default());
         if let Some(path) = word.strip_prefix("unix://") {
             let why = match (key, path) {
-                (HTTP_KEY, "") => format!("{key}: unix:// needs a path"),
-                (HTTP_KEY, _) => return Ok(vec![ListenAddress::Unix(path.into())]),
-                _ => format!("{key} cannot be a unix socket, only {HTTP_KEY} can"),
+                (HTTP_KEY | ETCD_KEY, "") => format!("{key}: unix:// needs a path"),
+                (HTTP_KEY | ETCD_KEY, _) => return Ok(vec![ListenAddress::Unix(path.into())]),
+                _ => format!("{key} cannot be a unix socket, only {HTTP_KEY} and {ETCD_KEY} can"),
             };
             return Err(ConfigError::new(why));
         }
@@ -154,7 +155,7 @@ pub(super) fn read_listen_addresses(
     let mut read = |key, port| read_list(layer, key, port, warnings);
     let (client, http) = (read("client_addr", Some(0))?, read(HTTP_KEY, ports.http)?);
     let has_socket =
-        http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_)));
+        http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_))) || layer.text(ETCD_KEY).contains("unix://");
     Ok(ListenAddresses {
         client,
         http,
@@ -182,6 +183,16 @@ pub(super) fn read_list(
         warnings.push(warning);
     }
     Ok(list)
+}
+
+/// Reads where etcd's API listens. Only its own option opens it to other machines.
+pub(super) fn read_etcd_list(layer: &Layer, port: u16, warnings: &mut Vec<String>) -> Result<AddressList, ConfigError> {
+    let list = read_list(layer, ETCD_KEY, Some(port), warnings)?;
+    let is_loopback = |word| parse_ip(list.key, word).is_ok_and(|ip| ip.is_loopback());
+    if list.key == ETCD_KEY || list.text.split_whitespace().all(is_loopback) {
+        return Ok(list);
+    }
+    Ok(AddressList { text: "127.0.0.1".to_owned(), ..list })
 }
 
 fn read_unix_sockets(layer: &Layer, has_socket: bool) -> Result<UnixSockets, ConfigError> {

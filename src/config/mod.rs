@@ -17,6 +17,7 @@ mod dns;
 mod docker;
 mod duration;
 mod encrypt;
+mod etcd;
 mod flag_help;
 mod flags;
 #[cfg(feature = "fuzz")]
@@ -46,6 +47,7 @@ pub use definitions::{Definition, api_name, read_services};
 pub use dns::{DnsOptions, RecursorStrategy, Soa};
 pub use docker::{ContainerNaming, DockerOptions};
 pub use duration::{format as format_duration, parse as parse_duration};
+pub use etcd::EtcdOptions;
 pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
 pub use load::{Format, Rules, os_error_text, validate};
 pub use new_address::{CLUSTER_FILE_HEADER, found_address_line, has_address, outward_addresses};

@@ -128,6 +128,8 @@ pub const OPTIONS: &[Setting] = &[
     used("unix_sockets.group", Text, "").help("Sets the group of Unix sockets, by name or id."),
     used("unix_sockets.mode", Text, "").help("Sets the permissions of Unix sockets, such as 0660."),
     used("addresses.https", Text, "").help("Sets the addresses of HTTPS. Default: client_addr."),
+    used("addresses.etcd", Text, "")
+        .help("Sets the addresses of etcd's API, also as unix://PATH. Default: client_addr if that is on loopback, or else 127.0.0.1."),
     ignored("addresses.grpc", Text),
     ignored("addresses.grpc_tls", Text),
     used("ports.http", PORT, "8500")
@@ -152,6 +154,9 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the port of DNS over TLS, usually 853. -1 switches it off."),
     used("ports.dns_https", PORT, "-1")
         .help("Sets the port of DNS over HTTPS, at the path /dns-query. -1 switches it off."),
+    used("ports.etcd", PORT, "-1")
+        .flag(&["etcd-port"])
+        .help("Sets the port of etcd's API on a server, usually 2379. -1 switches it off."),
     warned("ports.grpc", PORT).flag(&["grpc-port"]),
     warned("ports.grpc_tls", PORT).flag(&["grpc-tls-port"]),
     ignored("ports.proxy_min_port", PORT),
@@ -511,6 +516,51 @@ pub const OPTIONS: &[Setting] = &[
     refused("tls", Any).help("Stands for the keys of this section that have no row."),
     refused("auto_encrypt", Any).help("Stands for the keys of this section that have no row."),
     refused("auto_config", Any),
+    // etcd's API.
+    used("etcd.advertise_urls", List, "")
+        .help("Lists the URLs of this server in etcd's list of members. Default: one of addresses.etcd."),
+    used("etcd.allow_anonymous", Switch, "false")
+        .help("Admits etcd's clients without a user or a certificate, although the cluster requires tokens."),
+    used("etcd.enable_v2", Switch, "true")
+        .help("Serves etcd's v2 API."),
+    used("etcd.enable_gateway", Switch, "true")
+        .help("Serves etcd's v3 API as JSON too."),
+    used("etcd.quota_bytes", Number(1, i64::MAX), "2147483648")
+        .help("Limits the size of etcd's keys and their history. Give all servers the same value."),
+    used("etcd.history_time", Duration, "0s")
+        .help("Compacts the revisions that are older than this. 0s leaves compaction to the clients."),
+    used("etcd.history_revisions", COUNT, "0")
+        .help("Compacts all but so many revisions. 0 leaves compaction to the clients."),
+    used("etcd.max_request_bytes", Number(1, 3584 * 1024), "1572864")
+        .help("Limits the size of a write."),
+    used("etcd.max_txn_ops", Number(1, 1 << 20), "128")
+        .help("Limits the comparisons of a transaction, and the operations of each branch."),
+    used("etcd.watch_progress_interval", Duration, "10m")
+        .help("Sets how often a quiet watch that asks for progress gets the revision."),
+    used("etcd.token_ttl", Duration, "5m")
+        .help("Sets how long an unused token of one of etcd's users stays valid."),
+    used("etcd.extensive_metrics", Switch, "false")
+        .help("Adds the durations of each method to etcd's metrics."),
+    used("etcd.cors", List, "")
+        .help("Lists the origins whose web pages may use etcd's API. * allows all."),
+    used("etcd.host_whitelist", List, "")
+        .help("Lists the names by which clients may call etcd's HTTP API without TLS. Default: all."),
+    used("etcd.tls.cert_file", Text, "")
+        .help("Switches ports.etcd to TLS with this certificate. The section tls does not apply there."),
+    used("etcd.tls.key_file", Text, "")
+        .help("Names the key of etcd.tls.cert_file."),
+    used("etcd.tls.ca_file", Text, "")
+        .help("Requires a certificate of these authorities from each client. Its common name is the client's user."),
+    used("etcd.tls.crl_file", Text, "")
+        .help("Names a list of revoked certificates of clients."),
+    used("etcd.tls.allowed_common_names", List, "")
+        .help("Admits only certificates with one of these common names, or with an allowed host name."),
+    used("etcd.tls.allowed_hostnames", List, "")
+        .help("Admits only certificates for one of these names or addresses, or with an allowed common name."),
+    used("etcd.tls.tls_min_version", Text, "")
+        .help("Sets the oldest version of TLS at ports.etcd: TLSv1_2 or TLSv1_3."),
+    used("etcd.tls.tls_cipher_suites", Text, "")
+        .help("Lists the cipher suites of TLS 1.2 at ports.etcd, separated by commas."),
     // Access control.
     used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure -acl\" does that without this option."),
     used("acl.default_policy", Text, "").help("Decides about a request that no rule covers: allow or deny. Default: allow."),

@@ -73,7 +73,11 @@ fn read_settings(
     protocol: &str,
     warnings: &mut Vec<String>,
 ) -> Result<Settings, ConfigError> {
-    let key = |name| key_of(layer, protocol, name);
+    read_settings_at(layer, |name| key_of(layer, protocol, name), warnings)
+}
+
+/// Reads each option from the key that `key` returns for its name.
+pub(super) fn read_settings_at(layer: &Layer, key: impl Fn(&str) -> String, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
     let (version, suites) = (key("tls_min_version"), key("tls_cipher_suites"));
     let min_version = Version::named(layer.text(&version)).ok_or_else(|| {
         ConfigError::new(format!(
@@ -114,6 +118,7 @@ fn read_settings(
         verify_incoming: layer.switch(&incoming),
         min_version,
         cipher_suites,
+        ..Settings::default()
     })
 }
 

@@ -16,6 +16,7 @@ use super::definitions::Definition;
 use super::dns::DnsOptions;
 use super::docker::DockerOptions;
 use super::encrypt::EncryptOptions;
+use super::etcd::EtcdOptions;
 use super::http::HttpOptions;
 use super::listen::ListenAddresses;
 use super::secure::SecureOptions;
@@ -149,6 +150,8 @@ pub struct Config {
     pub encrypt: EncryptOptions,
     /// HTTPS, and TLS between nodes.
     pub tls: TlsOptions,
+    /// etcd's API; `None` if its port is off.
+    pub etcd: Option<Box<EtcdOptions>>,
     /// The section `secure`, and the admin socket.
     pub secure: SecureOptions,
     /// The autopilot configuration that a new cluster starts with.

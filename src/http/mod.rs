@@ -60,6 +60,7 @@ pub use context::{Backends, Guards, LeaveRequest, Options, ReloadRequest};
 pub use dispatch::serve_tls;
 pub use dispatch::{Listener, serve, serve_guarded};
 pub use server::TlsListener;
+pub(crate) use server::{GrpcListener, GrpcOptions, Security};
 
 pub use self::{cache::Cache, definitions::parse_check, definitions::parse_service};
 pub use self::{head::Access, head::Network, routes::RouteText, routes::routes};

@@ -17,11 +17,12 @@ use crate::config::Config;
 /// The time between two looks at the files.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The certificates of both protocols. Cheap to clone.
+/// The certificates of all protocols. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Certificates {
     pub(super) https: Credentials,
     pub(super) between_nodes: Credentials,
+    pub(super) etcd: Option<Credentials>,
     /// Has the token for `auto_encrypt`. It starts after the identity that needs it.
     pub(super) acl: Arc<OnceLock<Resolver>>,
 }
@@ -38,7 +39,9 @@ impl Certificates {
         let https = Credentials::for_clients(config.tls.https.clone())?;
         let between_nodes = Credentials::between_nodes(config.tls.internal_rpc.clone())?;
         check(config)?;
-        Ok(Self { https, between_nodes, acl: Arc::default() })
+        let etcd = config.etcd.as_ref().filter(|_| config.server).and_then(|etcd| etcd.tls.clone());
+        let etcd = etcd.map(Credentials::for_clients).transpose()?;
+        Ok(Self { https, between_nodes, etcd, acl: Arc::default() })
     }
 
     /// Reads the files of a changed configuration.
@@ -50,7 +53,7 @@ impl Certificates {
     }
 
     pub(super) fn all(&self) -> Vec<Credentials> {
-        vec![self.https.clone(), self.between_nodes.clone()]
+        [&self.https, &self.between_nodes].into_iter().chain(&self.etcd).cloned().collect()
     }
 
     /// What the options say about the servers' port; `None` if they name no file for it.

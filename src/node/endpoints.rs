@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket, UnixListener};
+use tokio::sync::watch;
 
 use super::NodeError;
 use super::exposure::OpenPorts;
@@ -56,6 +57,8 @@ pub(super) struct Servers {
     pub(super) dns: DnsServer,
     pub(super) own_api: OwnAddresses,
     pub(super) open_ports: OpenPorts,
+    /// What is wrong with the port of etcd's API.
+    pub(super) etcd_warning: watch::Sender<Option<String>>,
     pub(super) credentials: tls::Credentials,
     pub(super) handshake_timeout: Duration,
 }
@@ -104,14 +107,9 @@ impl Endpoint {
             None => client_port(kind, at),
         };
         Ok(match *self {
-            Self::Http(ListenAddress::Ip(at)) => {
-                Sockets::Http(Listener::Tcp(tcp("http", at, port(Type::STREAM, at))?), None)
-            }
-            Self::Http(ref address @ ListenAddress::Unix(ref path)) => {
-                let (listener, file) = unix_socket::open(path, unix).map_err(|error| {
-                    NodeError::Listen("http", address.to_string(), error.to_string())
-                })?;
-                Sockets::Http(Listener::Unix(listener), Some(file))
+            Self::Http(ref address) => {
+                let (listener, file) = open_stream("http", address, unix, port)?;
+                Sockets::Http(listener, file)
             }
             Self::Tls(protocol, at) => {
                 let option = match protocol {
@@ -156,6 +154,7 @@ impl Servers {
             dns,
             own_api,
             open_ports: OpenPorts::default(),
+etcd_warning: watch::Sender::default(),
             credentials,
             handshake_timeout,
         }
@@ -212,6 +211,17 @@ impl Servers {
     }
 }
 
+/// Opens a Unix socket, or a TCP port with `port`. An error names `option`.
+pub(super) fn open_stream(option: &'static str, address: &ListenAddress, unix: &UnixSockets, port: impl FnOnce(Type, SocketAddr) -> io::Result<Socket>) -> Result<(Listener, Option<SocketFile>), NodeError> {
+    match address {
+        ListenAddress::Ip(at) => Ok((Listener::Tcp(tcp(option, *at, port(Type::STREAM, *at))?), None)),
+        ListenAddress::Unix(path) => {
+            let (listener, file) = unix_socket::open(path, unix).map_err(|error| NodeError::Listen(option, address.to_string(), error.to_string()))?;
+            Ok((Listener::Unix(listener), Some(file)))
+        }
+    }
+}
+
 fn kept_port(kept: &mut KeptPorts, kind: Type, at: SocketAddr) -> io::Result<Socket> {
     if let Some(socket) = kept.take(kind, at) {
         socket.set_nonblocking(true)?;
@@ -223,7 +233,7 @@ fn kept_port(kept: &mut KeptPorts, kind: Type, at: SocketAddr) -> io::Result<Soc
 }
 
 /// Opens a port, also if this host doesn't have its address yet.
-fn client_port(kind: Type, at: SocketAddr) -> io::Result<Socket> {
+pub(super) fn client_port(kind: Type, at: SocketAddr) -> io::Result<Socket> {
     match bind(new_socket(kind, at)?, at) {
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}
         other => return other,

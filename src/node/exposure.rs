@@ -47,6 +47,7 @@ impl Drop for OpenPort {
 
 struct Exposure {
     ports: OpenPorts,
+    etcd: watch::Sender<Option<String>>,
     acl: Resolver,
     options: Arc<Options>,
     guards: Guards,
@@ -58,18 +59,22 @@ pub(super) fn start(servers: &Servers, tasks: &Tasks) {
     let Some(acl) = servers.guards.acl.clone() else { return };
     let (ports, options) = (servers.open_ports.clone(), Arc::clone(&servers.http));
     let (guards, backends) = (servers.guards.clone(), servers.backends.clone());
-    tasks.spawn_until_shutdown(Exposure { ports, acl, options, guards, backends }.follow());
+    let etcd = servers.etcd_warning.clone();
+    tasks.spawn_until_shutdown(Exposure { ports, etcd, acl, options, guards, backends }.follow());
 }
 
 impl Exposure {
     async fn follow(self) {
-        let mut ports = self.ports.0.subscribe();
+        let (mut ports, mut etcd) = (self.ports.0.subscribe(), self.etcd.subscribe());
         loop {
             let (changed, open) = (self.acl.changed(), ports.borrow_and_update().clone());
-            self.publish(if open.is_empty() { None } else { self.warning(&open).await }).await;
-            // Both branches are cancel safe, because the next round reads everything again.
+            let of_http = if open.is_empty() { None } else { self.warning(&open).await };
+let all = of_http.into_iter().chain(etcd.borrow_and_update().clone());
+self.publish(all.reduce(|first, second| format!("{first}; {second}"))).await;
+            // All branches are cancel safe, because the next round reads everything again.
             tokio::select! {
                 _ = ports.changed() => {}
+                _ = etcd.changed() => {}
                 _ = tokio::time::timeout(ROUND, changed), if !open.is_empty() => {}
             }
         }

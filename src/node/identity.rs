@@ -132,6 +132,9 @@ pub(super) fn member(local: &LocalNode) -> Member {
     let config = &local.config;
     let port = if config.server { config.ports.server } else { 0 };
     let expect = config.expect();
+    let mut tags = tags(config, local.id, port, expect);
+    let urls = super::etcd::client_urls(local);
+    tags.extend(urls.map(|urls| (super::etcd_cluster::CLIENT_URLS_TAG.to_owned(), urls)));
     Member {
         id: local.id.to_string(),
         name: config.node_name.clone(),
@@ -141,7 +144,7 @@ pub(super) fn member(local: &LocalNode) -> Member {
         datacenter: config.datacenter.clone(),
         expect,
         bootstrapped: false,
-        tags: tags(config, local.id, port, expect),
+        tags,
         status: MemberStatus::Alive,
         generation: local.generation,
         raft: local.raft_id,

@@ -44,6 +44,7 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
         tcp: tcp("serf_lan", gossip, open_port(Type::STREAM, gossip))?,
         udp: udp("serf_lan", gossip, open_port(Type::DGRAM, gossip))?,
     };
+    super::etcd::check_addresses(config)?;
     // These come last, because systemd keeps them open even if the start fails.
     let mut clients = Vec::new();
     for endpoint in endpoints::resolve(config)? {
@@ -93,7 +94,7 @@ pub(super) fn udp(
 }
 
 /// Says why a port can't be opened, and what to do about it.
-fn failure(option: &'static str, at: SocketAddr, error: &io::Error) -> NodeError {
+pub(super) fn failure(option: &'static str, at: SocketAddr, error: &io::Error) -> NodeError {
     let advice = match error.kind() {
         ErrorKind::AddrInUse => {
             format!(". Is an agent running already? Otherwise choose another ports.{option}")

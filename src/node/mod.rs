@@ -21,6 +21,7 @@ mod debug_config;
 mod definitions;
 mod endpoints;
 mod error;
+mod etcd;
 mod exposure;
 mod full_disk;
 mod gauges;

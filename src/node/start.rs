@@ -193,6 +193,7 @@ impl Node {
         if let Some(admin) = admin {
             servers.serve_admin(admin, &api_tasks);
         }
+        super::etcd::start(local, &core, servers.etcd_warning.clone(), &api_tasks);
         serve_clients(local, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
         let answering = names::Answering {

@@ -10,4 +10,5 @@ pub mod replica;
 pub mod store;
 pub mod watch;
 
+pub use raft::LOG_SYNCS;
 pub use raft::failpoint::POINTS as RAFT_FAILPOINTS;

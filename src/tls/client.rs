@@ -6,6 +6,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
+use super::admission::Admission;
 use super::files::TlsError;
 use super::settings::Settings;
 use super::trust::{Servers, Trust};
@@ -40,7 +41,7 @@ pub fn client_config(
     if !settings.has_authority() {
         trusted.extend_from_slice(public);
     }
-    let servers = Servers { trust: Trust::new(trusted), expect };
+    let servers = Servers { trust: Trust::new(trusted, Admission::default()), expect };
     Ok(configure(settings, servers, settings.read_pair()?)?)
 }
 

@@ -14,6 +14,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
+use super::admission::Admission;
 use super::client::{Expect, configure};
 use super::explain::{FailureLog, date};
 use super::files::{Stamp, TlsError, parse};
@@ -71,7 +72,11 @@ impl Prepared {
 
 impl Loaded {
     fn read(settings: Settings, is_between_nodes: bool) -> Result<Self, TlsError> {
-        let (pair, trust) = (settings.read_pair()?, Trust::new(settings.read_authorities()?));
+        let (pair, admission) = (settings.read_pair()?, Admission::read(&settings)?);
+        if admission.names_clients() && !settings.verify_incoming {
+            return Err(TlsError::UnverifiedNames);
+        }
+        let trust = Trust::new(settings.read_authorities()?, admission);
         if settings.verify_incoming && Clients::new(&trust, true).is_none() {
             return Err(TlsError::NoAuthority);
         }

@@ -48,6 +48,12 @@ pub enum TlsError {
     /// Clients need a certificate, and nothing can verify it. The text is Consul's.
     #[error("VerifyIncoming set, and no CA certificate provided!")]
     NoAuthority,
+    /// A file has no list of revoked certificates, or a damaged one.
+    #[error("{} has no valid list of revoked certificates", .0.display())]
+    NoRevocationList(PathBuf),
+    /// Only some names are allowed, and clients need no certificate.
+    #[error("allowed names of clients need an authority that verifies their certificates")]
+    UnverifiedNames,
     /// rustls refuses the settings.
     #[error(transparent)]
     Refused(#[from] rustls::Error),
@@ -70,11 +76,15 @@ pub(crate) fn parse(certificate: &[u8]) -> Option<X509Certificate<'_>> {
     x509_parser::parse_x509_certificate(certificate).ok().map(|(_, parsed)| parsed)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(|error| TlsError::Unreadable(path.to_owned(), error))?;
-    Ok(base::encoding::decode_pem(&bytes).into_bytes())
+    Ok(bytes)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+    Ok(base::encoding::decode_pem(&read_bytes(path)?).into_bytes())
 }
 
 /// At least one certificate. Other parts of the file are skipped.
@@ -145,7 +155,7 @@ impl Settings {
 
     /// Numbers that change when a file is written, replaced or gets other permissions.
     pub(crate) fn stamp(&self) -> Stamp {
-        let named = [&self.ca_file, &self.ca_path, &self.cert_file, &self.key_file];
+        let named = [&self.ca_file, &self.ca_path, &self.cert_file, &self.key_file, &self.crl_file];
         let mut files: Vec<_> = named.into_iter().flatten().cloned().collect();
         if let Some(folder) = self.ca_path.as_ref().filter(|_| self.ca_file.is_none()) {
             drop(files_in(folder, 0, &mut files)); // reading the certificates reports the error

@@ -7,12 +7,13 @@
 //! |---|---|
 //! | `settings`, `files` | the options of one protocol; reading certificates and keys |
 //! | `credentials` | the certificates in use, their reload, and warnings before they expire |
-//! | `trust`, `client` | whether a peer's certificate counts; the settings of a client |
+//! | `trust`, `admission`, `client` | whether a peer's certificate counts; the settings of a client |
 //! | `explain` | the cause of a failed handshake in plain words, and its rate-limited log |
 //! | `issue` | new authorities and certificates, for `portolan tls` |
 //!
 //! The certificates that a secure cluster issues to its hosts are in the crate `access`.
 
+mod admission;
 mod client;
 mod credentials;
 mod explain;
@@ -21,6 +22,7 @@ pub mod issue;
 mod settings;
 mod trust;
 
+pub use admission::common_name;
 pub use client::{Expect, client_config};
 pub use credentials::{Credentials, Prepared};
 pub use explain::{Peer, explain};

@@ -8,6 +8,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
 static FROM_1_2: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
+static ONLY_1_2: [&SupportedProtocolVersion; 1] = [&TLS12];
 static FROM_1_3: [&SupportedProtocolVersion; 1] = [&TLS13];
 
 /// The suites of TLS 1.2 that rustls has, by their names in Go.
@@ -37,6 +38,14 @@ pub struct Settings {
     pub min_version: Version,
     /// The allowed suites of TLS 1.2; `None` allows all.
     pub cipher_suites: Option<CipherSuites>,
+    /// The newest version of TLS that is spoken; `None` allows all.
+    pub max_version: Option<Version>,
+    /// A list of revoked certificates of clients, in PEM or DER.
+    pub crl_file: Option<PathBuf>,
+    /// If this or `allowed_hostnames` has entries, a client's certificate must match one of them.
+    pub allowed_common_names: Vec<String>,
+    /// Names and addresses for which a client's certificate may be valid.
+    pub allowed_hostnames: Vec<String>,
 }
 
 /// A version of TLS.
@@ -102,7 +111,12 @@ impl Settings {
 
     pub(crate) fn versions(&self) -> &'static [&'static SupportedProtocolVersion] {
         let has_no_suite = self.cipher_suites.as_ref().is_some_and(|it| it.offered.is_empty());
-        if self.min_version == Version::Tls13 || has_no_suite { &FROM_1_3 } else { &FROM_1_2 }
+        match (self.min_version == Version::Tls13 || has_no_suite, self.max_version) {
+            (true, None | Some(Version::Tls13)) => &FROM_1_3,
+            (false, None | Some(Version::Tls13)) => &FROM_1_2,
+            (false, Some(Version::Tls12)) => &ONLY_1_2,
+            _ => &[], // rustls refuses this
+        }
     }
 
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {

@@ -22,6 +22,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::x509::X509Version;
 
+use super::admission::Admission;
 use super::client::Expect;
 use super::files::parse;
 
@@ -32,6 +33,7 @@ type Signed = Result<HandshakeSignatureValid, Error>;
 pub(crate) struct Trust {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
+    admission: Admission,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -71,13 +73,13 @@ fn has_any_purpose(certificate: &X509Certificate<'_>) -> bool {
 }
 
 impl Trust {
-    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>, admission: Admission) -> Arc<Self> {
         let mut roots = RootCertStore::empty();
         // webpki would let any trusted certificate sign others.
         let signers = certificates.iter().filter(|it| parse(it).is_some_and(|it| may_sign(&it)));
         roots.add_parsable_certificates(signers.cloned());
         let algorithms = ring::default_provider().signature_verification_algorithms;
-        Arc::new(Self { certificates, roots: Arc::new(roots), algorithms })
+        Arc::new(Self { certificates, roots: Arc::new(roots), admission, algorithms })
     }
 
     /// Decides about a certificate that webpki has refused with `error`.
@@ -175,6 +177,7 @@ impl ClientCertVerifier for Clients {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.trust.admission.check(own, chain)?;
         let strict = self.strict.as_ref().ok_or(CertificateError::UnknownIssuer.into());
         strict.and_then(|it| it.verify_client_cert(own, chain, now)).or_else(|error| {
             self.trust.excuse(own, now, error).map(|()| ClientCertVerified::assertion())

@@ -38,7 +38,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// What the requests of a connection do.
 #[derive(Default)]
-struct Streams {
+pub(super) struct Streams {
     /// For how many of them the client waits, and when the last wait has ended.
     waits: Mutex<(usize, Option<Instant>)>,
     connection: AtomicWaker,
@@ -49,10 +49,10 @@ struct Streams {
 }
 
 /// Exists while the client waits for this server.
-struct Wait(Arc<Streams>);
+pub(super) struct Wait(Arc<Streams>);
 
 impl Wait {
-    fn begin(streams: &Arc<Streams>) -> Self {
+    pub(super) fn begin(streams: &Arc<Streams>) -> Self {
         streams.waits.lock().0 += 1;
         Self(Arc::clone(streams))
     }
@@ -100,11 +100,11 @@ impl Streams {
     }
 
     /// Is ready when the connection has been idle for too long, or has to make room. `timer` begins with
-    /// the time for the first request.
-    fn poll_idle(
+    /// the time for the first request. Without it, the connection may be idle for ever.
+    pub(super) fn poll_idle(
         &self,
         activity: &Activity,
-        mut timer: Pin<&mut Sleep>,
+        timer: Option<Pin<&mut Sleep>>,
         context: &mut Context<'_>,
     ) -> Poll<()> {
         self.connection.register(context.waker());
@@ -116,6 +116,7 @@ impl Streams {
         if activity.note_idle(since.unwrap_or_else(time::now), context).is_err() {
             return Poll::Ready(());
         }
+        let Some(mut timer) = timer else { return Poll::Pending };
         while timer.as_mut().poll(context).is_ready() {
             match since.map(|since| since + HTTP_IDLE_MAX) {
                 Some(until) if until > timer.deadline() => timer.as_mut().reset(until),
@@ -194,7 +195,7 @@ impl HttpBody for Answer {
 }
 
 #[derive(Clone)]
-struct Spawner(Tasks);
+pub(super) struct Spawner(pub(super) Tasks);
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner {
     fn execute(&self, request: F) {
@@ -228,7 +229,7 @@ where
     tokio::select! {
         biased; // a request that has just arrived ends the idle time
         _ = connection.as_mut() => return,
-        () = poll_fn(|context| streams.poll_idle(&activity, timer.as_mut(), context)) => {}
+        () = poll_fn(|context| streams.poll_idle(&activity, Some(timer.as_mut()), context)) => {}
         () = streams.stalled() => return,
         () = shutdown.wait() => {}
     }

@@ -1,6 +1,7 @@
 //! A port with TLS. The handshake runs in the task of its connection, which counts for the limits from
 //! its first byte on.
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use axum::body::Body;
 use axum::http::{Request, Response};
 use rustls::HandshakeKind;
 use tls::Credentials;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -28,6 +30,9 @@ const NOT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; c
 const UNABLE: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
 /// The fatal alert `protocol_version`.
 const TOO_OLD: &[u8] = &[21, 3, 1, 0, 2, 2, 70];
+
+/// The start of a connection, up to the version in a hello of TLS.
+pub(super) type FirstBytes = [u8; 11];
 
 /// A TCP port at which clients speak HTTPS.
 pub struct TlsListener {
@@ -83,9 +88,14 @@ async fn handshake(
     client: SocketAddr,
     credentials: &Credentials,
 ) -> Option<Box<TlsStream<TcpStream>>> {
-    let mut first = [0; 11];
+    let mut first = FirstBytes::default();
     // A load balancer's check only opens the connection.
     stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
+    handshake_after(first, stream, client, credentials).await
+}
+
+/// Makes the handshake, or logs why it has failed. `first` must still be readable from `stream`.
+pub(super) async fn handshake_after<S: AsyncRead + AsyncWrite + Unpin>(first: FirstBytes, stream: S, client: impl Display, credentials: &Credentials) -> Option<Box<TlsStream<S>>> {
     let (stream, cause, refusal) = match credentials.server() {
         _ if first[0].is_ascii_uppercase() => {
             (stream, Some("the client has sent plain HTTP".to_owned()), NOT_TLS)
@@ -117,7 +127,7 @@ async fn handshake(
 }
 
 /// Whether a session was resumed with a certificate that has expired meanwhile.
-fn is_outdated(stream: &TlsStream<TcpStream>) -> bool {
+fn is_outdated<S>(stream: &TlsStream<S>) -> bool {
     let session = stream.get_ref().1;
     let certificate = session.peer_certificates().and_then(<[_]>::first);
     session.handshake_kind() == Some(HandshakeKind::Resumed)

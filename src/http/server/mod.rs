@@ -7,7 +7,7 @@
 //! an idle connection for each new one. [`refusal`] explains why a request is too long.
 //!
 //! On a port with TLS, [`https`] makes the handshake first, and [`http2`] serves the clients that
-//! choose HTTP/2 in it.
+//! choose HTTP/2 in it. [`grpc`] is the port of etcd's API, whose connections [`duplex`] serves.
 //!
 //! This module does not choose the answers: [`run`] gets a function that turns a request into its
 //! response.
@@ -16,9 +16,12 @@ mod accept;
 mod activity;
 mod connection;
 mod connections;
+mod duplex;
+mod grpc;
 mod http2;
 mod https;
 mod listener;
+mod peeked;
 mod refusal;
 mod request_body;
 mod stream;
@@ -27,6 +30,7 @@ mod tests;
 
 pub(super) use accept::Peer;
 pub(super) use connection::Takeover;
+pub(crate) use grpc::{GrpcListener, GrpcOptions, Security};
 pub use https::TlsListener;
 pub(super) use https::run_tls;
 pub(super) use listener::{Limits, run};

@@ -17,6 +17,9 @@ use rocksdb::{
 #[cfg(feature = "sim")]
 use super::memory::{Change, Memory};
 
+/// Measures the writes to RocksDB in this process.
+pub static DATABASE_WRITES: raft::Stopwatch = raft::Stopwatch::new();
+
 /// Maximum number of bytes that RocksDB collects in memory before it writes a table file.
 const WRITE_BUFFER_BYTES: usize = 16 * 1024 * 1024;
 /// Each server's write buffer is smaller than [`WRITE_BUFFER_BYTES`] by a random number of bytes,
@@ -183,7 +186,7 @@ impl Database {
             (Self::Rocks(db), Changes::Rocks(batch)) => {
                 let mut how = WriteOptions::default();
                 how.disable_wal(true);
-                Ok(db.write_opt(batch, &how)?)
+                Ok(DATABASE_WRITES.measure(|| db.write_opt(batch, &how))?)
             }
             #[cfg(feature = "sim")]
             (Self::Memory(memory), Changes::Memory(changes)) => memory.write(changes),

@@ -4,10 +4,12 @@
 
 mod calls;
 mod counters;
+mod disk;
 mod proposals;
 mod registry;
 mod state;
 
 pub(crate) use calls::{CallRecord, MethodMetrics};
 pub(crate) use counters::Metrics;
+pub use disk::{record_log_sync, record_state_write};
 pub(crate) use state::text;

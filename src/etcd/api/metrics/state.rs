@@ -2,6 +2,7 @@
 
 use base::telemetry::open_files_threshold;
 
+use super::disk::{LOG_SYNCS, STATE_WRITES};
 use super::registry::Registry;
 use crate::{Etcd, VERSION};
 
@@ -13,6 +14,8 @@ pub(crate) fn text(etcd: &Etcd) -> String {
     }
     let changes = state.counter("etcd_server_leader_changes_seen_total", "Changes of the leader.");
     changes.inc_by(etcd.cluster.raft().leader_changes);
+    state.add(Ok(LOG_SYNCS.clone()));
+    state.add(Ok(STATE_WRITES.clone()));
     let id = format!("{:x}", etcd.cluster.member_id());
     for (label, value) in
         [("server_id", &*id), ("server_version", VERSION), ("cluster_version", "3.5")]

@@ -1,0 +1,170 @@
+//! Opens `ports.etcd` when every server has etcd's keyspaces, and reports who can use it.
+//!
+//! Until then connections are refused, so that a client with several addresses tries the next one.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acl::Resolver;
+use etcd_api::{Etcd, Serves};
+use socket2::Type;
+use tls::Credentials;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::{serve, start_api};
+use crate::config::{Config, EtcdOptions, ListenAddress, UnixSockets};
+use crate::http::{GrpcListener, GrpcOptions};
+use crate::lifecycle::Tasks;
+use crate::limits::LATE_ENDPOINTS_MAX;
+use crate::node::etcd_cluster::ServerCluster;
+use crate::node::local::LocalNode;
+use crate::node::start::Core;
+use crate::node::unix_socket::SocketFile;
+use crate::node::{NodeError, endpoints, listen};
+use crate::replica::Replica;
+use crate::telemetry::Metrics;
+
+/// How often a closed port looks whether it can open.
+const WAIT_PERIOD: Duration = Duration::from_millis(50);
+/// How often an open port looks for new addresses, and whether it has users.
+const PERIOD: Duration = Duration::from_secs(1);
+
+fn ip_addresses(options: &EtcdOptions) -> impl Iterator<Item = SocketAddr> {
+    options.addresses.resolve().into_iter().flatten().filter_map(|address| match address {
+        ListenAddress::Ip(at) => Some(at),
+        ListenAddress::Unix(_) => None,
+    })
+}
+
+fn is_loopback(at: &SocketAddr) -> bool {
+    at.ip().to_canonical().is_loopback()
+}
+
+/// Fails at the start if the port could not be opened later.
+pub(in crate::node) fn check_addresses(config: &Config) -> Result<(), NodeError> {
+    for at in config.etcd.as_deref().filter(|_| config.server).into_iter().flat_map(ip_addresses) {
+        let bound = listen::new_socket(Type::STREAM, at).and_then(|socket| socket.bind(&at.into()));
+        if let Some(error) = bound.err().filter(|error| error.kind() != ErrorKind::AddrNotAvailable) {
+            return Err(listen::failure("etcd", at, &error));
+        }
+    }
+    Ok(())
+}
+
+/// Where clients reach this server, separated by commas. `None` if it has no port for them.
+pub(in crate::node) fn client_urls(local: &LocalNode) -> Option<String> {
+    let options = local.config.etcd.as_ref().filter(|_| local.config.server)?;
+    if !options.advertise_urls.is_empty() {
+        return Some(options.advertise_urls.join(","));
+    }
+    let own = local.address.parse().ok();
+    let mut at = ip_addresses(options).min_by_key(|at| (Some(at.ip()) != own, is_loopback(at)))?;
+    if at.ip().is_unspecified() {
+        at.set_ip(own?);
+    }
+    Some(format!("{}://{at}", if options.tls.is_some() { "https" } else { "http" }))
+}
+
+/// Serves the port if it is configured. `warning` gets what `status` shall show about it.
+pub(in crate::node) fn start(local: &LocalNode, core: &Core, warning: watch::Sender<Option<String>>, tasks: &Tasks) {
+    let Some(options) = local.config.etcd.clone() else { return };
+    let Some(replica) = core.role.replica() else {
+        return tracing::warn!("ports.etcd stays closed, because only a server serves etcd's API");
+    };
+    let port = Port {
+        options,
+        unix_sockets: local.config.addresses.unix_sockets.clone(),
+        credentials: local.certificates.etcd.clone(),
+        acl: core.acl.clone(),
+        metrics: core.metrics.clone(),
+        tasks: tasks.clone(),
+        open: BTreeMap::new(),
+    };
+    tasks.spawn_until_shutdown(Box::pin(port.run(replica.clone(), warning)));
+}
+
+struct Port {
+    options: Box<EtcdOptions>,
+    unix_sockets: UnixSockets,
+    credentials: Option<Credentials>,
+    acl: Resolver,
+    metrics: Metrics,
+    tasks: Tasks,
+    open: BTreeMap<ListenAddress, Option<SocketFile>>,
+}
+
+impl Port {
+    async fn run(mut self, replica: Replica, warning: watch::Sender<Option<String>>) {
+        tracing::info!("ports.etcd opens as soon as all servers can serve etcd's API");
+        // A new server must first learn whether its cluster requires tokens.
+        while !replica.serves_spaces() || (self.acl.may_count() && !self.acl.mode().is_on) {
+            sleep(WAIT_PERIOD).await;
+        }
+        let cluster = ServerCluster::start(replica.clone(), &self.tasks).await;
+        let etcd = start_api(&replica, cluster, self.options.api.clone(), self.metrics.clone(), &self.tasks);
+        loop {
+            let changed = self.acl.changed();
+            etcd.refuse_anonymous(self.acl.mode().denies && !self.options.allow_anonymous);
+            let failure = self.open_missing(&etcd).await.err();
+            let text = failure.map(|error| error.to_string()).or_else(|| self.exposure(&etcd));
+            if *warning.borrow() != text {
+                warning.send_replace(text);
+            }
+            timeout(PERIOD, changed).await.unwrap_or_default();
+        }
+    }
+
+    /// An address that can't be opened doesn't hold up the others.
+    async fn open_missing(&mut self, etcd: &Arc<Etcd>) -> Result<(), NodeError> {
+        // A host with many containers has many interfaces, and listing them takes a while.
+        let addresses = self.options.addresses.clone();
+        let wanted = support::tasks::blocking(move || addresses.resolve()).await;
+        let wanted = wanted.map_err(|error| NodeError::Fault(error.to_string()))?;
+        let mut outcome = Ok(());
+        for address in wanted.map_err(|error| NodeError::Config(error.to_string()))? {
+            if !self.open.contains_key(&address) {
+                outcome = outcome.and(self.listen(etcd, address));
+            }
+        }
+        outcome
+    }
+
+    fn listen(&mut self, etcd: &Arc<Etcd>, address: ListenAddress) -> Result<(), NodeError> {
+        if self.open.len() >= LATE_ENDPOINTS_MAX {
+            return Err(NodeError::Config("addresses.etcd selects too many addresses".to_owned()));
+        }
+        let (socket, file) = endpoints::open_stream("etcd", &address, &self.unix_sockets, endpoints::client_port)?;
+        let listener = GrpcListener {
+            socket,
+            credentials: self.credentials.clone(),
+            accepts_plain: false,
+            options: GrpcOptions::default(),
+            metrics: self.metrics.clone(),
+        };
+        serve(etcd, listener, Serves::All, &self.tasks);
+        tracing::info!("serving etcd's API on {address}");
+        self.open.insert(address, file);
+        Ok(())
+    }
+
+    fn exposure(&self, etcd: &Etcd) -> Option<String> {
+        let verifies_clients = self.options.tls.as_ref().is_some_and(|tls| tls.verify_incoming);
+        if verifies_clients || (self.acl.mode().denies && !self.options.allow_anonymous) {
+            return None;
+        }
+        let at = self.open.keys().find(|address| matches!(address, ListenAddress::Ip(at) if !is_loopback(at)))?;
+        let (keys, cure) = match (etcd.has_authentication(), self.options.api.enable_v2) {
+            (false, _) => ("keys", "run \"etcdctl auth enable\""),
+            (true, true) => ("v2 keys", "set etcd.enable_v2 = false"),
+            (true, false) => return None,
+        };
+        Some(format!(
+            "anyone who reaches {at} may read and write etcd's {keys}. Require certificates with \
+             etcd.tls.ca_file, {cure}, or listen only on 127.0.0.1"
+        ))
+    }
+}
