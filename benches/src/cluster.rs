@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::access::{self, Access};
 use crate::consul;
 use crate::etcd;
+use crate::figures::float;
 use crate::machine::{self, Disk, Memory, Usage};
 use crate::rows::Workload;
 use crate::unbound;
@@ -42,6 +43,8 @@ pub(crate) struct System {
     pub(crate) net: [u8; 3],
     /// How many service instances its configuration has, if it has no API to register them.
     pub(crate) instances: u32,
+    /// Whether it is a build of Portolan.
+    pub(crate) is_portolan: bool,
     /// Whether its servers have identities and use TLS.
     pub(crate) is_secure: bool,
     /// Whether its clients need tokens and HTTPS.
@@ -146,7 +149,7 @@ impl System {
     /// The first line that the program prints when it is asked for its version.
     pub(crate) async fn version(&self) -> anyhow::Result<String> {
         let path = self.program.display();
-        let output = self.command().arg(self.kind.version()).output();
+        let output = self.command().arg(if self.is_portolan { "version" } else { self.kind.version() }).output();
         let output = output.await.with_context(|| format!("{path} does not start"))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         Ok(text.lines().next().unwrap_or("unknown version").to_owned())
@@ -175,6 +178,7 @@ impl System {
                 Ok([consul::arguments(&self.ips(), ip, data), self.access.arguments(data)?]
                     .concat())
             }
+            Kind::Etcd if self.is_portolan => Ok([consul::arguments(&self.ips(), ip, data), etcd::portolan_arguments(ip)].concat()),
             Kind::Etcd => Ok(etcd::arguments(&self.ips(), ip, data)),
             Kind::Unbound => unbound::arguments(ip, data, self.instances),
         }
@@ -292,6 +296,13 @@ impl Cluster {
         self.servers.iter().map(|server| machine::memory(server.pid)).collect()
     }
 
+    /// The MiB that an average server has allocated, and those of its files in the kernel's cache.
+    pub(crate) fn heap_and_file_cache(&self) -> anyhow::Result<(f64, f64)> {
+        let heaps = self.servers.iter().map(|server| machine::anonymous_memory(server.pid));
+        let count = float(self.servers.len() as u64);
+        Ok((heaps.sum::<anyhow::Result<f64>>()? / count, machine::file_cache(&self.dir)? / count))
+    }
+
     /// Fails if a server has exited. The error has the end of its log.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
@@ -394,6 +405,7 @@ mod tests {
             program,
             net: [127, 0, 99],
             instances: 0,
+is_portolan: false,
             is_secure: false,
             access: Access::Open,
         };

@@ -18,6 +18,8 @@ const PEER_PORT: u16 = 2380;
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
 /// The method that reads one key.
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
+/// The method that watches keys.
+pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The method that runs a transaction.
 const TXN: &str = "/etcdserverpb.KV/Txn";
 /// The method that returns the ids of a member and of its leader.
@@ -59,6 +61,14 @@ pub(crate) fn arguments(ips: &[Ipv4Addr], ip: Ipv4Addr, data: &Path) -> Vec<Stri
         format!("--initial-advertise-peer-urls={own}"),
         format!("--quota-backend-bytes={QUOTA_BYTES}"),
         "--log-level=warn".to_owned(),
+    ]
+}
+
+/// What makes a server of Portolan serve the same API, and accept sessions as short as a host's lease.
+pub(crate) fn portolan_arguments(ip: Ipv4Addr) -> Vec<String> {
+    vec![
+        format!("-hcl=ports {{ etcd = {CLIENT_PORT} }} addresses {{ etcd = \"{ip}\" }}"),
+        format!("-hcl=etcd {{ quota_bytes = {QUOTA_BYTES} }} session_ttl_min = \"1s\""),
     ]
 }
 
@@ -112,6 +122,20 @@ pub(crate) fn put(key: &str, value: &[u8]) -> Vec<u8> {
 pub(crate) fn range(key: &str) -> Vec<u8> {
     let mut out = Vec::new();
     put_bytes(&mut out, 1, key.as_bytes());
+    out
+}
+
+/// `RangeRequest` of the keys before `end` (field 2).
+pub(crate) fn list(first: &str, end: &str) -> Vec<u8> {
+    let mut out = range(first);
+    put_bytes(&mut out, 2, end.as_bytes());
+    out
+}
+
+/// `WatchRequest` that creates (field 1) a watcher. It names its key as a range does.
+pub(crate) fn watch(key: &str) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_bytes(&mut out, 1, &range(key));
     out
 }
 

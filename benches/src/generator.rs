@@ -147,13 +147,8 @@ pub(crate) fn key(number: u32) -> String {
     format!("bench/{number:08}")
 }
 
-/// A value of the data set.
-pub(crate) fn value(random: &mut Random) -> Vec<u8> {
-    random_bytes(random, VALUE_BYTES)
-}
-
 /// Incompressible bytes. The length is rounded down to a multiple of eight.
-fn random_bytes(random: &mut Random, bytes: usize) -> Vec<u8> {
+pub(crate) fn random_bytes(random: &mut Random, bytes: usize) -> Vec<u8> {
     (0..bytes / 8).flat_map(|_| random.next().to_le_bytes()).collect()
 }
 

@@ -66,7 +66,7 @@ impl Connection {
 
 /// The request headers for all calls of one method, built once.
 #[derive(Clone, Debug)]
-pub(crate) struct Head(Request<()>);
+pub(crate) struct Head(pub(crate) Request<()>);
 
 impl Head {
     /// The headers for calls of `method` on `server`. A method looks like
@@ -135,7 +135,7 @@ async fn read(receiving: &mut RecvStream, body: &mut Vec<u8>) -> io::Result<()> 
     Ok(())
 }
 
-fn status(headers: &HeaderMap) -> Option<u16> {
+pub(crate) fn status(headers: &HeaderMap) -> Option<u16> {
     headers.get("grpc-status")?.to_str().ok()?.parse().ok()
 }
 

@@ -127,6 +127,22 @@ pub(crate) fn memory(pid: u32) -> anyhow::Result<Memory> {
     Ok(Memory { resident: float(resident) / KIB_PER_MIB, peak: float(peak) / KIB_PER_MIB })
 }
 
+/// The resident MiB of a process that belong to no file.
+pub(crate) fn anonymous_memory(pid: u32) -> anyhow::Result<f64> {
+    let kib = Process::new(pid.cast_signed())?.status()?.rssanon;
+    Ok(float(kib.with_context(|| format!("process {pid} has exited"))?) / KIB_PER_MIB)
+}
+
+/// The MiB of the files below `folder` that the kernel has cached, whether they are mapped or not.
+pub(crate) fn file_cache(folder: &Path) -> anyhow::Result<f64> {
+    let arguments = "-type f -exec fincore --bytes --noheadings --output RES {} +".split(' ');
+    let output = std::process::Command::new("find").arg(folder).args(arguments).output()?;
+    let sizes = String::from_utf8(output.stdout)?;
+    anyhow::ensure!(!sizes.is_empty(), "fincore is missing; Debian has it in util-linux-extra");
+    let bytes = sizes.split_whitespace().map(str::parse::<f64>).sum::<Result<f64, _>>()?;
+    Ok(bytes / 1024.0 / KIB_PER_MIB)
+}
+
 /// Describes this machine in one line: processors, memory, kernel and current load.
 pub(crate) fn describe() -> String {
     let cpus = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);

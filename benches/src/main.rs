@@ -29,6 +29,7 @@ mod data;
 mod deadline;
 mod dns;
 mod etcd;
+mod etcd_api;
 mod figures;
 mod generator;
 mod grpc;

@@ -103,6 +103,18 @@ pub(crate) struct Options {
     /// Give the systems with ACLs this many further tokens, which no request uses.
     #[arg(long, default_value_t = 0)]
     pub(crate) tokens: u32,
+    /// Compare ours with etcd through etcd's protocol: puts, ranges, watchers, large lists and memory.
+    #[arg(long, conflicts_with_all = ["rows", "instances", "open", "open_connections", "plot", "burst", "waiters"])]
+    pub(crate) etcd_api: bool,
+    /// Watchers of one key, with --etcd-api.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..), requires = "etcd_api")]
+    pub(crate) watchers: u32,
+    /// Connections that these watchers share.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), requires = "etcd_api")]
+    pub(crate) watch_connections: u32,
+    /// Keys of a large list, with --etcd-api.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..), requires = "etcd_api")]
+    pub(crate) listed: u32,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1)]
     pub(crate) client_threads: usize,
@@ -145,6 +157,10 @@ impl SystemName {
         }
     }
 
+    fn has_etcd_api(self) -> bool {
+        matches!(self, Self::Ours | Self::Before | Self::Etcd)
+    }
+
     fn is_portolan(self) -> bool {
         matches!(self, Self::Ours | Self::Secure | Self::Acl | Self::Tls | Self::Before)
     }
@@ -164,6 +180,8 @@ impl Options {
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         let lacks_before = self.only.contains(&SystemName::Before) && self.before.is_none();
         anyhow::ensure!(!lacks_before, "--only before: name the program with --before");
+        let fits = self.keys.len() == 1 && self.only.iter().all(|name| name.has_etcd_api());
+        anyhow::ensure!(fits || !self.etcd_api, "--etcd-api: one size, and only ours, before or etcd");
         let runs = self.runs;
         anyhow::ensure!((1..=RUNS_MAX).contains(&runs), "--runs {runs}: 1 to {RUNS_MAX}");
         check_sizes("keys", &self.keys, 1..=KEYS_MAX)?;
@@ -255,7 +273,8 @@ impl Options {
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
         let mut systems = Vec::new();
         for &only in SystemName::value_variants() {
-            let is_default = self.only.is_empty() && only.access() == Access::Open;
+            let is_usual = if self.etcd_api { only.has_etcd_api() } else { only.access() == Access::Open };
+let is_default = self.only.is_empty() && is_usual;
             if !is_default && !self.only.contains(&only) {
                 continue;
             }
@@ -299,7 +318,8 @@ impl Options {
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
         let (is_secure, access) = (only == SystemName::Secure, only.access());
-        Some(System { name, kind, program, net, instances, is_secure, access })
+        let (kind, is_portolan) = (if self.etcd_api { Kind::Etcd } else { kind }, only.is_portolan());
+        Some(System { name, kind, program, net, instances, is_portolan, is_secure, access })
     }
 }
 

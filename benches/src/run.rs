@@ -16,7 +16,7 @@ use crate::one_shot;
 use crate::options::{Options, Target};
 use crate::plot;
 use crate::report::{self, Conditions};
-use crate::rows::Pace;
+use crate::rows::{Pace, VALUE_BYTES};
 use crate::steps::{Size, Step, sizes, steps};
 
 /// Lowest rate of an open loop. A system without a valid peak rate skips the open-loop rows.
@@ -50,6 +50,9 @@ pub(crate) struct Turn {
 
 /// Measures all systems in turn and returns the finished report.
 pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
+    if options.etcd_api {
+ return crate::etcd_api::compare(options).await;
+}
     let systems = options.systems()?;
     let sizes = sizes(&options.keys, &options.instances);
     let steps = steps(&options.rows(), &options.open, &sizes);
@@ -123,7 +126,7 @@ async fn one_turn(
     }
     let mut before = Size::default();
     for (stage, size) in sizes(&options.keys, &options.instances).into_iter().enumerate() {
-        grow(&cluster, before, size).await?;
+        grow(&cluster, before, size, VALUE_BYTES).await?;
         before = size;
         turn.filled.push(memory(&cluster)?);
         let (keys, instances) = (whole(size.keys), whole(size.instances));
@@ -222,7 +225,7 @@ fn peak(steps: &[Step], samples: &[Option<Sample>], wanted: &Step) -> f64 {
 }
 
 /// Deletes the data to free the disk for the next turn. Keeps the logs.
-fn remove_data(dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn remove_data(dir: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
         if path.is_dir() {
