@@ -149,7 +149,10 @@ impl System {
     /// The first line that the program prints when it is asked for its version.
     pub(crate) async fn version(&self) -> anyhow::Result<String> {
         let path = self.program.display();
-        let output = self.command().arg(if self.is_portolan { "version" } else { self.kind.version() }).output();
+        let output = self
+            .command()
+            .arg(if self.is_portolan { "version" } else { self.kind.version() })
+            .output();
         let output = output.await.with_context(|| format!("{path} does not start"))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         Ok(text.lines().next().unwrap_or("unknown version").to_owned())
@@ -178,7 +181,10 @@ impl System {
                 Ok([consul::arguments(&self.ips(), ip, data), self.access.arguments(data)?]
                     .concat())
             }
-            Kind::Etcd if self.is_portolan => Ok([consul::arguments(&self.ips(), ip, data), etcd::portolan_arguments(ip)].concat()),
+            Kind::Etcd if self.is_portolan => {
+                Ok([consul::arguments(&self.ips(), ip, data), etcd::portolan_arguments(ip)]
+                    .concat())
+            }
             Kind::Etcd => Ok(etcd::arguments(&self.ips(), ip, data)),
             Kind::Unbound => unbound::arguments(ip, data, self.instances),
         }
@@ -405,7 +411,7 @@ mod tests {
             program,
             net: [127, 0, 99],
             instances: 0,
-is_portolan: false,
+            is_portolan: false,
             is_secure: false,
             access: Access::Open,
         };

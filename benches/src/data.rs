@@ -31,7 +31,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Adds data until the size is `to`. If the system has DNS, waits until every server resolves the
 /// last service, so that all systems have done the same work when their memory is read.
-pub(crate) async fn grow(cluster: &Cluster, from: Size, to: Size, value_bytes: usize) -> anyhow::Result<()> {
+pub(crate) async fn grow(
+    cluster: &Cluster,
+    from: Size,
+    to: Size,
+    value_bytes: usize,
+) -> anyhow::Result<()> {
     let (kind, apis) = (cluster.kind(), cluster.apis());
     let mut loaders = JoinSet::new();
     for loader in (0..LOADERS).filter(|_| kind.is_store()) {
@@ -59,13 +64,15 @@ async fn fill_part(
     api: SocketAddr,
     loader: u32,
     keys: Range<u32>,
-value_bytes: usize,
+    value_bytes: usize,
 ) -> anyhow::Result<()> {
     let mut random = Random::new(u64::from(loader));
     let step = usize::try_from(BATCH_KEYS * LOADERS).expect("512");
     for first in (keys.start + loader * BATCH_KEYS..keys.end).step_by(step) {
         let last = (first + BATCH_KEYS).min(keys.end);
-        let batch: Vec<_> = (first..last).map(|number| (key(number), random_bytes(&mut random, value_bytes))).collect();
+        let batch: Vec<_> = (first..last)
+            .map(|number| (key(number), random_bytes(&mut random, value_bytes)))
+            .collect();
         kind.write_all(api, &batch).await?;
     }
     Ok(())

@@ -181,7 +181,10 @@ impl Options {
         let lacks_before = self.only.contains(&SystemName::Before) && self.before.is_none();
         anyhow::ensure!(!lacks_before, "--only before: name the program with --before");
         let fits = self.keys.len() == 1 && self.only.iter().all(|name| name.has_etcd_api());
-        anyhow::ensure!(fits || !self.etcd_api, "--etcd-api: one size, and only ours, before or etcd");
+        anyhow::ensure!(
+            fits || !self.etcd_api,
+            "--etcd-api: one size, and only ours, before or etcd"
+        );
         let runs = self.runs;
         anyhow::ensure!((1..=RUNS_MAX).contains(&runs), "--runs {runs}: 1 to {RUNS_MAX}");
         check_sizes("keys", &self.keys, 1..=KEYS_MAX)?;
@@ -273,8 +276,9 @@ impl Options {
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
         let mut systems = Vec::new();
         for &only in SystemName::value_variants() {
-            let is_usual = if self.etcd_api { only.has_etcd_api() } else { only.access() == Access::Open };
-let is_default = self.only.is_empty() && is_usual;
+            let is_usual =
+                if self.etcd_api { only.has_etcd_api() } else { only.access() == Access::Open };
+            let is_default = self.only.is_empty() && is_usual;
             if !is_default && !self.only.contains(&only) {
                 continue;
             }
@@ -318,7 +322,8 @@ let is_default = self.only.is_empty() && is_usual;
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
         let (is_secure, access) = (only == SystemName::Secure, only.access());
-        let (kind, is_portolan) = (if self.etcd_api { Kind::Etcd } else { kind }, only.is_portolan());
+        let (kind, is_portolan) =
+            (if self.etcd_api { Kind::Etcd } else { kind }, only.is_portolan());
         Some(System { name, kind, program, net, instances, is_portolan, is_secure, access })
     }
 }

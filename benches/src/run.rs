@@ -51,8 +51,8 @@ pub(crate) struct Turn {
 /// Measures all systems in turn and returns the finished report.
 pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
     if options.etcd_api {
- return crate::etcd_api::compare(options).await;
-}
+        return crate::etcd_api::compare(options).await;
+    }
     let systems = options.systems()?;
     let sizes = sizes(&options.keys, &options.instances);
     let steps = steps(&options.rows(), &options.open, &sizes);

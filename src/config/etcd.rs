@@ -28,12 +28,19 @@ pub struct EtcdOptions {
 }
 
 /// `None` if the port is off.
-pub(super) fn read_etcd(layer: &Layer, warnings: &mut Vec<String>) -> Result<Option<Box<EtcdOptions>>, ConfigError> {
+pub(super) fn read_etcd(
+    layer: &Layer,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Box<EtcdOptions>>, ConfigError> {
     let Some(port) = optional_port(layer, "ports.etcd") else { return Ok(None) };
     let advertise_urls = layer.list("etcd.advertise_urls");
-    let is_url = |url: &str| (url.starts_with("http://") || url.starts_with("https://")) && !url.contains([',', ' ']);
+    let is_url = |url: &str| {
+        (url.starts_with("http://") || url.starts_with("https://")) && !url.contains([',', ' '])
+    };
     if let Some(wrong) = advertise_urls.iter().find(|url| !is_url(url)) {
-        return Err(ConfigError::new(format!("etcd.advertise_urls: {wrong:?} is no URL of HTTP or HTTPS")));
+        return Err(ConfigError::new(format!(
+            "etcd.advertise_urls: {wrong:?} is no URL of HTTP or HTTPS"
+        )));
     }
     Ok(Some(Box::new(EtcdOptions {
         addresses: read_etcd_list(layer, port, warnings)?,
@@ -45,18 +52,22 @@ pub(super) fn read_etcd(layer: &Layer, warnings: &mut Vec<String>) -> Result<Opt
 }
 
 fn read_api(layer: &Layer) -> Result<Settings, ConfigError> {
-    let auto_compaction = match (layer.duration("etcd.history_time"), layer.number("etcd.history_revisions")) {
-        (Duration::ZERO, 0) => AutoCompaction::Off,
-        (time, 0) => AutoCompaction::Periodic(time),
-        (Duration::ZERO, count) => AutoCompaction::Revision(count),
-        _ => return Err(ConfigError::new("etcd.history_time and etcd.history_revisions exclude each other")),
-    };
+    let auto_compaction =
+        match (layer.duration("etcd.history_time"), layer.number("etcd.history_revisions")) {
+            (Duration::ZERO, 0) => AutoCompaction::Off,
+            (time, 0) => AutoCompaction::Periodic(time),
+            (Duration::ZERO, count) => AutoCompaction::Revision(count),
+            _ => {
+                return Err(ConfigError::new(
+                    "etcd.history_time and etcd.history_revisions exclude each other",
+                ));
+            }
+        };
     Ok(Settings {
         auto_compaction,
         quota_bytes: layer.count_or("etcd.quota_bytes", 0),
         max_request_bytes: layer.count("etcd.max_request_bytes"),
         max_txn_ops: layer.count("etcd.max_txn_ops"),
-        watch_progress_interval: layer.positive_duration("etcd.watch_progress_interval")?,
         enable_v2: layer.switch("etcd.enable_v2"),
         enable_gateway: layer.switch("etcd.enable_gateway"),
         extensive_metrics: layer.switch("etcd.extensive_metrics"),
@@ -64,12 +75,18 @@ fn read_api(layer: &Layer) -> Result<Settings, ConfigError> {
         cors: layer.list("etcd.cors"),
         refuse_other_origins: true,
         host_whitelist: layer.list("etcd.host_whitelist"),
-        auth: AuthSettings { token_ttl: layer.positive_duration("etcd.token_ttl")?, ..AuthSettings::default() },
+        auth: AuthSettings {
+            token_ttl: layer.positive_duration("etcd.token_ttl")?,
+            ..AuthSettings::default()
+        },
         ..Settings::default()
     })
 }
 
-fn read_tls(layer: &Layer, warnings: &mut Vec<String>) -> Result<Option<tls::Settings>, ConfigError> {
+fn read_tls(
+    layer: &Layer,
+    warnings: &mut Vec<String>,
+) -> Result<Option<tls::Settings>, ConfigError> {
     let common = read_settings_at(layer, |name| format!("etcd.tls.{name}"), warnings)?;
     let settings = tls::Settings {
         verify_incoming: common.has_authority(),

@@ -155,7 +155,8 @@ pub(super) fn read_listen_addresses(
     let mut read = |key, port| read_list(layer, key, port, warnings);
     let (client, http) = (read("client_addr", Some(0))?, read(HTTP_KEY, ports.http)?);
     let has_socket =
-        http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_))) || layer.text(ETCD_KEY).contains("unix://");
+        http.resolve()?.iter().any(|address| matches!(address, ListenAddress::Unix(_)))
+            || layer.text(ETCD_KEY).contains("unix://");
     Ok(ListenAddresses {
         client,
         http,
@@ -186,7 +187,11 @@ pub(super) fn read_list(
 }
 
 /// Reads where etcd's API listens. Only its own option opens it to other machines.
-pub(super) fn read_etcd_list(layer: &Layer, port: u16, warnings: &mut Vec<String>) -> Result<AddressList, ConfigError> {
+pub(super) fn read_etcd_list(
+    layer: &Layer,
+    port: u16,
+    warnings: &mut Vec<String>,
+) -> Result<AddressList, ConfigError> {
     let list = read_list(layer, ETCD_KEY, Some(port), warnings)?;
     let is_loopback = |word| parse_ip(list.key, word).is_ok_and(|ip| ip.is_loopback());
     if list.key == ETCD_KEY || list.text.split_whitespace().all(is_loopback) {

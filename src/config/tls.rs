@@ -77,7 +77,11 @@ fn read_settings(
 }
 
 /// Reads each option from the key that `key` returns for its name.
-pub(super) fn read_settings_at(layer: &Layer, key: impl Fn(&str) -> String, warnings: &mut Vec<String>) -> Result<Settings, ConfigError> {
+pub(super) fn read_settings_at(
+    layer: &Layer,
+    key: impl Fn(&str) -> String,
+    warnings: &mut Vec<String>,
+) -> Result<Settings, ConfigError> {
     let (version, suites) = (key("tls_min_version"), key("tls_cipher_suites"));
     let min_version = Version::named(layer.text(&version)).ok_or_else(|| {
         ConfigError::new(format!(

@@ -154,7 +154,7 @@ impl Servers {
             dns,
             own_api,
             open_ports: OpenPorts::default(),
-etcd_warning: watch::Sender::default(),
+            etcd_warning: watch::Sender::default(),
             credentials,
             handshake_timeout,
         }
@@ -212,11 +212,20 @@ etcd_warning: watch::Sender::default(),
 }
 
 /// Opens a Unix socket, or a TCP port with `port`. An error names `option`.
-pub(super) fn open_stream(option: &'static str, address: &ListenAddress, unix: &UnixSockets, port: impl FnOnce(Type, SocketAddr) -> io::Result<Socket>) -> Result<(Listener, Option<SocketFile>), NodeError> {
+pub(super) fn open_stream(
+    option: &'static str,
+    address: &ListenAddress,
+    unix: &UnixSockets,
+    port: impl FnOnce(Type, SocketAddr) -> io::Result<Socket>,
+) -> Result<(Listener, Option<SocketFile>), NodeError> {
     match address {
-        ListenAddress::Ip(at) => Ok((Listener::Tcp(tcp(option, *at, port(Type::STREAM, *at))?), None)),
+        ListenAddress::Ip(at) => {
+            Ok((Listener::Tcp(tcp(option, *at, port(Type::STREAM, *at))?), None))
+        }
         ListenAddress::Unix(path) => {
-            let (listener, file) = unix_socket::open(path, unix).map_err(|error| NodeError::Listen(option, address.to_string(), error.to_string()))?;
+            let (listener, file) = unix_socket::open(path, unix).map_err(|error| {
+                NodeError::Listen(option, address.to_string(), error.to_string())
+            })?;
             Ok((Listener::Unix(listener), Some(file)))
         }
     }

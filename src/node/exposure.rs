@@ -69,8 +69,8 @@ impl Exposure {
         loop {
             let (changed, open) = (self.acl.changed(), ports.borrow_and_update().clone());
             let of_http = if open.is_empty() { None } else { self.warning(&open).await };
-let all = of_http.into_iter().chain(etcd.borrow_and_update().clone());
-self.publish(all.reduce(|first, second| format!("{first}; {second}"))).await;
+            let all = of_http.into_iter().chain(etcd.borrow_and_update().clone());
+            self.publish(all.reduce(|first, second| format!("{first}; {second}"))).await;
             // All branches are cancel safe, because the next round reads everything again.
             tokio::select! {
                 _ = ports.changed() => {}

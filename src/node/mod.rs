@@ -22,6 +22,7 @@ mod definitions;
 mod endpoints;
 mod error;
 mod etcd;
+mod etcd_cluster;
 mod exposure;
 mod full_disk;
 mod gauges;

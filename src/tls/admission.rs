@@ -31,7 +31,12 @@ impl Admission {
         Ok(Self {
             common_names: settings.allowed_common_names.clone(),
             hostnames: settings.allowed_hostnames.clone(),
-            revoked: settings.crl_file.as_deref().map(read_revoked).transpose()?.unwrap_or_default(),
+            revoked: settings
+                .crl_file
+                .as_deref()
+                .map(read_revoked)
+                .transpose()?
+                .unwrap_or_default(),
         })
     }
 
@@ -39,9 +44,16 @@ impl Admission {
         !self.common_names.is_empty() || !self.hostnames.is_empty()
     }
 
-    pub(crate) fn check(&self, own: &CertificateDer<'_>, chain: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
-        let mut all = std::iter::once(own).chain(chain).filter_map(|certificate| parse(certificate));
-        if !self.revoked.is_empty() && all.any(|parsed| self.revoked.contains(&parsed.serial.to_bytes_be())) {
+    pub(crate) fn check(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+    ) -> Result<(), CertificateError> {
+        let mut all =
+            std::iter::once(own).chain(chain).filter_map(|certificate| parse(certificate));
+        if !self.revoked.is_empty()
+            && all.any(|parsed| self.revoked.contains(&parsed.serial.to_bytes_be()))
+        {
             return Err(CertificateError::Revoked);
         }
         let mut hosts = self.hostnames.iter().filter_map(|host| ServerName::try_from(&**host).ok());

@@ -105,7 +105,9 @@ fn flaw(error: &CertificateError) -> String {
         }
         CertificateError::Expired => "has expired".to_owned(),
         CertificateError::Revoked => "is revoked".to_owned(),
-        CertificateError::ApplicationVerificationFailure => "has none of the allowed names".to_owned(),
+        CertificateError::ApplicationVerificationFailure => {
+            "has none of the allowed names".to_owned()
+        }
         // Two authorities may have the same name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "is signed by an unknown authority".to_owned()

@@ -73,7 +73,10 @@ fn has_any_purpose(certificate: &X509Certificate<'_>) -> bool {
 }
 
 impl Trust {
-    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>, admission: Admission) -> Arc<Self> {
+    pub(crate) fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        admission: Admission,
+    ) -> Arc<Self> {
         let mut roots = RootCertStore::empty();
         // webpki would let any trusted certificate sign others.
         let signers = certificates.iter().filter(|it| parse(it).is_some_and(|it| may_sign(&it)));

@@ -20,14 +20,20 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Lists the first `keys` keys until `end`, and returns the lists a second. The clients have a thread of
 /// their own, so that reading the lists does not delay the client that measures puts.
-pub(super) async fn list_until(apis: Vec<SocketAddr>, keys: u32, end: Instant) -> anyhow::Result<f64> {
+pub(super) async fn list_until(
+    apis: Vec<SocketAddr>,
+    keys: u32,
+    end: Instant,
+) -> anyhow::Result<f64> {
     let lists = async move {
         let begin = Instant::now();
-        let clients: JoinSet<_> = apis.iter().cycle().take(CLIENTS).map(|api| client(*api, keys, end)).collect();
+        let clients: JoinSet<_> =
+            apis.iter().cycle().take(CLIENTS).map(|api| client(*api, keys, end)).collect();
         let count = clients.join_all().await.into_iter().sum::<anyhow::Result<f64>>()?;
         Ok(count / begin.elapsed().as_secs_f64())
     };
-    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(lists);
+    let run =
+        || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(lists);
     tokio::task::spawn_blocking(run).await?
 }
 
@@ -45,7 +51,8 @@ async fn client(api: SocketAddr, keys: u32, end: Instant) -> anyhow::Result<f64>
 /// Holds a lease at each server of ours until `end`. Returns the longest renewal in milliseconds, and fails
 /// if a lease ends.
 pub(super) async fn hold_leases(apis: &[SocketAddr], end: Instant) -> anyhow::Result<f64> {
-    let hosts: JoinSet<_> = apis.iter().map(|api| hold((api.ip(), consul::HTTP_PORT).into(), end)).collect();
+    let hosts: JoinSet<_> =
+        apis.iter().map(|api| hold((api.ip(), consul::HTTP_PORT).into(), end)).collect();
     hosts.join_all().await.into_iter().try_fold(0.0, |longest, took| Ok(took?.max(longest)))
 }
 

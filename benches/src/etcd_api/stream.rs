@@ -38,9 +38,15 @@ impl Channel {
     }
 
     /// Sends framed requests. With `is_complete`, the server learns that no more follow.
-    pub(super) async fn call(&self, method: &str, framed: Vec<u8>, is_complete: bool) -> anyhow::Result<Answers> {
+    pub(super) async fn call(
+        &self,
+        method: &str,
+        framed: Vec<u8>,
+        is_complete: bool,
+    ) -> anyhow::Result<Answers> {
         let mut sender = self.sender.clone().ready().await?;
-        let (answer, mut requests) = sender.send_request(Head::new(self.server, method).0, false)?;
+        let (answer, mut requests) =
+            sender.send_request(Head::new(self.server, method).0, false)?;
         requests.send_data(framed.into(), is_complete)?;
         let answer = answer.await?;
         anyhow::ensure!(status(answer.headers()).is_none(), "{method}: {:?}", answer.headers());

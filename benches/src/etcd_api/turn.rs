@@ -34,7 +34,8 @@ pub(crate) async fn compare(options: &Options) -> anyhow::Result<String> {
             run::remove_data(&dir)?;
         }
     }
-    let mut lines = vec![format!("{}, {}", machine::describe(), machine::file_system(&options.data)?)];
+    let mut lines =
+        vec![format!("{}, {}", machine::describe(), machine::file_system(&options.data)?)];
     for system in &systems {
         lines.push(format!("{}: {}", system.name, system.version().await?));
     }
@@ -69,7 +70,8 @@ impl Turn<'_> {
 
         let Options { watchers, watch_connections, .. } = *self.options;
         let (apis, leader) = (self.cluster.apis(), self.cluster.leader().await?);
-        let millis = watchers::wake(&apis, leader, watchers as usize, watch_connections as usize).await?;
+        let millis =
+            watchers::wake(&apis, leader, watchers as usize, watch_connections as usize).await?;
         self.record(&format!("ms until {} watchers have an event", whole(watchers)), millis);
 
         self.measure_rate("get", "linearizable ranges").await?;
@@ -82,8 +84,14 @@ impl Turn<'_> {
     async fn measure_rate(&mut self, row: &str, what: &str) -> anyhow::Result<()> {
         let sample = self.drive(row, None).await?;
         self.record(&format!("{what} a second, 64 connections"), sample.rate);
-        self.record(&format!("µs of the servers' processors for one of the {what}"), sample.servers.cpu * 1e6);
-        self.record(&format!("µs of the client's processor for one of the {what}"), sample.client.cpu * 1e6);
+        self.record(
+            &format!("µs of the servers' processors for one of the {what}"),
+            sample.servers.cpu * 1e6,
+        );
+        self.record(
+            &format!("µs of the client's processor for one of the {what}"),
+            sample.client.cpu * 1e6,
+        );
         Ok(())
     }
 
@@ -98,7 +106,10 @@ impl Turn<'_> {
         self.record(&format!("lists of {} keys a second, ten clients", whole(keys)), rate);
         self.record("meanwhile, ms of a put, p99", puts.p99);
         if self.system.is_portolan {
-            self.record("meanwhile, ms of the slowest renewal of a host's lease; none ended", renewal);
+            self.record(
+                "meanwhile, ms of the slowest renewal of a host's lease; none ended",
+                renewal,
+            );
         }
         let peak = self.cluster.memory()?.iter().map(|memory| memory.peak).fold(0.0, f64::max);
         self.record("highest resident MiB of a server until then", peak);
@@ -112,7 +123,13 @@ impl Turn<'_> {
             Target::Leader => vec![self.cluster.leader().await?],
             Target::All => self.cluster.apis(),
         };
-        let sample = load::drive(row, &apis, &self.cluster, Plan { warmup, measured, size: self.size(), rate }).await?;
+        let sample = load::drive(
+            row,
+            &apis,
+            &self.cluster,
+            Plan { warmup, measured, size: self.size(), rate },
+        )
+        .await?;
         if !sample.is_valid() {
             log(&format!("*** {name} IS INVALID: {:?} ***", sample.errors));
             return Ok(Sample { rate: f64::NAN, p99: f64::NAN, ..sample });
@@ -123,12 +140,17 @@ impl Turn<'_> {
 
 /// The median and the range of each figure, and the ratio of the first system to the last.
 fn table(names: &[&str], results: &[Figures]) -> String {
-    let mut lines = vec![format!("| | {} | ratio |", names.join(" | ")), "|---".repeat(names.len() + 2) + "|"];
+    let mut lines =
+        vec![format!("| | {} | ratio |", names.join(" | ")), "|---".repeat(names.len() + 2) + "|"];
     for (title, _) in results.iter().flatten() {
-        let of = |figures: &Figures| spread(figures.iter().filter(|one| one.0 == *title).map(|one| one.1));
+        let of = |figures: &Figures| {
+            spread(figures.iter().filter(|one| one.0 == *title).map(|one| one.1))
+        };
         let spreads: Vec<_> = results.iter().map(of).collect();
         let cells = spreads.iter().map(|runs| {
-            runs.map(|runs| format!("{} ({} to {})", short(runs.median), short(runs.min), short(runs.max)))
+            runs.map(|runs| {
+                format!("{} ({} to {})", short(runs.median), short(runs.min), short(runs.max))
+            })
         });
         let ratio = match spreads[..] {
             [Some(first), .., Some(last)] => Some(short(per(first.median, last.median))),

@@ -29,7 +29,8 @@ struct Watchers {
 impl Watchers {
     async fn open(api: SocketAddr, count: usize) -> anyhow::Result<Self> {
         let channel = Channel::open(api).await?;
-        let answers = channel.call(etcd::WATCH, framed(&etcd::watch(KEY)).repeat(count), false).await?;
+        let answers =
+            channel.call(etcd::WATCH, framed(&etcd::watch(KEY)).repeat(count), false).await?;
         Self { answers, count, _channel: channel }.receive(&[]).await
     }
 
@@ -43,7 +44,12 @@ impl Watchers {
 }
 
 /// Returns the milliseconds from the start of a put until the last of `count` watchers has its event.
-pub(super) async fn wake(apis: &[SocketAddr], leader: SocketAddr, count: usize, connections: usize) -> anyhow::Result<f64> {
+pub(super) async fn wake(
+    apis: &[SocketAddr],
+    leader: SocketAddr,
+    count: usize,
+    connections: usize,
+) -> anyhow::Result<f64> {
     let mut all = Vec::new();
     for (number, api) in apis.iter().cycle().take(connections.min(count)).enumerate() {
         all.push(with_timeout(Watchers::open(*api, (count - number).div_ceil(connections))).await?);
@@ -51,7 +57,8 @@ pub(super) async fn wake(apis: &[SocketAddr], leader: SocketAddr, count: usize, 
     let (writer, mut times) = (Channel::open(leader).await?, Vec::new());
     for change in 0..CHANGES {
         let value = [change; 128];
-        let receive = |watchers: Watchers| async move { with_timeout(watchers.receive(&value)).await };
+        let receive =
+            |watchers: Watchers| async move { with_timeout(watchers.receive(&value)).await };
         let waiting: JoinSet<_> = all.into_iter().map(receive).collect();
         sleep(PAUSE).await;
         let begin = Instant::now();

@@ -20,6 +20,8 @@ static ALLOCATOR: meter::CountingAllocator = meter::CountingAllocator;
 /// Returns all targets, sorted by name.
 pub fn targets() -> Vec<Target> {
     let portolan_targets = [
+        etcd_api::fuzz::TARGETS,
+        etcd_v3::fuzz::TARGETS,
         portolan::compose::fuzz::TARGETS,
         portolan::config::fuzz::TARGETS,
         portolan::dns::fuzz::TARGETS,

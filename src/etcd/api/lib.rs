@@ -11,6 +11,8 @@ mod auth;
 mod cluster;
 mod concurrency;
 mod etcd;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 mod gateway;
 mod grpc;
 mod kv;

@@ -47,7 +47,10 @@ impl<G: Unpin> HttpBody for Guarded<G> {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         Pin::new(&mut self.body).poll_frame(context)
     }
 
@@ -60,7 +63,12 @@ impl<G: Unpin> HttpBody for Guarded<G> {
     }
 }
 
-pub(super) async fn serve_http1(stream: Peeked, activity: Activity, answer: impl Fn(Request<Body>) -> Answering, mut shutdown: Shutdown) {
+pub(super) async fn serve_http1(
+    stream: Peeked,
+    activity: Activity,
+    answer: impl Fn(Request<Body>) -> Answering,
+    mut shutdown: Shutdown,
+) {
     let stream = SharedStream::new(stream);
     let client = TokioIo::new(ClientStream::new(stream.clone(), activity.clone()));
     let service = service_fn(|request: Request<Incoming>| {
@@ -92,11 +100,18 @@ pub(super) async fn serve_http1(stream: Peeked, activity: Activity, answer: impl
     }
 }
 
-pub(super) async fn serve_http2(stream: Peeked, activity: Activity, answer: impl Fn(Request<Body>) -> Answering, options: GrpcOptions, tasks: &Tasks) {
+pub(super) async fn serve_http2(
+    stream: Peeked,
+    activity: Activity,
+    answer: impl Fn(Request<Body>) -> Answering,
+    options: GrpcOptions,
+    tasks: &Tasks,
+) {
     let (streams, mut shutdown) = (Arc::<Streams>::default(), tasks.shutdown());
     let service = service_fn(|request: Request<Incoming>| {
         let (wait, has_body) = (Wait::begin(&streams), request.method() != Method::HEAD);
-        let guard = move |body| Guarded { body: if has_body { body } else { Body::empty() }, _guard: wait };
+        let guard =
+            move |body| Guarded { body: if has_body { body } else { Body::empty() }, _guard: wait };
         answer(request.map(Body::new)).map(|response| Ok::<_, Infallible>(response.map(guard)))
     });
     let has_pings = !options.ping_interval.is_zero() && !options.ping_timeout.is_zero();
@@ -110,7 +125,9 @@ pub(super) async fn serve_http2(stream: Peeked, activity: Activity, answer: impl
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_pending_accept_reset_streams(RESETS_MAX)
         .max_local_error_reset_streams(RESETS_MAX)
-        .max_concurrent_streams(Some(options.streams_max).filter(|most| (1..u32::MAX).contains(most)))
+        .max_concurrent_streams(
+            Some(options.streams_max).filter(|most| (1..u32::MAX).contains(most)),
+        )
         .max_header_list_size(u32::try_from(HTTP_HEAD_BYTES_MAX).unwrap_or(u32::MAX));
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {

@@ -51,7 +51,11 @@ pub(crate) struct GrpcOptions {
 
 impl Default for GrpcOptions {
     fn default() -> Self {
-        Self { streams_max: u32::MAX, ping_interval: Duration::from_hours(2), ping_timeout: Duration::from_secs(20) }
+        Self {
+            streams_max: u32::MAX,
+            ping_interval: Duration::from_hours(2),
+            ping_timeout: Duration::from_secs(20),
+        }
     }
 }
 

@@ -95,7 +95,12 @@ async fn handshake(
 }
 
 /// Makes the handshake, or logs why it has failed. `first` must still be readable from `stream`.
-pub(super) async fn handshake_after<S: AsyncRead + AsyncWrite + Unpin>(first: FirstBytes, stream: S, client: impl Display, credentials: &Credentials) -> Option<Box<TlsStream<S>>> {
+pub(super) async fn handshake_after<S: AsyncRead + AsyncWrite + Unpin>(
+    first: FirstBytes,
+    stream: S,
+    client: impl Display,
+    credentials: &Credentials,
+) -> Option<Box<TlsStream<S>>> {
     let (stream, cause, refusal) = match credentials.server() {
         _ if first[0].is_ascii_uppercase() => {
             (stream, Some("the client has sent plain HTTP".to_owned()), NOT_TLS)

@@ -10,22 +10,36 @@ use crate::lifecycle::Tasks;
 use crate::replica::Replica;
 use crate::telemetry::Metrics;
 
-pub(in crate::node) fn start_api(replica: &Replica, cluster: Arc<dyn Cluster>, settings: Settings, metrics: Metrics, tasks: &Tasks) -> Arc<Etcd> {
+pub(in crate::node) fn start_api(
+    replica: &Replica,
+    cluster: Arc<dyn Cluster>,
+    settings: Settings,
+    metrics: Metrics,
+    tasks: &Tasks,
+) -> Arc<Etcd> {
     server::LOG_SYNCS.observe(etcd_api::record_log_sync);
     server::store::DATABASE_WRITES.observe(etcd_api::record_state_write);
     // The agent's other metrics name services and hosts, and may need a token.
-    let is_of_process = |line: &&str| line.split(' ').take(3).any(|word| word.starts_with("process_"));
+    let is_of_process =
+        |line: &&str| line.split(' ').take(3).any(|word| word.starts_with("process_"));
     let backends = Backends {
         v3: Arc::new(replica.space::<etcd_v3::Keyspace>()),
         v2: Arc::new(replica.space::<etcd_v2::Tree>()),
         cluster,
-        process_metrics: Box::new(move || metrics.text().split_inclusive('\n').filter(is_of_process).collect()),
+        process_metrics: Box::new(move || {
+            metrics.text().split_inclusive('\n').filter(is_of_process).collect()
+        }),
     };
     Etcd::start(backends, settings, tasks)
 }
 
 /// Answers at a listener until the shutdown of `tasks`.
-pub(in crate::node) fn serve(etcd: &Arc<Etcd>, listener: GrpcListener, serves: Serves, tasks: &Tasks) {
+pub(in crate::node) fn serve(
+    etcd: &Arc<Etcd>,
+    listener: GrpcListener,
+    serves: Serves,
+    tasks: &Tasks,
+) {
     let etcd = Arc::clone(etcd);
     let answer = move |security: &Security, request| {
         let (has_tls, common_name) = (security.has_tls, security.common_name.clone());

@@ -48,7 +48,8 @@ fn is_loopback(at: &SocketAddr) -> bool {
 pub(in crate::node) fn check_addresses(config: &Config) -> Result<(), NodeError> {
     for at in config.etcd.as_deref().filter(|_| config.server).into_iter().flat_map(ip_addresses) {
         let bound = listen::new_socket(Type::STREAM, at).and_then(|socket| socket.bind(&at.into()));
-        if let Some(error) = bound.err().filter(|error| error.kind() != ErrorKind::AddrNotAvailable) {
+        if let Some(error) = bound.err().filter(|error| error.kind() != ErrorKind::AddrNotAvailable)
+        {
             return Err(listen::failure("etcd", at, &error));
         }
     }
@@ -70,7 +71,12 @@ pub(in crate::node) fn client_urls(local: &LocalNode) -> Option<String> {
 }
 
 /// Serves the port if it is configured. `warning` gets what `status` shall show about it.
-pub(in crate::node) fn start(local: &LocalNode, core: &Core, warning: watch::Sender<Option<String>>, tasks: &Tasks) {
+pub(in crate::node) fn start(
+    local: &LocalNode,
+    core: &Core,
+    warning: watch::Sender<Option<String>>,
+    tasks: &Tasks,
+) {
     let Some(options) = local.config.etcd.clone() else { return };
     let Some(replica) = core.role.replica() else {
         return tracing::warn!("ports.etcd stays closed, because only a server serves etcd's API");
@@ -105,7 +111,13 @@ impl Port {
             sleep(WAIT_PERIOD).await;
         }
         let cluster = ServerCluster::start(replica.clone(), &self.tasks).await;
-        let etcd = start_api(&replica, cluster, self.options.api.clone(), self.metrics.clone(), &self.tasks);
+        let etcd = start_api(
+            &replica,
+            cluster,
+            self.options.api.clone(),
+            self.metrics.clone(),
+            &self.tasks,
+        );
         loop {
             let changed = self.acl.changed();
             etcd.refuse_anonymous(self.acl.mode().denies && !self.options.allow_anonymous);
@@ -137,7 +149,8 @@ impl Port {
         if self.open.len() >= LATE_ENDPOINTS_MAX {
             return Err(NodeError::Config("addresses.etcd selects too many addresses".to_owned()));
         }
-        let (socket, file) = endpoints::open_stream("etcd", &address, &self.unix_sockets, endpoints::client_port)?;
+        let (socket, file) =
+            endpoints::open_stream("etcd", &address, &self.unix_sockets, endpoints::client_port)?;
         let listener = GrpcListener {
             socket,
             credentials: self.credentials.clone(),
@@ -156,7 +169,10 @@ impl Port {
         if verifies_clients || (self.acl.mode().denies && !self.options.allow_anonymous) {
             return None;
         }
-        let at = self.open.keys().find(|address| matches!(address, ListenAddress::Ip(at) if !is_loopback(at)))?;
+        let at = self
+            .open
+            .keys()
+            .find(|address| matches!(address, ListenAddress::Ip(at) if !is_loopback(at)))?;
         let (keys, cure) = match (etcd.has_authentication(), self.options.api.enable_v2) {
             (false, _) => ("keys", "run \"etcdctl auth enable\""),
             (true, true) => ("v2 keys", "set etcd.enable_v2 = false"),

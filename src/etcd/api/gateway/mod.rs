@@ -3,9 +3,9 @@
 //! [`request`] converts JSON into encoded messages, and [`json_writer`] converts the answers back. Both
 //! follow the descriptors of the protocol, so a handler does not know how it was called.
 
-mod json_writer;
-mod paths;
-mod request;
+pub(crate) mod json_writer;
+pub(crate) mod paths;
+pub(crate) mod request;
 mod response;
 
 pub(crate) use response::answer;

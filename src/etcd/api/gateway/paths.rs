@@ -10,7 +10,7 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 /// Each path below `/v3/`, with its service and its method.
-pub(crate) const PATHS: &[(&str, &str, &str)] = &[
+const PATHS: &[(&str, &str, &str)] = &[
     ("auth/authenticate", "Auth", "Authenticate"),
     ("auth/disable", "Auth", "AuthDisable"),
     ("auth/enable", "Auth", "AuthEnable"),

@@ -7,13 +7,15 @@ use prometheus::{Histogram, HistogramOpts};
 
 pub(super) static LOG_SYNCS: LazyLock<Histogram> =
     LazyLock::new(|| histogram("etcd_disk_wal_fsync_duration_seconds", "Syncs of Raft's log."));
-pub(super) static STATE_WRITES: LazyLock<Histogram> =
-    LazyLock::new(|| histogram("etcd_disk_backend_commit_duration_seconds", "Writes to the database."));
+pub(super) static STATE_WRITES: LazyLock<Histogram> = LazyLock::new(|| {
+    histogram("etcd_disk_backend_commit_duration_seconds", "Writes to the database.")
+});
 
 /// The buckets are etcd's.
 fn histogram(name: &str, help: &str) -> Histogram {
     let buckets = (0..14).map(|power| f64::from(1 << power) / 1000.0).collect();
-    Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets)).expect("the names are valid")
+    Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))
+        .expect("the names are valid")
 }
 
 /// Counts a sync of Raft's log.
