@@ -68,19 +68,32 @@ fn read_api(layer: &Layer) -> Result<Settings, ConfigError> {
         quota_bytes: layer.count_or("etcd.quota_bytes", 0),
         max_request_bytes: layer.count("etcd.max_request_bytes"),
         max_txn_ops: layer.count("etcd.max_txn_ops"),
+        watch_progress_interval: layer.positive_duration("etcd.watch_progress_interval")?,
         enable_v2: layer.switch("etcd.enable_v2"),
         enable_gateway: layer.switch("etcd.enable_gateway"),
         extensive_metrics: layer.switch("etcd.extensive_metrics"),
         client_cert_auth: layer.path("etcd.tls.ca_file").is_some(),
         cors: layer.list("etcd.cors"),
         refuse_other_origins: true,
-        host_whitelist: layer.list("etcd.host_whitelist"),
+        host_whitelist: read_hosts(layer),
         auth: AuthSettings {
             token_ttl: layer.positive_duration("etcd.token_ttl")?,
             ..AuthSettings::default()
         },
         ..Settings::default()
     })
+}
+
+/// By default only the names of loopback reach the default address, and not that of a foreign web page.
+fn read_hosts(layer: &Layer) -> Vec<String> {
+    let listed = layer.list("etcd.host_whitelist");
+    if !listed.is_empty() || !layer.text("addresses.etcd").trim().is_empty() {
+        return listed;
+    }
+    let own =
+        layer.text("client_addr").split_whitespace().map(|word| word.trim_matches(['[', ']']));
+    let own = own.filter(|word| word.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()));
+    ["localhost", "127.0.0.1"].into_iter().chain(own).map(str::to_owned).collect()
 }
 
 fn read_tls(
@@ -122,7 +135,13 @@ mod tests {
         assert_eq!(Config::load(&["-dev".to_owned()]).unwrap().etcd, None);
         let options = load(r#"client_addr = "0.0.0.0" ca_file = "a""#).unwrap().unwrap();
         assert_eq!(options.addresses.resolve().unwrap()[0].to_string(), "127.0.0.1:2379");
-        let want = Settings { enable_v2: true, refuse_other_origins: true, ..Settings::default() };
+        let host_whitelist = vec!["localhost".into(), "127.0.0.1".into()];
+        let want = Settings {
+            host_whitelist,
+            enable_v2: true,
+            refuse_other_origins: true,
+            ..Settings::default()
+        };
         assert_eq!((options.api, options.tls), (want, None));
     }
 

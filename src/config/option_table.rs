@@ -544,7 +544,7 @@ pub const OPTIONS: &[Setting] = &[
     used("etcd.cors", List, "")
         .help("Lists the origins whose web pages may use etcd's API. * allows all."),
     used("etcd.host_whitelist", List, "")
-        .help("Lists the names by which clients may call etcd's HTTP API without TLS. Default: all."),
+        .help("Lists the names by which clients may call etcd's HTTP API without TLS. Default: those of loopback, or all if addresses.etcd is set."),
     used("etcd.tls.cert_file", Text, "")
         .help("Switches ports.etcd to TLS with this certificate. The section tls does not apply there."),
     used("etcd.tls.key_file", Text, "")

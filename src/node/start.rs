@@ -193,8 +193,7 @@ impl Node {
         if let Some(admin) = admin {
             servers.serve_admin(admin, &api_tasks);
         }
-        super::etcd::start(local, &core, servers.etcd_warning.clone(), &api_tasks);
-        serve_clients(local, servers, ports.clients, &api_tasks);
+        serve_clients(local, &core, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
         let answering = names::Answering {
             services: dns.local_names(),
@@ -306,9 +305,10 @@ fn outdated(gossip: Gossip) -> impl Fn() -> Vec<String> + Send + Sync + 'static 
     }
 }
 
-/// Serves HTTP and DNS at the open endpoints, and at those that appear later.
+/// Serves etcd's API, and HTTP and DNS at the open endpoints and at those that appear later.
 fn serve_clients(
     local: &LocalNode,
+    core: &Core,
     servers: Servers,
     open: Vec<(Endpoint, Sockets)>,
     tasks: &Tasks,
@@ -319,6 +319,7 @@ fn serve_clients(
         tracing::info!("serving {endpoint}");
         endpoints.push(endpoint);
     }
+    super::etcd::start(local, core, servers.etcd_warning.clone(), tasks);
     super::exposure::start(&servers, tasks);
     if let Some(sockets) = endpoints::for_watches(&local.config, &local.data_dir) {
         servers.serve(sockets, tasks);

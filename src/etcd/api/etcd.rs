@@ -98,6 +98,13 @@ impl Etcd {
         self.v3.read().auth().is_enabled()
     }
 
+    /// Whether the authentication of v2 leaves some keys to anonymous clients.
+    pub fn has_v2_guests(&self) -> bool {
+        let accounts = self.v2.read().accounts();
+        let guest = accounts.roles.get(etcd_v2::GUEST);
+        self.settings.enable_v2 && accounts.enabled && guest.is_some_and(|role| !role.is_empty())
+    }
+
     pub(crate) fn has_leader(&self) -> bool {
         self.cluster.raft().leader.is_some()
     }

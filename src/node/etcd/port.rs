@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acl::Resolver;
+use base::space::Replicated as _;
 use etcd_api::{Etcd, Serves};
 use socket2::Type;
 use tls::Credentials;
@@ -105,9 +106,15 @@ struct Port {
 
 impl Port {
     async fn run(mut self, replica: Replica, warning: watch::Sender<Option<String>>) {
-        tracing::info!("ports.etcd opens as soon as all servers can serve etcd's API");
-        // A new server must first learn whether its cluster requires tokens.
-        while !replica.serves_spaces() || (self.acl.may_count() && !self.acl.mode().is_on) {
+        tracing::info!(
+            "ports.etcd opens as soon as there is a leader and all servers can serve etcd's API"
+        );
+        // A new server must first learn whether its cluster requires tokens, and get etcd's users.
+        let keyspace = replica.space::<etcd_v3::Keyspace>();
+        while !replica.serves_spaces()
+            || keyspace.barrier().await.is_err()
+            || (self.acl.may_count() && !self.acl.mode().is_on)
+        {
             sleep(WAIT_PERIOD).await;
         }
         let cluster = ServerCluster::start(replica.clone(), &self.tasks).await;
@@ -173,13 +180,13 @@ impl Port {
             .open
             .keys()
             .find(|address| matches!(address, ListenAddress::Ip(at) if !is_loopback(at)))?;
-        let (keys, cure) = match (etcd.has_authentication(), self.options.api.enable_v2) {
-            (false, _) => ("keys", "run \"etcdctl auth enable\""),
-            (true, true) => ("v2 keys", "set etcd.enable_v2 = false"),
+        let (what, cure) = match (etcd.has_authentication(), etcd.has_v2_guests()) {
+            (false, _) => ("read and write etcd's keys", "run \"etcdctl auth enable\""),
+            (true, true) => ("use etcd's v2 keys", "take all rights from the role guest"),
             (true, false) => return None,
         };
         Some(format!(
-            "anyone who reaches {at} may read and write etcd's {keys}. Require certificates with \
+            "anyone who reaches {at} may {what}. Require certificates with \
              etcd.tls.ca_file, {cure}, or listen only on 127.0.0.1"
         ))
     }

@@ -124,7 +124,10 @@ mod tests {
         let large = Bytes::from(vec![7; GATHERED_BYTES]);
         let answers = [
             Encoded::whole("a".into()),
-            Encoded::parts(vec!["b".into(), large.clone()]),
+            Encoded::lazy(
+                1 + large.len(),
+                stream::iter(["b".into(), large.clone()]).map(Ok).boxed(),
+            ),
             Encoded::lazy(2, stream::iter([Ok("c".into())]).boxed()),
         ];
         let mut body = respond(Answers::Many(stream::iter(answers).map(Ok).boxed())).into_body();

@@ -47,7 +47,7 @@ fn of_keyspace(etcd: &Etcd) -> [(&'static str, &'static str, u64); 7] {
     [
         ("etcd_mvcc_db_total_size_in_bytes", "The size of the keys and their history.", used),
         ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same, as no space is unused.", used),
-        ("etcd_server_quota_backend_bytes", "The limit of that size.", keyspace.quota()),
+        ("etcd_server_quota_backend_bytes", "The limit of that size.", etcd.settings.quota_bytes),
         ("etcd_debugging_mvcc_keys_total", "Keys.", keyspace.key_count()),
         ("etcd_debugging_mvcc_current_revision", "The revision.", revision),
         ("etcd_debugging_mvcc_compact_revision", "The last compaction.", compacted),

@@ -20,18 +20,12 @@ pub(crate) struct Encoded {
 
 enum Pieces {
     Whole(Option<Bytes>),
-    Parts(std::vec::IntoIter<Bytes>),
     Lazy(Messages<Bytes>),
 }
 
 impl Encoded {
     pub(crate) fn whole(message: Bytes) -> Self {
         Self { remaining: message.len(), pieces: Pieces::Whole(Some(message)) }
-    }
-
-    pub(crate) fn parts(parts: Vec<Bytes>) -> Self {
-        let remaining = parts.iter().map(Bytes::len).sum();
-        Self { remaining, pieces: Pieces::Parts(parts.into_iter()) }
     }
 
     /// A message whose pieces are made as fast as the client reads them.
@@ -57,7 +51,6 @@ impl Stream for Encoded {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let piece = match &mut self.pieces {
             Pieces::Whole(message) => message.take(),
-            Pieces::Parts(parts) => parts.next(),
             Pieces::Lazy(pieces) => ready!(pieces.poll_next_unpin(context)?),
         };
         Poll::Ready(match piece {
