@@ -25,6 +25,12 @@ impl Proposals {
         }
     }
 
+    fn follow<'a>(&'a self, reply: Pending<'a, Bytes>) -> Pending<'a, Bytes> {
+        self.pending.inc();
+        let proposal = Proposal { all: self, is_confirmed: false };
+        Box::pin(async move { reply.await.inspect(|_| proposal.confirm()) })
+    }
+
     pub(crate) fn count<M: 'static>(
         &self,
         replica: Arc<dyn Replicated<M>>,
@@ -61,10 +67,11 @@ struct Counted<M> {
 
 impl<M> Replicated<M> for Counted<M> {
     fn write(&self, operation: Bytes) -> Pending<'_, Bytes> {
-        self.proposals.pending.inc();
-        let proposal = Proposal { all: &self.proposals, is_confirmed: false };
-        let reply = self.replica.write(operation);
-        Box::pin(async move { reply.await.inspect(|_| proposal.confirm()) })
+        self.proposals.follow(self.replica.write(operation))
+    }
+
+    fn write_urgently(&self, operation: Bytes) -> Pending<'_, Bytes> {
+        self.proposals.follow(self.replica.write_urgently(operation))
     }
 
     fn barrier(&self) -> Pending<'_, ()> {
