@@ -39,6 +39,8 @@ mod encryption;
 #[cfg(test)]
 mod endpoints;
 #[cfg(test)]
+mod etcd;
+#[cfg(test)]
 mod failpoints;
 #[cfg(test)]
 mod guards;

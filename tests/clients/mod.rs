@@ -7,6 +7,6 @@
 mod haproxy;
 mod libraries;
 mod patroni;
-mod program;
+pub(crate) mod program;
 mod prometheus;
 mod traefik;

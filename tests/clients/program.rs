@@ -17,12 +17,12 @@ const LINES_SHOWN: usize = 40;
 const PID_FILES: [&str; 1] = ["data/postmaster.pid"];
 
 /// Returns the path of a program, if it is installed.
-pub(super) fn find(name: &str) -> Option<PathBuf> {
+pub(crate) fn find(name: &str) -> Option<PathBuf> {
     FOLDERS.iter().map(|folder| Path::new(folder).join(name)).find(|path| path.exists())
 }
 
 /// A running program. Dropping it kills the program and all its children.
-pub(super) struct Program {
+pub(crate) struct Program {
     name: String,
     child: Child,
     folder: TempDir,
@@ -30,7 +30,7 @@ pub(super) struct Program {
 
 impl Program {
     /// Starts a program in its own process group. `make` builds the command for the given folder.
-    pub(super) fn start_in(
+    pub(crate) fn start_in(
         name: &str,
         folder: TempDir,
         make: impl FnOnce(&Path) -> Command,
@@ -49,12 +49,12 @@ impl Program {
     }
 
     /// Returns the program's output so far.
-    pub(super) fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("output")).unwrap_or_default()
     }
 
     /// Kills the program's process group with SIGKILL, and returns its folder.
-    pub(super) async fn kill(mut self) -> TempDir {
+    pub(crate) async fn kill(mut self) -> TempDir {
         self.kill_group();
         self.child.wait().await.expect("the child can be waited for");
         let empty = TempDir::new().expect("a temporary folder");

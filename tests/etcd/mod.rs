@@ -1,0 +1,3 @@
+//! Tests of etcd's APIs, with etcd's real clients and beside the real etcd.
+
+pub(crate) mod harness;
