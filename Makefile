@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: kubernetes etcd-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -146,6 +146,14 @@ network-parity: build ## random operations of Docker on bridges and on networks 
 
 network-scale: build ## 200 hosts with simulated containers: what agents cost, how soon all know a new container: SIZE, CONTAINERS, ROUNDS
 	PORTOLAN_BENCHMARK=1 tests/hosts/scale target/release/portolan
+
+kubernetes: build ## the API server and all controllers of Kubernetes on three servers, whose leader is killed: OBJECTS
+	tests/peers/get --clients
+	OBJECTS=$${OBJECTS:-500} CONTROLLERS='*' $(MEASURED) etcd::clients::kubernetes::
+
+etcd-parity: build ## random requests to the real etcd and to our servers, and whether any answer differs: STEPS, SEED
+	.ci/peers
+	PORTOLAN_PARITY_STEPS=$${STEPS:-20000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) etcd::differential::
 
 encryption: build ## five nodes under a key that changes every 10 s, for five minutes
 	.ci/peers

@@ -11,7 +11,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::harness::{Cluster, is_consul, skip, until};
+use crate::etcd::harness::{ETCD_PORT, Endpoint};
+use crate::harness::{Agent, Cluster, Role, is_consul, skip, until};
 use crate::real_clients::peers;
 
 /// Where the servers listen, as the engines see them.
@@ -85,6 +86,34 @@ async fn containers_connect_although_the_leader_is_killed() {
     // An engine accepts only one address, so it gets a follower, which is not killed.
     let store = cluster.followers().await[0];
     let store = format!("consul://{}:8500", cluster.servers[store].address());
+    connect_and_kill_leader(&hosts, &mut cluster, &store).await;
+}
+
+/// Docker uses etcd's v2 API. It gets all servers, so it may lose the one that it talks to.
+#[tokio::test]
+async fn containers_connect_through_etcd_although_the_leader_is_killed() {
+    let hosts = match Hosts::create().await {
+        Ok(hosts) => hosts,
+        Err(why) => {
+            return skip("containers_connect_through_etcd_although_the_leader_is_killed", &why);
+        }
+    };
+    let role = Role::Server { expect: SERVERS.len(), join: SERVERS.to_vec() };
+    let servers = SERVERS.iter().zip(["c1", "c2", "c3"]).map(|(address, name)| {
+        let listen = format!(r#"addresses {{ etcd = "{address}" }}"#);
+        Agent::new(name, *address, &role, &[ETCD_PORT, &listen])
+    });
+    let mut cluster = Cluster::start_all(servers.collect()).await;
+    let endpoints = SERVERS.map(Endpoint::at);
+    for endpoint in endpoints {
+        endpoint.wait_until_ready().await;
+    }
+    let store = format!("etcd://{}", endpoints.map(|endpoint| endpoint.0.to_string()).join(","));
+    connect_and_kill_leader(&hosts, &mut cluster, &store).await;
+}
+
+/// Runs the script, and kills the leader between the starts of the two containers.
+async fn connect_and_kill_leader(hosts: &Hosts, cluster: &mut Cluster, store: &str) {
     let (reached, resume) =
         (hosts.folder.path().join("reached"), hosts.folder.path().join("go-on"));
     let between = format!(
@@ -95,7 +124,7 @@ async fn containers_connect_although_the_leader_is_killed() {
     let killing = async {
         until("the first container runs", BETWEEN_LIMIT, || exists(&reached)).await;
         let leader = cluster.leader().await;
-        assert!(!store.contains(&cluster.servers[leader].address().to_string()));
+        assert_ne!(store, format!("consul://{}:8500", cluster.servers[leader].address()));
         cluster.servers[leader].kill().await;
         if is_consul() {
             // Consul's followers reject requests until there is a new leader, while ours hold them.
@@ -103,7 +132,7 @@ async fn containers_connect_although_the_leader_is_killed() {
         }
         std::fs::write(&resume, "").expect("the file is created");
     };
-    let args = [store.as_str()];
+    let args = [store];
     let (result, ()) = tokio::join!(hosts.script(&args, &between), killing);
     assert!(result.status.success(), "{}", output_text(&result));
     println!("{}", output_text(&result));

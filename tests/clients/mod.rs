@@ -6,7 +6,7 @@
 
 mod haproxy;
 mod libraries;
-mod patroni;
+pub(crate) mod patroni;
 pub(crate) mod program;
 mod prometheus;
 mod traefik;

@@ -1,8 +1,8 @@
 //! Runs Patroni 3 with our servers as its Consul. There must never be two primaries, even when our
-//! leader and its primary are killed. It uses HTTPS and a token.
+//! leader and its primary are killed. It uses HTTPS and a token. `etcd::clients` runs the same scenario.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -25,30 +25,37 @@ const SAMPLE: Duration = Duration::from_millis(100);
 const RULES: &str = r#"service_prefix "fleet" { policy = "write" }
     key_prefix "service/fleet" { policy = "write" } session_prefix "" { policy = "write" }"#;
 
+/// How a Patroni reaches our servers.
+#[derive(Clone)]
+pub(crate) struct Store {
+    /// The section of its configuration, in one line.
+    pub(crate) section: String,
+    /// How long a primary tries to reach the store before it steps down.
+    pub(crate) retry_seconds: u8,
+}
+
 /// One Patroni with its PostgreSQL.
 struct Member {
     name: String,
     address: Ipv4Addr,
-    consul: Ipv4Addr,
-    ca_file: PathBuf,
+    store: Store,
     program: Option<Program>,
 }
 
 impl Member {
-    fn new(name: &str, consul: Ipv4Addr, ca_file: PathBuf) -> Self {
-        Self { name: name.into(), address: free_address(), consul, ca_file, program: None }
+    fn new(name: String, store: Store) -> Self {
+        Self { name, address: free_address(), store, program: None }
     }
 
     fn settings(&self, folder: &Path) -> String {
-        let Self { name, address, consul, .. } = self;
-        let (folder, ca_file, token) = (folder.display(), self.ca_file.display(), Login::TOKEN);
+        let Self { name, address, store: Store { section, retry_seconds }, .. } = self;
+        let folder = folder.display();
         format!(
             "scope: fleet\nname: {name}\n\
              restapi: {{listen: '{address}:8008', connect_address: '{address}:8008'}}\n\
-             consul: {{host: '{consul}:8501', scheme: https, cacert: '{ca_file}', token: {token}, \
-                       register_service: true}}\n\
+             {section}\n\
              bootstrap:\n  \
-               dcs: {{ttl: 20, loop_wait: 1, retry_timeout: 5, postgresql: {{use_pg_rewind: true}}}}\n  \
+               dcs: {{ttl: 20, loop_wait: 1, retry_timeout: {retry_seconds}, postgresql: {{use_pg_rewind: true}}}}\n  \
                initdb: [{{encoding: UTF8}}, {{locale: C}}, data-checksums, no-sync]\n\
              postgresql:\n  listen: '{address}:5432'\n  connect_address: '{address}:5432'\n  \
                data_dir: {folder}/data\n  bin_dir: /usr/lib/postgresql/15/bin\n  \
@@ -121,17 +128,42 @@ async fn patroni_fails_over_and_never_has_two_primaries() {
     let (mut cluster, login) = Login::start_cluster(RULES).await;
     // Patroni accepts only one address, so the members use followers, which are not killed.
     let others = cluster.followers().await;
-    let consul = |at: usize| cluster.servers[others[at % others.len()]].address();
-    let mut members: Vec<Member> = (0..3)
-        .map(|at| Member::new(&format!("pg{}", at + 1), consul(at), login.ca_file()))
-        .collect();
+    let stores = [0, 1, 0].map(|at| Store {
+        section: format!(
+            "consul: {{host: '{}:8501', scheme: https, cacert: '{}', token: {}, register_service: true}}",
+            cluster.servers[others[at]].address(),
+            login.ca_file().display(),
+            Login::TOKEN
+        ),
+        retry_seconds: 5,
+    });
+    let http = cluster.servers[others[0]].http();
+    let stored_primary = async || {
+        until("all members are in the catalog", READY_LIMIT, || async {
+            let instances = http.get("/v1/catalog/service/fleet").await.json();
+            (instances.as_array()?.len() == stores.len()).then_some(())
+        })
+        .await;
+        http.get("/v1/kv/service/fleet/leader?raw").await.text()
+    };
+    fail_over(&mut cluster, &stores, stored_primary).await;
+}
+
+/// Runs the scenario with one member for each of `stores`. `stored_primary` reads Patroni's leader key.
+pub(crate) async fn fail_over(
+    cluster: &mut Cluster,
+    stores: &[Store],
+    stored_primary: impl AsyncFn() -> String,
+) {
+    let member = |(store, number): (&Store, u8)| Member::new(format!("pg{number}"), store.clone());
+    let mut members: Vec<Member> = stores.iter().zip(1..).map(member).collect();
     for member in &mut members {
         member.start();
     }
     let running = AtomicBool::new(true);
     let clients = members.iter().map(Member::http).collect();
     let scenario = async {
-        kill_leader_then_primary(&mut cluster, &mut members).await;
+        kill_leader_then_primary(cluster, &mut members, stored_primary).await;
         running.store(false, Ordering::Relaxed);
     };
     let (histogram, ()) = tokio::join!(watch_primaries(clients, &running), scenario);
@@ -144,21 +176,18 @@ async fn patroni_fails_over_and_never_has_two_primaries() {
 
 /// Kills our leader, which must not affect Patroni's primary. Then kills the primary, and another
 /// member must take over.
-async fn kill_leader_then_primary(cluster: &mut Cluster, members: &mut [Member]) {
+async fn kill_leader_then_primary(
+    cluster: &mut Cluster,
+    members: &mut [Member],
+    stored_primary: impl AsyncFn() -> String,
+) {
     let (leading, others) = (cluster.leader().await, cluster.followers().await);
     let (first, _) = until("a primary", READY_LIMIT, || primary(members, None)).await;
     for member in members.iter() {
         let replica = || async { member.responds_ok("/health").await.then_some(()) };
         until(&format!("{} runs", member.name), READY_LIMIT, replica).await;
     }
-    let key = cluster.servers[others[0]].http().get("/v1/kv/service/fleet/leader?raw").await;
-    assert_eq!(key.text(), members[first].name, "the key names the primary");
-    let catalog = cluster.servers[others[0]].http();
-    until("all members are in the catalog", READY_LIMIT, || async {
-        let instances = catalog.get("/v1/catalog/service/fleet").await.json();
-        (instances.as_array()?.len() == members.len()).then_some(())
-    })
-    .await;
+    assert_eq!(stored_primary().await, members[first].name, "the key names the primary");
 
     cluster.servers[leading].kill().await;
     let ((), took) = until("our servers have a leader again", FAILOVER_LIMIT, || async {

@@ -71,7 +71,8 @@ impl Cluster {
         Self::start_all(hosts.iter().enumerate().map(agent).collect()).await
     }
 
-    async fn start_all(servers: Vec<Agent>) -> Self {
+    /// Starts these servers, and waits for them.
+    pub(crate) async fn start_all(servers: Vec<Agent>) -> Self {
         let mut cluster = Self { servers };
         for server in &mut cluster.servers {
             server.start();
