@@ -4,8 +4,10 @@
 //! and this module only adds the stored encoding of each version and the frames of nested messages.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 use std::vec::IntoIter;
 
+use base::lifecycle::Tasks;
 use bytes::Bytes;
 use etcd_proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, TxnResponse,
@@ -14,7 +16,7 @@ use etcd_v3::{Scan, Step, Version};
 use futures::{StreamExt as _, stream};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tonic::Status;
 
 use super::reading::Results;
@@ -24,6 +26,8 @@ use crate::Encoded;
 const PIECE_BYTES: usize = 60 * 1024;
 /// Leaves room for that version, if it has a usual size.
 const PIECE_CAPACITY: usize = 64 * 1024;
+/// An answer is dropped if its client takes no piece for this long, because it keeps compacted values alive.
+const STALL_LIMIT: Duration = Duration::from_mins(1);
 /// The longest message in gRPC.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
@@ -62,14 +66,13 @@ impl Answer {
         answer
     }
 
-    pub(super) fn encode(mut self) -> Result<Encoded, Status> {
+    pub(super) fn encode(mut self, tasks: &Tasks) -> Result<Encoded, Status> {
         match self.length {
             ..=PIECE_BYTES => Ok(Encoded::whole(self.next().unwrap_or_default())),
             length if length <= ANSWER_BYTES_MAX => {
-                let pieces = stream::iter(self).then(|piece| async {
-                    tokio::task::yield_now().await;
-                    Ok(piece)
-                });
+                let (sender, mut receiver) = mpsc::channel(1);
+                tasks.spawn_until_shutdown(send_pieces(self, sender));
+                let pieces = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
                 Ok(Encoded::lazy(length, pieces.boxed()))
             }
             length => Err(Status::resource_exhausted(format!(
@@ -140,6 +143,15 @@ impl Answer {
             is_keys_only,
             versions: scan.found.into_iter(),
         });
+    }
+}
+
+async fn send_pieces(pieces: impl Iterator<Item = Bytes>, sender: mpsc::Sender<Bytes>) {
+    for piece in pieces {
+        if sender.send_timeout(piece, STALL_LIMIT).await.is_err() {
+            return;
+        }
+        tokio::task::yield_now().await;
     }
 }
 

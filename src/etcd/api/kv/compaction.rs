@@ -7,6 +7,7 @@ use std::time::Duration;
 use etcd_proto::Error;
 use etcd_proto::etcdserverpb::{CompactionRequest, CompactionResponse};
 use etcd_v3::Operation;
+use etcd_v3::auth::Identity;
 use tonic::Status;
 
 use super::propose;
@@ -38,7 +39,9 @@ pub(crate) async fn compact(
     caller: Caller,
     request: CompactionRequest,
 ) -> Result<CompactionResponse, Status> {
-    auth::identify(&etcd, &caller).await?;
+    if auth::identify(&etcd, &caller).await? == Identity::Anonymous && etcd.has_authentication() {
+        return Err(Error::UserEmpty.into());
+    }
     let (revision, _) = propose(&etcd, &Operation::Compact(request.revision)).await?;
     if request.physical {
         wait_until_swept(&etcd, request.revision).await?;

@@ -1,6 +1,7 @@
 //! Reads ranges in short pieces. Between them, writes are applied and other requests run.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use etcd_proto::Error;
 use etcd_proto::etcdserverpb::request_op::Request;
@@ -15,8 +16,10 @@ use crate::Etcd;
 const HELD_KEYS_MAX: usize = 16 << 20;
 /// An answer with at most this many keys needs no part of the budget, and no thread for sorting.
 const SMALL_KEYS: usize = 2048;
-/// How often a read begins, if compactions keep overtaking it.
+/// How often a read begins, if compactions keep overtaking it or the budget stays exhausted.
 const ATTEMPTS: usize = 8;
+/// How long a read waits for the budget before it begins again.
+const BUDGET_WAIT: Duration = Duration::from_secs(1);
 
 /// Limits the memory of the answers that clients have not received yet.
 pub(crate) struct ReadBudget(Arc<Semaphore>);
@@ -63,6 +66,7 @@ pub(super) async fn query(
         match attempt(etcd, query).await {
             // The client may not have named a revision. If it has, the next attempt fails at once.
             Err(Error::Compacted) if etcd.v3.read().compacted() != compacted => {}
+            Err(Error::TooManyRequests) => tokio::time::sleep(BUDGET_WAIT).await,
             result => return result,
         }
     }
@@ -83,6 +87,10 @@ async fn attempt(etcd: &Etcd, mut query: Query<'_>) -> Result<Results, Error> {
 pub(super) async fn after_write(etcd: &Etcd, outcome: Outcome) -> Result<Results, Error> {
     if !outcome.is_complete() {
         etcd.v3.catch_up().await.or(Err(Error::Timeout))?;
+        // Without a leader, this replica may still lack the write.
+        if etcd.v3.read().revision() < outcome.revision {
+            return Err(Error::Timeout);
+        }
     }
     complete(etcd, outcome).await.or(Err(Error::Timeout))
 }
@@ -91,6 +99,7 @@ async fn complete(etcd: &Etcd, mut outcome: Outcome) -> Result<Results, Error> {
     let mut held = None;
     while !outcome.is_complete() {
         outcome.advance(&etcd.v3.read())?;
+        outcome.trim();
         etcd.read_budget.cover(&mut held, outcome.found()).ok_or(Error::TooManyRequests)?;
         if !outcome.is_complete() {
             yield_now().await;

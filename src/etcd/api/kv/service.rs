@@ -26,7 +26,7 @@ pub(crate) async fn range(
     caller: Caller,
     request: RangeRequest,
 ) -> Result<Encoded, Status> {
-    run(&etcd, &caller, Request::RequestRange(request)).await?.encode()
+    run(&etcd, &caller, Request::RequestRange(request)).await?.encode(&etcd.tasks)
 }
 
 pub(crate) async fn put(
@@ -34,7 +34,7 @@ pub(crate) async fn put(
     caller: Caller,
     request: PutRequest,
 ) -> Result<Encoded, Status> {
-    run(&etcd, &caller, Request::RequestPut(request)).await?.encode()
+    run(&etcd, &caller, Request::RequestPut(request)).await?.encode(&etcd.tasks)
 }
 
 pub(crate) async fn delete_range(
@@ -42,7 +42,7 @@ pub(crate) async fn delete_range(
     caller: Caller,
     request: DeleteRangeRequest,
 ) -> Result<Encoded, Status> {
-    run(&etcd, &caller, Request::RequestDeleteRange(request)).await?.encode()
+    run(&etcd, &caller, Request::RequestDeleteRange(request)).await?.encode(&etcd.tasks)
 }
 
 pub(crate) async fn txn(
@@ -50,7 +50,7 @@ pub(crate) async fn txn(
     caller: Caller,
     request: TxnRequest,
 ) -> Result<Encoded, Status> {
-    run(&etcd, &caller, Request::RequestTxn(request)).await?.encode()
+    run(&etcd, &caller, Request::RequestTxn(request)).await?.encode(&etcd.tasks)
 }
 
 /// A small range for another handler.
@@ -110,11 +110,15 @@ fn count(etcd: &Etcd, step: &Step) {
 
 /// Applies an operation through the log. Returns the revision after it, and what it did.
 pub(crate) async fn propose(etcd: &Etcd, operation: &Operation) -> Result<(i64, Applied), Status> {
+    // A renewal must not wait behind large writes, because the expiry of its lease doesn't.
+    let is_urgent = matches!(operation, Operation::Renew(_));
     let operation = operation.encode();
     if operation.len() > OPERATION_BYTES_MAX {
         return Err(Error::RequestTooLarge.into());
     }
-    let reply = etcd.v3.write(operation).await.map_err(write_failed)?;
+    let reply =
+        if is_urgent { etcd.v3.write_urgently(operation) } else { etcd.v3.write(operation) };
+    let reply = reply.await.map_err(write_failed)?;
     let reply = Reply::decode(&reply).ok_or_else(unexpected_reply)?;
     Ok((reply.revision, reply.result?))
 }

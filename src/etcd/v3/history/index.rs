@@ -74,6 +74,10 @@ impl History {
         KeyVersions::new(self.keys.get_key_value(key)?).before(position)
     }
 
+    pub(crate) fn version_count(&self, key: &[u8]) -> usize {
+        self.keys.get(key).map_or(0, |newer| 1 + newer.as_ref().map_or(0, |newer| newer.0.len()))
+    }
+
     pub(crate) fn range(&self, range: KeyRange<'_>) -> impl Iterator<Item = KeyVersions<'_>> {
         self.keys.range::<[u8], _>(range.bounds()).map(KeyVersions::new)
     }

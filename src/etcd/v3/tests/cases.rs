@@ -2,8 +2,9 @@
 
 use base::space::Machine as _;
 use etcd_proto::Error;
-use etcd_proto::etcdserverpb::Compare;
 use etcd_proto::etcdserverpb::compare::TargetUnion;
+use etcd_proto::etcdserverpb::request_op::Request;
+use etcd_proto::etcdserverpb::{Compare, RangeRequest};
 
 use super::fixture::{Fixture, all_of, bytes, delete, put, range, txn};
 use crate::{Applied, Keyspace, Operation, Row, State, Step, validate};
@@ -136,6 +137,37 @@ fn quota_counts_history_and_its_alarm_lifts_itself() {
     );
     fixture.quota = Some(u64::MAX);
     fixture.run(large);
+}
+
+#[test]
+fn kubernetes_can_prepare_a_compaction_without_room() {
+    let mut fixture = Fixture { quota: Some(1), ..Fixture::default() };
+    assert!(fixture.begin(put("compact_rev_key", &"1".repeat(21))).is_err());
+    assert_eq!(
+        (0..2000).filter(|_| fixture.begin(all_of([put("compact_rev_key", "1")])).is_ok()).count(),
+        1024
+    );
+}
+
+#[test]
+fn sorted_range_with_a_small_limit_holds_few_keys() {
+    let mut fixture = with_keys(3000);
+    fixture.run(put("k01500", "new"));
+    let newest = RangeRequest {
+        key: bytes("k"),
+        range_end: bytes("l"),
+        limit: 2,
+        sort_order: 2,
+        sort_target: 3,
+        ..RangeRequest::default()
+    };
+    let mut outcome = fixture.begin(Request::RequestRange(newest)).expect("a range");
+    outcome.advance(&fixture.keyspace).expect("a piece");
+    outcome.trim();
+    assert_eq!(outcome.found(), 3);
+    let scan = &fixture.finish(outcome).expect("the rest").scans[0];
+    assert_eq!([scan.found[0].key(), scan.found[1].key()], [b"k01500", b"k00000"]);
+    assert_eq!((scan.count, scan.has_more), (3000, true));
 }
 
 #[test]

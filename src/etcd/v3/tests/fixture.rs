@@ -68,6 +68,7 @@ impl Fixture {
     pub(super) fn finish(&self, mut outcome: Outcome) -> Result<Outcome, Error> {
         while !outcome.is_complete() {
             outcome.advance(&self.keyspace)?;
+            outcome.trim();
         }
         outcome.finish();
         Ok(outcome)

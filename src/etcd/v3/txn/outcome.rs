@@ -99,6 +99,13 @@ impl Outcome {
         }
     }
 
+    /// Keeps a sorted scan with a small limit from holding its whole range. This needs no lock.
+    pub fn trim(&mut self) {
+        if let Some(scan) = self.scans.get_mut(self.complete) {
+            scan.trim();
+        }
+    }
+
     /// Sorts the complete scans, and applies their limits. This needs no lock.
     pub fn finish(&mut self) {
         self.scans.iter_mut().for_each(Scan::finish);

@@ -6,7 +6,7 @@ use etcd_proto::etcdserverpb::RangeRequest;
 use etcd_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use serde::{Deserialize, Serialize};
 
-use super::walk::Walk;
+use super::walk::{PIECE_KEYS, Walk};
 use crate::operation::protobuf;
 use crate::{Keyspace, Position, Version};
 
@@ -95,8 +95,8 @@ impl Scan {
         })
     }
 
-    /// Sorts, and applies the limit. Equal versions stay in the order of their keys.
-    pub(super) fn finish(&mut self) {
+    /// Equal versions stay in the order of their keys.
+    fn sort(&mut self) {
         if self.needs_sorting() {
             let (target, order) = (self.options.sort_target(), self.options.sort_order());
             self.found.sort_by(|left, right| {
@@ -112,6 +112,19 @@ impl Scan {
                 if order == SortOrder::Descend { ascending.reverse() } else { ascending }
             });
         }
+    }
+
+    /// Drops the versions that a small limit will cut off anyway.
+    pub(super) fn trim(&mut self) {
+        if self.limit() < PIECE_KEYS && self.found.len() > self.limit() + 1 {
+            self.sort();
+            self.found.truncate(self.limit() + 1);
+        }
+    }
+
+    /// Sorts, and applies the limit.
+    pub(super) fn finish(&mut self) {
+        self.sort();
         self.has_more = self.found.len() > self.limit();
         self.found.truncate(self.limit());
         let parts = self.found.iter().map(|version| version.encoded_parts(self.options.keys_only));

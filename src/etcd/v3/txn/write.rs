@@ -25,6 +25,12 @@ const STEPS_BYTES_MAX: usize = base::limits::COMMAND_BYTES_MAX - 512 * 1024;
 const STEP_BYTES: usize = 20;
 const SCAN_BYTES: usize = 40;
 
+/// Kubernetes puts a revision into this key before each compaction, and doesn't compact if that fails.
+/// So a limited number of such puts needs no room. Otherwise a full keyspace would stay full.
+const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+const COMPACTION_VALUE_BYTES_MAX: usize = 20;
+const COMPACTION_VERSIONS_MAX: usize = 1024;
+
 enum Plan<'a> {
     Range(&'a RangeRequest),
     /// Has the key's current version if the put keeps a part of it.
@@ -103,8 +109,10 @@ fn reply_bytes(request: &Request) -> usize {
 }
 
 /// The room that a request needs. As in etcd, the larger branch counts, whichever runs.
-fn cost(request: &Request) -> u64 {
+fn cost(keyspace: &Keyspace, request: &Request) -> u64 {
+    let cost = |nested| cost(keyspace, nested);
     match request {
+        Request::RequestPut(put) if prepares_compaction(keyspace, put) => 0,
         Request::RequestPut(put) => {
             (put.key.len() + put.value.len()) as u64 + VERSION_OVERHEAD_BYTES
         }
@@ -113,6 +121,12 @@ fn cost(request: &Request) -> u64 {
         }
         Request::RequestRange(_) | Request::RequestDeleteRange(_) => 0,
     }
+}
+
+fn prepares_compaction(keyspace: &Keyspace, put: &PutRequest) -> bool {
+    put.key == COMPACTION_KEY
+        && put.value.len() <= COMPACTION_VALUE_BYTES_MAX
+        && keyspace.history.version_count(COMPACTION_KEY) < COMPACTION_VERSIONS_MAX
 }
 
 struct Writer<'a> {
@@ -203,7 +217,7 @@ impl Keyspace {
             ranges: Ok(()),
         };
         let plan = planner.plan(request).and_then(|plan| planner.ranges.map(|()| plan));
-        let needed_bytes = cost(request) + planner.kept_bytes;
+        let needed_bytes = cost(self, request) + planner.kept_bytes;
         if needed_bytes > 0 {
             self.reserve(origin, needed_bytes, now, changes)?;
         }
