@@ -15,7 +15,7 @@ use crate::harness::{
 const LIMIT: Duration = Duration::from_mins(1);
 const DNS_TOKEN: &str = "dddddddd-dddd-dddd-dddd-dddddddddddd";
 
-fn unpack_release(packed: &Path, folder: &Path) -> PathBuf {
+pub(crate) fn unpack_release(packed: &Path, folder: &Path) -> PathBuf {
     let program = folder.join("portolan");
     let mut xz = std::process::Command::new("xz");
     xz.arg("-dc").arg(packed).stdout(std::fs::File::create(&program).unwrap());

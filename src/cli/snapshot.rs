@@ -15,7 +15,7 @@ use crate::config::os_error_text;
 use crate::snapshot::{ArchiveError, Meta, inspect};
 
 /// Maximum length of an archive that can be restored, in bytes. The archive is read into memory.
-const RESTORE_BYTES_MAX: u64 = 8 << 30;
+const RESTORE_BYTES_MAX: u64 = crate::snapshot::SPACE_BYTES_MAX as u64;
 
 /// The response header that lists which data of a Consul snapshot was not imported. This program
 /// does not support such data.
@@ -34,6 +34,7 @@ pub(super) enum Snapshot {
 /// Saves all data of the cluster to a file that only its owner may read, and verifies the file.
 ///
 /// In a secure cluster, only the admin socket of a server saves the networks and the identities of hosts.
+/// The data of etcd's API needs that socket in every cluster.
 #[derive(Debug, clap::Args)]
 pub(super) struct Save {
     #[command(flatten)]

@@ -67,7 +67,9 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
-            for note in report.backups.iter().chain(&report.local_users()) {
+            for note in
+                report.etcd_summary().iter().chain(&report.backups).chain(&report.local_users())
+            {
                 console.print(printable(note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
             }
             if report.has_critical_checks() {

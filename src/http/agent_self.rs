@@ -83,6 +83,7 @@ pub(super) async fn own(call: Call) -> Outcome {
     if !warnings.is_empty() {
         shown["Problems"]["Certificates"] = json!(warnings);
     }
+    describe_etcd(&call, &mut shown);
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {
         shown["UnappliedOptions"] = unapplied.into();
@@ -95,6 +96,16 @@ pub(super) async fn own(call: Call) -> Outcome {
         fields.retain(|_, value| value.is_object() || value.is_null());
     }
     Ok(call.json(&shown))
+}
+
+/// Prefixes are parts of keys, and no token of Consul's gives a right to those.
+fn describe_etcd(call: &Call, shown: &mut Value) {
+    if let Some(mut usage) = call.common.guards.etcd.lock().clone() {
+        if !call.is_admin() {
+            usage.largest_prefixes.clear();
+        }
+        shown["Etcd"] = json!(usage);
+    }
 }
 
 /// `PUT /v1/agent/reload`: reloads the configuration. Answers when the new configuration is in use.

@@ -101,6 +101,8 @@ pub struct Guards {
     pub verifies_clients: bool,
     /// The warning about what other machines may do at this agent's ports without a token.
     pub exposure: Arc<parking_lot::Mutex<Option<String>>>,
+    /// What etcd's keyspaces use, on a server of a cluster that has them.
+    pub etcd: Arc<parking_lot::Mutex<Option<model::etcd::EtcdUsage>>>,
     /// The certificates of this agent, whose warnings it shows.
     pub certificates: Vec<tls::Credentials>,
     /// The replica of this process, on a server.

@@ -386,14 +386,21 @@ fn restored(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let whole = input.byte() & 1 == 0;
     let bytes = input.rest();
-    let packed = if whole { bytes.to_vec() } else { snapshot::packed(bytes, &peers(), || {}) };
-    let Ok((backup, left_out)) = snapshot::unpack(&packed, || {}) else { return };
+    let packed =
+        if whole { bytes.to_vec() } else { snapshot::packed(bytes, Vec::new(), &peers(), || {}) };
+    let Ok(snapshot::Unpacked { backup, left_out, .. }) = snapshot::unpack(&packed, 0, || {})
+    else {
+        return;
+    };
     assert!(
         left_out.is_empty() != left_out.to_string().contains(' '),
         "the text lists records only if some were left out"
     );
-    let again = snapshot::unpack(&snapshot::pack(&backup, &peers(), || {}), || {});
-    assert!(again.is_ok_and(|(again, _)| again == backup), "a restored backup can be saved again");
+    let again = snapshot::unpack(&snapshot::pack(&backup, Vec::new(), &peers(), || {}), 0, || {});
+    assert!(
+        again.is_ok_and(|again| again.backup == backup),
+        "a restored backup can be saved again"
+    );
     backup.sessions.iter().for_each(|it| can_be_shown(&SessionJson::of(it)));
     backup.nodes.iter().for_each(|it| can_be_shown(&NodeJson::of(it)));
     backup.services.iter().for_each(|it| can_be_shown(&AgentServiceJson::of(it, "")));
@@ -418,7 +425,7 @@ fn archive_seeds() -> Vec<Vec<u8>> {
     backup.autopilot = Some(Autopilot::default());
     let seed = |kind: u8, bytes: &[u8]| [&[kind], bytes].concat();
     let mut seeds = vec![
-        seed(0, &snapshot::pack(&backup, &peers(), || {})),
+        seed(0, &snapshot::pack(&backup, Vec::new(), &peers(), || {})),
         seed(1, &snapshot::state_bytes(&backup, || {})),
         seed(1, b"portolan state 2\n"),
         seed(1, b"portolan state 2\n\xff\xff\xff\xff\x01"),

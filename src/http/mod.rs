@@ -50,6 +50,7 @@ mod routes;
 mod server;
 mod session;
 mod snapshot;
+mod snapshot_spaces;
 mod status;
 mod txn;
 mod unsupported;

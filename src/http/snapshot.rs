@@ -11,13 +11,14 @@ use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::load::offload;
 use super::params::ReadPlan;
+use super::snapshot_spaces::{RestoredSpaces, WITHOUT_ETCD};
 use crate::gossip::Gossip;
 use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
 use crate::model::{
     ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, KvEntry, Query, RESERVED_PREFIX, Read, Unavailable,
 };
 use crate::replica::Replica;
-use crate::snapshot::{self, Peers};
+use crate::snapshot::{self, Peers, SPACE_BYTES_MAX, SavedSpace, Unpacked, files_in_use};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
 /// extension of Consul's API.
@@ -79,11 +80,28 @@ pub(super) async fn save(call: Call) -> Outcome {
         seconds: crate::time::wall_seconds(),
     };
     let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
-    let body = snapshot::pack(backup, &peers, offload::pause).into();
+    let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
+    let lacks_etcd = spaces.is_none()
+        && call
+            .common
+            .guards
+            .replica
+            .as_ref()
+            .is_some_and(|replica| !files_in_use(replica).is_empty());
+    let body = snapshot::pack(backup, spaces.unwrap_or_default(), &peers, offload::pause).into();
     let (kind, memory) =
         (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
     let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
-    Ok(if is_limited(&call) { output.warning(limits_of(&call)) } else { output })
+    Ok(with_warnings(
+        output,
+        [is_limited(&call).then(|| limits_of(&call)), lacks_etcd.then_some(WITHOUT_ETCD)],
+    ))
+}
+
+/// Clients show one header, so the warnings share it.
+fn with_warnings(output: Output, warnings: [Option<&str>; 2]) -> Output {
+    let text = warnings.into_iter().flatten().collect::<Vec<_>>().join(". ");
+    if text.is_empty() { output } else { output.warning(&text) }
 }
 
 /// The replica, if the caller is no administrator of a secure cluster, but has a token that may write all tokens.
@@ -138,14 +156,16 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
         return Err(Failure::internal("stale not allowed for restore"));
     }
     call.check_datacenter()?;
-    let body = call.body(ARCHIVE_BYTES_MAX, "limits").await?;
+    let more_max = admin(&call).map_or(0, |_| SPACE_BYTES_MAX);
+    let body = call.body(ARCHIVE_BYTES_MAX.max(more_max), "limits").await?;
     let _permit = archive_permit(&call.common.archives).await?;
     let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
     let (keeper, limits) = (keeper_of_tokens(&call).cloned(), limits_of(&call));
     let (may_move_tokens, has_keeper) = (may_move_tokens(&call), keeper.is_some());
     let read = offload::run(&call.quota, move || {
-        let (mut backup, left_out) = snapshot::unpack(&body, offload::pause)
-            .map_err(|why| Failure::internal(why.to_string()))?;
+        let Unpacked { mut backup, left_out, spaces } =
+            snapshot::unpack(&body, more_max, offload::pause)
+                .map_err(|why| Failure::internal(why.to_string()))?;
         let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
         let is_token = |entry: &mut KvEntry| has_keeper && entry.key.starts_with(ACL_PREFIX);
         let mut tokens: Vec<_> = backup.kv.extract_if(.., is_token).collect();
@@ -167,23 +187,27 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
             (is_limited || is_cut).then_some(limits).or(lacks_tokens.then_some(WITHOUT_TOKENS));
         Ok::<_, Failure>((
             backup.parts(BACKUP_PART_BYTES),
+            spaces,
             tokens,
             left_out,
             is_all == Some(true),
             warning,
         ))
     });
-    let (parts, tokens, left_out, is_all, warning) = read.await??;
+    let (parts, spaces, tokens, left_out, is_all, warning) = read.await??;
+    // The keyspaces come first, because the rest may replace the identity of this server.
+    let spaces = RestoredSpaces::restore(spaces, admin(&call)).await?;
     let sync_agents = SyncAgentsOnDrop(&call.backends.gossip);
     let client = call.client();
     let written =
-        if is_all { client.restore_all(parts).await } else { client.restore(parts).await }?;
+        if is_all { client.restore_all(parts).await } else { client.restore(parts).await };
+    let written = written.map_err(|why| spaces.failure(why))?;
     if let Some(replica) = admin(&call).or(keeper.as_ref()).filter(|_| !tokens.is_empty()) {
         replica.import_tokens(&tokens).await?;
     }
     drop(sync_agents);
     let output = Output::empty().written(written.index);
-    let output = if let Some(warning) = warning { output.warning(warning) } else { output };
+    let output = with_warnings(output, [warning, spaces.warning.as_deref()]);
     if left_out.is_empty() {
         return Ok(output);
     }

@@ -14,7 +14,7 @@ use crate::client::Rejection;
 use crate::lifecycle::Tasks;
 use crate::overlay::{Overlay, Standing};
 use crate::replica::Replica;
-use crate::snapshot::{self, Peers};
+use crate::snapshot::{self, Peers, SavedSpace};
 
 /// The time between two looks at whether this host was removed.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ impl ThisServer for Server {
             index: index.0,
             seconds: crate::time::wall_seconds(),
         };
-        snapshot::pack(&backup, &peers, || ())
+        snapshot::pack(&backup, SavedSpace::all(&self.replica, || ()), &peers, || ())
     }
 
     fn secret(&self) -> String {

@@ -23,6 +23,7 @@ mod endpoints;
 mod error;
 mod etcd;
 mod etcd_cluster;
+mod etcd_report;
 mod exposure;
 mod full_disk;
 mod gauges;

@@ -392,6 +392,7 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         is_tls: false,
         verifies_clients: local.config.tls.https.verify_incoming,
         exposure: Arc::default(),
+        etcd: Arc::default(),
         certificates: local.certificates.all(),
         is_dev: local.config.dev,
         scheduler: None,

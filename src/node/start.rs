@@ -321,6 +321,7 @@ fn serve_clients(
     }
     super::etcd::start(local, core, servers.etcd_warning.clone(), tasks);
     super::exposure::start(&servers, tasks);
+    super::etcd_report::start(&local.config, &servers, tasks);
     if let Some(sockets) = endpoints::for_watches(&local.config, &local.data_dir) {
         servers.serve(sockets, tasks);
     }

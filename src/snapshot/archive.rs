@@ -8,6 +8,7 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use super::consul;
+use super::spaces::SPACE_FILES;
 
 /// Maximum length of `meta.json` and of `SHA256SUMS`, in bytes.
 pub(super) const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -77,7 +78,8 @@ pub(crate) struct Meta {
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
 pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
-    let (meta, size) = read(archive, &mut io::sink(), usize::MAX / 2)?;
+    let (meta, files) = read(archive, &mut [io::sink(); 3], usize::MAX / 2, 0)?;
+    let size = files.get(STATE).map_or(0, |file| file.length);
     let invalid =
         |error| ArchiveError::Meta(format!("failed to decode snapshot metadata: {error}"));
     let meta: Meta = serde_json::from_slice(&meta).map_err(invalid)?;
@@ -89,14 +91,15 @@ pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
     Ok(Meta { size, ..meta })
 }
 
-/// Writes `state.bin`, of at most `state_max` bytes, to `state`. Returns `meta.json` and the length of the
-/// state. After an error, what `state` has got must not be used.
+/// Writes `state.bin`, of at most `state_max` bytes, and the [`SPACE_FILES`] to the outputs. Together they may
+/// have `more_max` bytes more. Returns `meta.json` and the list of files. After an error, the outputs must not be used.
 pub(super) fn read(
     archive: impl Read,
-    state: &mut dyn Write,
+    [state, v3, v2]: &mut [impl Write; 3],
     state_max: usize,
-) -> Result<(Vec<u8>, u64), ArchiveError> {
-    let max = state_max + 2 * FILE_BYTES_MAX;
+    more_max: usize,
+) -> Result<(Vec<u8>, BTreeMap<&'static str, File>), ArchiveError> {
+    let max = state_max + more_max + 2 * FILE_BYTES_MAX;
     let decoder = GzDecoder::new(io::BufReader::new(archive)).take(max as u64 + 1);
     let mut plain = Decompressed { decoder, error: None };
     let (mut meta, mut sums) = (Vec::new(), Vec::new());
@@ -104,6 +107,8 @@ pub(super) fn read(
         (META, &mut meta as &mut dyn Write, FILE_BYTES_MAX),
         (SUMS, &mut sums, FILE_BYTES_MAX),
         (STATE, state, state_max),
+        (SPACE_FILES[0], v3, max),
+        (SPACE_FILES[1], v2, max),
     ];
     let files = extract(&mut plain, outputs);
     // The compressed stream ends with a checksum of its own. `plain` keeps the error.
@@ -116,11 +121,11 @@ pub(super) fn read(
     }
     let files = files?;
     compare(&files, &String::from_utf8_lossy(&sums))?;
-    Ok((meta, files.get(STATE).map_or(0, |file| file.length)))
+    Ok((meta, files))
 }
 
 /// What was found of one file.
-struct File {
+pub(super) struct File {
     sum: String,
     length: u64,
 }
@@ -128,7 +133,7 @@ struct File {
 /// Copies each file to the output with its name, up to the given length.
 fn extract(
     plain: impl Read,
-    mut outputs: [(&'static str, &mut dyn Write, usize); 3],
+    mut outputs: [(&'static str, &mut dyn Write, usize); 5],
 ) -> Result<BTreeMap<&'static str, File>, ArchiveError> {
     let unread = |why: io::Error| ArchiveError::Tar(why.to_string());
     let mut files = BTreeMap::new();
@@ -138,6 +143,10 @@ fn extract(
         let Some((name, output, max)) = outputs.iter_mut().find(|(name, ..)| *name == found) else {
             return Err(ArchiveError::Unexpected(found));
         };
+        // These files share the limit of the whole archive, which a sparse one would evade.
+        if SPACE_FILES.contains(name) && entry.header().entry_type().is_gnu_sparse() {
+            return Err(ArchiveError::Unexpected(found));
+        }
         if files.contains_key(name) {
             return Err(ArchiveError::Tar(format!("file {name:?} comes twice")));
         }
@@ -152,13 +161,13 @@ fn extract(
     Ok(files)
 }
 
-/// Checks that both files are listed with their checksums, and that every listed file exists.
+/// Checks that all files are listed with their checksums, and that every listed file exists.
 fn compare(files: &BTreeMap<&'static str, File>, sums: &str) -> Result<(), ArchiveError> {
     let missing = |name: &str| ArchiveError::Missing(name.to_owned());
     if let Some(name) = [SUMS, META, STATE].into_iter().find(|name| !files.contains_key(name)) {
         return Err(missing(name));
     }
-    let mut unlisted = vec![META, STATE];
+    let mut unlisted = files.keys().copied().filter(|name| *name != SUMS).collect::<Vec<_>>();
     for line in sums.lines() {
         let invalid = || ArchiveError::Meta("failed to read hashes".to_owned());
         let (sum, name) = line.split_once(' ').ok_or_else(invalid)?;

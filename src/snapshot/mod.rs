@@ -2,21 +2,24 @@
 //!
 //! A snapshot is a compressed tar file of `meta.json`, `state.bin` and `SHA256SUMS`, as Consul's tools
 //! expect it. `archive` reads such a file and checks its sums, and `write` makes one. `state.bin` has
-//! Portolan's format (`state`) or, if Consul has saved it, Consul's (`consul`).
+//! Portolan's format (`state`) or, if Consul has saved it, Consul's (`consul`). A full backup has one
+//! more file for each of etcd's keyspaces that is in use (`spaces`).
 //!
 //! The functions for whole states take `pause`, and call it between two pieces of their work.
 
 mod archive;
 pub(crate) mod consul;
+mod spaces;
 mod state;
 #[cfg(test)]
 pub(crate) mod tests;
 mod write;
 
 pub(crate) use archive::{ArchiveError, Meta, inspect};
+pub(crate) use spaces::{SPACE_BYTES_MAX, SavedSpace, SpaceFile, files_in_use};
 #[cfg(feature = "fuzz")]
 pub(crate) use state::state_bytes;
-pub(crate) use state::unpack;
+pub(crate) use state::{Unpacked, unpack};
 #[cfg(feature = "fuzz")]
 pub(crate) use write::packed;
 pub(crate) use write::{Peers, pack};

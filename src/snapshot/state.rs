@@ -2,6 +2,7 @@
 
 use super::archive::{self, ArchiveError, Pausing};
 use super::consul::{self, LeftOut};
+use super::spaces::{SPACE_FILES, SpaceFile};
 use crate::model::Backup;
 use crate::{codec, limits};
 
@@ -22,15 +23,33 @@ pub(crate) fn state_bytes(backup: &Backup, pause: fn()) -> Vec<u8> {
     out
 }
 
-/// Checks the checksums of an archive of Portolan or Consul, and decodes its state. Also returns
-/// how many of Consul's records were not imported.
-pub(crate) fn unpack(packed: &[u8], pause: fn()) -> Result<(Backup, LeftOut), ArchiveError> {
-    let (mut bytes, max) = (Vec::new(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
-    archive::read(Pausing(packed, pause), &mut bytes, max)?;
-    if consul::is_consul_state(&bytes) {
-        return Ok(consul::read(&bytes)?);
-    }
-    Ok((state(&bytes, pause)?, LeftOut::default()))
+/// The content of an archive.
+pub(crate) struct Unpacked {
+    pub(crate) backup: Backup,
+    /// How many of Consul's records were not imported.
+    pub(crate) left_out: LeftOut,
+    pub(crate) spaces: Vec<SpaceFile>,
+}
+
+/// Checks the checksums of an archive of Portolan or Consul, and decodes it. With its keyspaces, it may exceed
+/// the limit of the state by `more_max` bytes.
+pub(crate) fn unpack(
+    packed: &[u8],
+    more_max: usize,
+    pause: fn(),
+) -> Result<Unpacked, ArchiveError> {
+    let (mut contents, max) =
+        (<[Vec<u8>; 3]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
+    let (_, files) = archive::read(Pausing(packed, pause), &mut contents, max, more_max)?;
+    let [bytes, spaces @ ..] = contents;
+    let spaces = SPACE_FILES.into_iter().zip(spaces).filter(|(name, _)| files.contains_key(name));
+    let spaces = spaces.map(|(name, content)| SpaceFile::decode(name, &content.into()));
+    let (backup, left_out) = if consul::is_consul_state(&bytes) {
+        consul::read(&bytes)?
+    } else {
+        (state(&bytes, pause)?, LeftOut::default())
+    };
+    Ok(Unpacked { backup, left_out, spaces: spaces.collect::<Result<_, _>>()? })
 }
 
 /// Decodes a `state.bin` that Portolan saved.

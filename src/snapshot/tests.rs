@@ -16,7 +16,7 @@ use crate::model::{
 };
 
 fn unpack(archive: &[u8]) -> Result<(Backup, LeftOut), ArchiveError> {
-    super::unpack(archive, || {})
+    super::unpack(archive, 0, || {}).map(|all| (all.backup, all.left_out))
 }
 
 fn gzip(plain: &[u8]) -> Vec<u8> {
@@ -116,7 +116,10 @@ fn every_line_of_the_checksums_counts() {
 #[test]
 fn a_packed_backup_is_unpacked_unchanged() {
     for whole in [backup(), Backup::default()] {
-        assert_eq!(unpack(&pack(&whole, &peers(), || {})), Ok((whole, LeftOut::default())));
+        assert_eq!(
+            unpack(&pack(&whole, Vec::new(), &peers(), || {})),
+            Ok((whole, LeftOut::default()))
+        );
     }
 }
 
@@ -164,7 +167,7 @@ fn meta_json_has_the_fields_of_consul() {
 fn each_kind_of_damage_has_its_error() {
     let text = unpack(b"xx").unwrap_err().to_string();
     assert_eq!(text, "failed to decompress snapshot: unexpected EOF");
-    let packed = pack(&backup(), &peers(), || {});
+    let packed = pack(&backup(), Vec::new(), &peers(), || {});
     assert!(matches!(unpack(&packed[..packed.len() / 2]), Err(ArchiveError::Gzip(_))));
     assert!(matches!(unpack(&gzip(b"no tar at all")), Err(ArchiveError::Tar(_))));
     let mut plain = Vec::new();
@@ -178,7 +181,7 @@ fn each_kind_of_damage_has_its_error() {
 fn the_state_of_consul_is_read_completely_or_refused() {
     let header = b"\x81\xa9LastIndex\x27";
     let key = b"\x02\x82\xa3Key\xa1k\xa5Value\xa1v";
-    let good = packed(&[&header[..], key, b"\x11\x80"].concat(), &peers(), || {});
+    let good = packed(&[&header[..], key, b"\x11\x80"].concat(), Vec::new(), &peers(), || {});
     let (found, left_out) = unpack(&good).unwrap();
     assert_eq!((&*found.kv[0].key, &found.kv[0].value[..]), ("k", &b"v"[..]));
     assert_eq!(left_out.to_string(), "1 legacy ACL token (\"\")");
@@ -186,7 +189,7 @@ fn the_state_of_consul_is_read_completely_or_refused() {
         (&b"\xc8\xc0"[..], "Consul's state: byte 12: unknown kind of record 200"),
         (b"\x02\xdb\xff\xff\xff\xff", "Consul's state: byte 12: cut short"),
     ] {
-        let bad = packed(&[&header[..], key, records].concat(), &peers(), || {});
+        let bad = packed(&[&header[..], key, records].concat(), Vec::new(), &peers(), || {});
         let why = unpack(&bad).unwrap_err().to_string();
         let at = format!("byte {}", header.len() + key.len());
         assert_eq!(why, want.replace("byte 12", &at) + "; nothing was restored");
@@ -197,4 +200,27 @@ fn the_state_of_consul_is_read_completely_or_refused() {
 fn the_state_of_another_program_is_refused() {
     assert_eq!(state(b"anything else", || {}), Err(ArchiveError::Foreign));
     assert!(matches!(state(b"portolan state 2\n\0\0\0\x09x", || {}), Err(ArchiveError::State(_))));
+}
+
+#[test]
+fn the_file_of_a_keyspace_keeps_its_rows_and_needs_its_checksum() {
+    use super::spaces::{Encoder, SavedSpace, SpaceFile};
+
+    let rows: Vec<_> = (0..9)
+        .map(|number| (vec![number].into(), vec![7; 3000 * usize::from(number)].into()))
+        .collect();
+    let content = std::array::from_fn(|_| Encoder::new(Box::new(rows.clone().into_iter()), || {}));
+    let archive =
+        pack(&backup(), vec![SavedSpace { name: "etcd-v2.bin", content }], &peers(), || {});
+    let spaces = super::unpack(&archive, 0, || {}).unwrap().spaces.into_iter();
+    let found: Vec<(_, Vec<_>)> = spaces.map(|file| (file.name, file.collect())).collect();
+    assert_eq!(found, [("etcd-v2.bin", rows)]);
+
+    let sums = format!("{0}  {META}\n{0}  {STATE}\n", sum(b"", || {}));
+    let unlisted =
+        archive_of(&[(META, b""), (STATE, b""), ("etcd.bin", b""), (SUMS, sums.as_bytes())]);
+    assert_eq!(unpack(&unlisted), Err(ArchiveError::NoSum("etcd.bin")));
+    for damaged in ["portolan rows 2\n", "portolan rows 1\n\0\0\0\x01a"] {
+        assert!(SpaceFile::decode("etcd.bin", &damaged.into()).is_err());
+    }
 }

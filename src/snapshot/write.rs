@@ -1,5 +1,7 @@
 //! Writes the archive of a snapshot, which `consul snapshot inspect` can read.
 
+use std::io::Read;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
@@ -8,6 +10,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::archive::{META, Pausing, STATE, SUMS};
+use super::spaces::SavedSpace;
 use super::state::state_bytes;
 use crate::model::{Backup, Server};
 
@@ -53,25 +56,39 @@ struct ServerJson<'a> {
 }
 
 /// Makes the archive of a backup.
-pub(crate) fn pack(backup: &Backup, peers: &Peers, pause: fn()) -> Vec<u8> {
-    packed(&state_bytes(backup, pause), peers, pause)
+pub(crate) fn pack(
+    backup: &Backup,
+    spaces: Vec<SavedSpace>,
+    peers: &Peers,
+    pause: fn(),
+) -> Vec<u8> {
+    packed(&state_bytes(backup, pause), spaces, peers, pause)
 }
 
 /// Makes the archive of an encoded state, see [`state_bytes`].
-pub(crate) fn packed(state: &[u8], peers: &Peers, pause: fn()) -> Vec<u8> {
+pub(crate) fn packed(state: &[u8], spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
     let mut meta = meta_json(peers, state.len());
     meta.push(b'\n');
-    let sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta, pause), sum(state, pause));
+    let mut sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta, pause), sum(state, pause));
     let packer = GzEncoder::new(Vec::with_capacity(state.len() / 2), Compression::fast());
     let mut files = tar::Builder::new(packer);
-    for (name, bytes) in [(META, &meta[..]), (STATE, state), (SUMS, sums.as_bytes())] {
+    let mut append = |name: &str, length: u64, content: &mut dyn Read| {
         let mut header = tar::Header::new_gnu();
-        header.set_size(bytes.len() as u64);
+        header.set_size(length);
         header.set_mode(0o600);
         header.set_mtime(peers.seconds);
         header.set_cksum();
-        files.append_data(&mut header, name, Pausing(bytes, pause)).expect("a vector takes all");
+        files.append_data(&mut header, name, content).expect("a vector takes all");
+    };
+    append(META, meta.len() as u64, &mut &meta[..]);
+    append(STATE, state.len() as u64, &mut Pausing(state, pause));
+    for SavedSpace { name, content: [mut first, mut second] } in spaces {
+        let mut digest = Sha256::new();
+        let length = std::io::copy(&mut first, &mut digest).expect("a digest takes all");
+        sums = format!("{sums}{:x}  {name}\n", digest.finalize());
+        append(name, length, &mut second);
     }
+    append(SUMS, sums.len() as u64, &mut sums.as_bytes());
     let packer = files.into_inner().expect("a vector takes all");
     packer.finish().expect("a vector takes all")
 }

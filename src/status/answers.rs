@@ -77,6 +77,7 @@ pub(crate) struct Agent {
     #[serde(default)]
     pub(crate) problems: OwnProblems,
     pub(crate) identity: Option<OwnIdentity>,
+    pub(crate) etcd: Option<model::etcd::EtcdUsage>,
     #[serde(default)]
     pub(crate) debug_config: serde_json::Value,
 }

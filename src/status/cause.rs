@@ -44,6 +44,8 @@ pub enum Cause {
     MemberGone { name: String, address: String, is_server: bool },
     /// An agent reports a problem of its host, such as a stopped Docker.
     Host { name: String, text: String },
+    /// etcd's quota is nearly or fully used. `largest` has prefixes with their bytes, if the caller may see them.
+    EtcdQuota { text: String, largest: Vec<(String, u64)> },
     /// A check doesn't pass. `service` is empty for a check of the host, and `output` if there is none yet.
     Check { host: String, service: String, name: String, status: String, output: String },
 }
@@ -106,6 +108,7 @@ impl fmt::Display for Cause {
                 if *is_server { "server" } else { "host" }
             ),
             Self::Host { name, text } => write!(f, "host {name}: {text}"),
+Self::EtcdQuota { text, largest } => write!(f, "{text}{}", prefixes(largest)),
             Self::Check { host, service, name, status, output } => {
                 match service.as_str() {
                     "" => write!(f, "host {host} is {status}, check \"{name}\"")?,
@@ -118,6 +121,14 @@ impl fmt::Display for Cause {
             }
         }
     }
+}
+
+fn prefixes(largest: &[(String, u64)]) -> String {
+    let named: Vec<_> = largest
+        .iter()
+        .map(|(prefix, bytes)| format!("{prefix} ({})", model::backups::size(*bytes)))
+        .collect();
+    if named.is_empty() { String::new() } else { format!(". Most is used by {}", named.join(", ")) }
 }
 
 fn with_hosts((version, hosts): &(String, Vec<String>)) -> String {

@@ -98,6 +98,7 @@ impl Report {
             "Services": self.services,
             "Problems": problems,
             "Backups": self.backups,
+            "Etcd": self.etcd,
             "LocalUsers": self.local_users(),
             "Deployments": deployments.collect::<Vec<_>>(),
         });

@@ -6,6 +6,7 @@
 mod agent_texts;
 mod answers;
 mod cause;
+mod etcd;
 mod facts;
 mod identity;
 mod openness;

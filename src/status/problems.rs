@@ -7,6 +7,7 @@ use base::model::PROBLEM_META;
 use super::agent_texts::is_certificate_refused;
 use super::answers::Member;
 use super::cause::Cause;
+use super::etcd::etcd_problem;
 use super::openness::is_of_ports;
 use super::report::Report;
 
@@ -123,6 +124,7 @@ impl Report {
         problems
             .extend(self.unreadable.clone().map(|why| critical(Cause::ServicesUnreadable { why })));
         problems.extend(self.problems_of_members_and_checks());
+        problems.extend(self.problems_of_etcd());
         problems.extend(reported_warnings(&self.of_tokens));
         for text in self.refused.clone() {
             problems.push(warning(Cause::AgentRefused { text }));
@@ -192,11 +194,9 @@ impl Report {
         let alive = self.members.iter().filter(|member| member.is_alive());
         let alive: BTreeSet<_> = alive.map(|member| &member.name).collect();
         self.nodes.iter().filter(move |node| alive.contains(&node.name)).flat_map(|node| {
-            let reported = node
-                .meta
-                .iter()
-                .flatten()
-                .filter(|(key, _)| key.starts_with(PROBLEM_META) && !is_of_ports(key));
+            let reported = node.meta.iter().flatten().filter(|(key, _)| {
+                key.starts_with(PROBLEM_META) && !is_of_ports(key) && etcd_problem(key).is_none()
+            });
             reported.map(|(_, text)| Cause::Host { name: node.name.clone(), text: text.clone() })
         })
     }

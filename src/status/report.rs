@@ -65,6 +65,8 @@ pub struct Report {
     pub(crate) deployments: BTreeMap<String, LastDeployment>,
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
+    /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
+    pub etcd: Option<model::etcd::EtcdUsage>,
     /// The agent's identity, in a secure cluster.
     pub(crate) identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -129,6 +131,7 @@ impl Report {
             of_projects,
             deployments,
             backups,
+            etcd: agent.etcd,
             datacenter: agent.config.datacenter,
             leader,
             members,

@@ -3,3 +3,5 @@
 mod clients;
 mod differential;
 pub(crate) mod harness;
+mod moving;
+mod operating;

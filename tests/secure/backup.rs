@@ -1,6 +1,7 @@
 //! Backups through the admin socket and through the open port.
 
 use super::fleet::Member;
+use crate::etcd::harness::{ETCD_PORT, Endpoint};
 use crate::harness::is_consul;
 
 #[tokio::test]
@@ -8,7 +9,11 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     if is_consul() {
         return;
     }
-    let mut server = Member::create("s1").await;
+    let mut server = Member::prepare("s1", &["create"], &[ETCD_PORT]).await.started();
+    server.wait_for(&["node", "ls"], "certified").await;
+    let etcd = Endpoint::of(&server.agent);
+    etcd.wait_until_ready().await;
+    etcd.connect().await.put("shape", "round").await;
     let line = server.line().await;
     let (kept, removed) =
         tokio::join!(Member::join("kept", &line, &[]), Member::join("removed", &line, &[]));
@@ -34,7 +39,7 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
 
     let late = Member::join("late", &server.line().await, &[]).await;
     server.agent.kill().await;
-    let mut new = Member::prepare("s2", &["create"], &[]).await;
+    let mut new = Member::prepare("s2", &["create"], &[ETCD_PORT]).await;
     new.agent.move_to(server.agent.address(), &[]);
     let new = new.started();
     new.wait_for(&["node", "ls"], "certified").await;
@@ -47,5 +52,7 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
         member.wait_for(&["kv", "get", "color"], "blue").await;
         member.wait_for(&["network", "ls"], "shop").await;
     }
+    etcd.wait_until_ready().await;
+    assert_eq!(etcd.connect().await.get("shape").await.unwrap().value, "round");
     let _newcomer = Member::join("newcomer", &new.line().await, &[]).await;
 }

@@ -44,6 +44,10 @@ impl fmt::Debug for Agent {
     }
 }
 
+fn is_of_etcd(kind: &str) -> bool {
+    kind.starts_with("etcd-")
+}
+
 impl Agent {
     /// Sets whether new outputs of checks are discarded. Existing outputs stay.
     pub fn discard_output(&self, discard: bool) {
@@ -102,10 +106,13 @@ impl Agent {
 
     /// Replaces the problems of this host, each of which is a kind and a sentence. They are metadata
     /// of the node, under [`PROBLEM_META`]. If they are new, waits for the push like
-    /// [`Agent::register_service`]. The problems of the identity and of open ports stay.
+    /// [`Agent::register_service`]. The problems of the identity, of open ports and of etcd stay.
     pub async fn set_problems(&self, problems: Vec<(&str, String)>) {
-        self.replace_problems(|kind| ![IDENTITY_PROBLEM, PORT_PROBLEM].contains(&kind), problems)
-            .await;
+        self.replace_problems(
+            |kind| ![IDENTITY_PROBLEM, PORT_PROBLEM].contains(&kind) && !is_of_etcd(kind),
+            problems,
+        )
+        .await;
     }
 
     /// Sets or ends the problem that this host has no identity in its secure cluster.
@@ -118,6 +125,11 @@ impl Agent {
     pub async fn set_port_problem(&self, what: Option<String>) {
         let problems = what.map(|what| (PORT_PROBLEM, what)).into_iter().collect();
         self.replace_problems(|kind| kind == PORT_PROBLEM, problems).await;
+    }
+
+    /// Replaces the problems of etcd's API. Their kinds begin with `etcd-`.
+    pub async fn set_etcd_problems(&self, problems: Vec<(&str, String)>) {
+        self.replace_problems(is_of_etcd, problems).await;
     }
 
     async fn replace_problems(&self, is_replaced: fn(&str) -> bool, problems: Vec<(&str, String)>) {

@@ -25,6 +25,7 @@ pub mod backups;
 pub mod confinement;
 mod copy_problems;
 mod cron;
+pub mod etcd;
 pub mod images;
 pub mod ingress;
 pub mod keys;

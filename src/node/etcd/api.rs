@@ -30,7 +30,12 @@ pub(in crate::node) fn start_api(
             metrics.text().split_inclusive('\n').filter(is_of_process).collect()
         }),
     };
-    Etcd::start(backends, settings, tasks)
+    let (etcd, replica) = (Etcd::start(backends, settings, tasks), replica.clone());
+    etcd.accept_imports(Box::new(move |rows, overwrite| {
+        let keyspace = replica.space::<etcd_v3::Keyspace>();
+        Box::pin(async move { keyspace.restore(rows.into_iter(), overwrite).await })
+    }));
+    etcd
 }
 
 /// Answers at a listener until the shutdown of `tasks`.

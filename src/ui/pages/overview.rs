@@ -184,6 +184,15 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
             ),
         ]);
     }
+    if let Some(etcd) = report.and_then(|report| report.etcd.as_ref()) {
+        let [used, quota, v2] =
+            [etcd.used_bytes, etcd.quota_bytes, etcd.v2_bytes].map(model::backups::size);
+        let v2 = if etcd.v2_bytes == 0 { String::new() } else { format!("; v2: {v2}") };
+        tiles.push((
+            "Keys in etcd",
+            Cell::new(etcd.keys.to_string()).note(format!("{used} of {quota}{v2}")),
+        ));
+    }
     if let Some(FleetOverview { projects, .. }) = fleet {
         let running = projects.values().map(|line| line.tally.running).sum();
         let note = format!("running in {}", count(projects.len(), "project"));

@@ -1,20 +1,23 @@
 //! `Maintenance.Snapshot`: sends the keyspace as etcd's database, without holding the file anywhere.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use etcd_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use etcd_proto::mvccpb::KeyValue;
 use etcd_proto::{Error, leasepb};
 use etcd_v3::auth::AuthData;
 use etcd_v3::{Keyspace, Position, Version, Versions};
 use futures::{StreamExt as _, stream};
 use prost::Message;
 use ring::digest::{Context, SHA256};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::task::yield_now;
 use tonic::Status;
 
 use super::bolt::{Entries, Writer};
+use super::import::SILENCE_MAX;
 use super::schema::{self, encode_position};
 use crate::{Caller, Etcd, Messages, auth};
 
@@ -47,11 +50,21 @@ pub(crate) async fn snapshot(
         digest: Some(Context::new(&SHA256)),
         _permit: permit,
     };
-    let politely = async |response| {
-        yield_now().await;
-        Ok(response)
-    };
-    Ok(stream::iter(download).then(politely).boxed())
+    let (sender, mut receiver) = mpsc::channel(2);
+    let (done, is_done) = oneshot::channel();
+    // A task of its own releases the versions and the permit even if the client never reads again.
+    etcd.tasks.spawn_until_shutdown(async move {
+        for response in download {
+            if sender.send_timeout(Ok(response), SILENCE_MAX).await.is_err() {
+                return;
+            }
+            yield_now().await;
+        }
+        done.send(()).unwrap_or_default();
+    });
+    let failure = stream::once(is_done)
+        .filter_map(|done| ready(done.err().map(|_| Err(Error::Timeout.into()))));
+    Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).chain(failure).boxed())
 }
 
 /// Yields the file, and then its checksum.
@@ -135,17 +148,24 @@ impl Content {
     }
 
     fn history(&self) -> Entries {
-        let entry = |version: Version| {
-            (encode_position(version.position(), version.is_tombstone()), version.bytes())
-        };
         // After a restore, no version has the current revision. But `etcdutl` takes the revision from the last
         // record, so it gets an empty one, as it would write itself.
         let is_raised =
             self.versions.iter().next_back().map_or(1, Version::revision) < self.revision;
         let mark = is_raised
             .then(|| (encode_position(Position::first_of(self.revision), false), Bytes::new()));
-        Box::new(self.versions.clone().into_versions().map(entry).chain(mark))
+        Box::new(self.versions.clone().into_versions().map(|version| entry(&version)).chain(mark))
     }
+}
+
+fn entry(version: &Version) -> (Bytes, Bytes) {
+    // etcd's tombstone has only the key, and `HashKV` covers these bytes.
+    let value = if version.is_tombstone() {
+        KeyValue { mod_revision: 0, ..version.key_value() }.encode_to_vec().into()
+    } else {
+        version.bytes()
+    };
+    (encode_position(version.position(), version.is_tombstone()), value)
 }
 
 fn number(value: u64) -> Bytes {

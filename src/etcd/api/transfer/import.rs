@@ -15,8 +15,8 @@ use crate::{Caller, Etcd, Messages, auth};
 
 /// Maximum number of snapshots that are sent at once. Each keeps the versions of its moment in memory.
 const SNAPSHOTS_MAX: usize = 8;
-/// How long the server waits for the next records. A silent client would block other imports.
-const SILENCE_MAX: std::time::Duration = std::time::Duration::from_mins(1);
+/// How long the server waits for a client to send or to read. A silent one would block others.
+pub(super) const SILENCE_MAX: std::time::Duration = std::time::Duration::from_mins(1);
 
 /// Replaces the v3 keyspace with rows. The flag says whether it may have data.
 pub type Restore =

@@ -4,15 +4,16 @@
 //! seen at the moment doesn't count as gone either.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{MemberStatus, ServerHealth};
+use base::model::{MemberStatus, Node, ServerHealth};
 use model::limits::ABSENCE_DELAY;
 use model::{Problem, Standing, State};
 
 use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
-use super::services;
+use super::{etcd, services};
 use crate::ingress;
 
 /// How long a problem that is certain waits for others, with which it shares a message.
@@ -39,6 +40,7 @@ pub(super) struct Facts<'a> {
     /// The hosts that have an identity, each with what gossip knows of it.
     pub members: &'a BTreeMap<String, Option<MemberStatus>>,
     pub servers: &'a [ServerHealth],
+    pub server_nodes: &'a [Arc<Node>],
     /// Seconds since 1970.
     pub now: u64,
 }
@@ -108,6 +110,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     quorum(facts, &mut search);
     hosts(facts, &mut search);
     disks(facts.state, &mut search);
+    etcd::search(facts.server_nodes, &mut search);
     services::search(facts.state, &mut search);
     for (name, problem) in ingress::endings(facts.state, facts.now) {
         let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };

@@ -25,6 +25,7 @@
 mod admin;
 mod cause;
 mod courier;
+mod etcd;
 mod find;
 mod forms;
 mod lead;

@@ -48,18 +48,22 @@ pub enum Kind {
     QuorumAtRisk,
     /// A host or its Engine doesn't answer.
     HostDown,
+    /// etcd's API refuses writes.
+    EtcdFull,
     /// A service lacks copies that work.
     TooFewCopies,
     /// A container exits again and again.
     CrashLoop,
     /// The kernel has killed a process of a container.
     OutOfMemory,
-    /// The last version of a project has failed.
+    /// The last version of a project has failed, or etcd's port waits for the upgrade of a server.
     UpdateFailed,
     /// A container has ended with an error, and is not started again.
     JobFailed,
     /// A file system is nearly full.
     DiskFull,
+    /// Most of etcd's quota is used.
+    EtcdNearlyFull,
     /// A certificate of the ingress is near its end.
     CertificateEnding,
     /// A backup, a pruning or a check has failed, or is late.

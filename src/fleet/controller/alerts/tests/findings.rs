@@ -16,13 +16,20 @@ use crate::alerts::records::{Alert, Kind};
 struct Watch {
     members: BTreeMap<String, Option<MemberStatus>>,
     servers: Vec<ServerHealth>,
+    nodes: Vec<std::sync::Arc<base::model::Node>>,
     open: Vec<Alert>,
 }
 
 impl Watch {
     /// `KIND SUBJECT HOLD` for each finding.
     fn look(&mut self, state: &State) -> String {
-        let facts = Facts { state, members: &self.members, servers: &self.servers, now: 0 };
+        let facts = Facts {
+            state,
+            members: &self.members,
+            servers: &self.servers,
+            server_nodes: &self.nodes,
+            now: 0,
+        };
         let found = find(facts, &self.open);
         self.open = found
             .iter()
@@ -209,4 +216,19 @@ fn one_alert_stands_for_what_is_too_many_and_text_is_one_short_line() {
         text.len() <= 400 && text.starts_with("host h1 can't run containers: a    éa"),
         "{text}"
     );
+}
+
+#[test]
+fn a_problem_of_etcd_is_one_alert_for_all_servers() {
+    let mut watch = Watch::default();
+    for (kind, expected) in [
+        ("etcd-port", "update_failed etcd 600s"),
+        ("etcd-nearly-full", "etcd_nearly_full  2s"),
+        ("etcd-full", "etcd_full  2s, etcd_nearly_full  2s"),
+        ("docker", ""),
+    ] {
+        let meta = [(format!("portolan-problem-{kind}"), "text".to_owned())].into();
+        watch.nodes = vec![base::model::Node { meta, ..Default::default() }.into(); 3];
+        assert_eq!(watch.look(&State::default()), expected);
+    }
 }

@@ -1,0 +1,217 @@
+//! What backups, `status` and upgrades do with etcd's keyspaces.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::harness::{ETCD_PORT, Endpoint, one_server};
+use crate::harness::{
+    Agent, Cluster, Role, command, free_address, is_consul, program, shared_input, until, within,
+};
+use crate::tokens::unpack_release;
+
+const LIMIT: Duration = Duration::from_mins(1);
+
+fn admin_socket(agent: &Agent) -> String {
+    format!("unix://{}/admin.sock", agent.data_dir().display())
+}
+
+fn open_port(agent: &Agent) -> String {
+    agent.http().address().to_string()
+}
+
+async fn snapshot(address: &str, verb: &str, file: &str) -> String {
+    let (code, text) = command(&["snapshot", verb, file], &[("CONSUL_HTTP_ADDR", address)]).await;
+    assert_eq!(code, 0, "{text}");
+    text
+}
+
+/// Returns all that `status` prints.
+async fn wait_for_status(address: &str, code: i32, text: &str) -> String {
+    let status = || async { command(&["status"], &[("CONSUL_HTTP_ADDR", address)]).await };
+    let probe =
+        || async { Some(status().await).filter(|found| found.0 == code && found.1.contains(text)) };
+    match within(LIMIT, probe).await {
+        Some((_, all)) => all,
+        None => panic!("status does not print {text:?}: {:?}", status().await),
+    }
+}
+
+/// Sets the key `a` in all three keyspaces.
+async fn write(server: &Agent, value: &str) {
+    server.http().put_ok("/v1/kv/a", value).await;
+    Endpoint::of(server).connect().await.put("a", value).await;
+    assert_eq!(
+        Endpoint::of(server).http().put(&format!("/v2/keys/a?value={value}"), "").await.status
+            / 100,
+        2
+    );
+}
+
+/// The values of `a` in Consul's keys, in v3 and in v2.
+async fn read(server: &Agent) -> [String; 3] {
+    let v3 = Endpoint::of(server).connect().await.get("a").await.unwrap().value;
+    let v2 = Endpoint::of(server).http().get("/v2/keys/a?quorum=true").await.json();
+    let consul = server.http().get("/v1/kv/a?raw").await.text();
+    [consul, v3.escape_ascii().to_string(), v2["node"]["value"].as_str().unwrap().to_owned()]
+}
+
+/// Stops the server gracefully, so that it starts from its rows and not from the log.
+async fn restart(server: &mut Agent) {
+    server.terminate();
+    server.wait_for_exit().await;
+    server.start();
+    Endpoint::of(server).wait_until_ready().await;
+    server.wait_until_ready().await;
+}
+
+fn files_of(archive: &str) -> Vec<String> {
+    let mut archive =
+        tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap()));
+    archive
+        .entries()
+        .unwrap()
+        .map(|entry| entry.unwrap().path().unwrap().display().to_string())
+        .collect()
+}
+
+#[tokio::test]
+async fn only_a_full_backup_has_and_replaces_the_keyspaces() {
+    if is_consul() {
+        return;
+    }
+    let (folder, mut server) = (TempDir::new().unwrap(), one_server(&[]).await);
+    let [early, full, consul] =
+        ["early", "full", "consul"].map(|name| folder.path().join(name).display().to_string());
+    let (admin, open) = (admin_socket(&server), open_port(&server));
+    server.http().put_ok("/v1/kv/a", "0").await;
+    snapshot(&admin, "save", &early).await;
+    write(&server, "1").await;
+    assert!(!snapshot(&admin, "save", &full).await.contains("etcd"));
+    assert!(snapshot(&open, "save", &consul).await.contains("etcd's API was left out"));
+    assert_eq!(
+        files_of(&full),
+        ["meta.json", "state.bin", "etcd.bin", "etcd-v2.bin", "SHA256SUMS"]
+    );
+    assert_eq!([files_of(&early).len(), files_of(&consul).len()], [3, 3]);
+
+    write(&server, "2").await;
+    snapshot(&open, "restore", &consul).await;
+    assert!(snapshot(&open, "restore", &full).await.contains("etcd's API was left out"));
+    assert_eq!(read(&server).await, ["1", "2", "2"]);
+    assert!(
+        snapshot(&admin, "restore", &early).await.contains("has no etcd.bin and no etcd-v2.bin")
+    );
+    restart(&mut server).await;
+    assert_eq!(read(&server).await, ["0", "2", "2"]);
+    assert_eq!(snapshot(&admin, "restore", &full).await, "Restored snapshot\n");
+    restart(&mut server).await;
+    assert_eq!(read(&server).await, ["1", "1", "1"]);
+}
+
+#[tokio::test]
+async fn status_reports_the_quota_and_shows_prefixes_only_to_administrators() {
+    if is_consul() {
+        return;
+    }
+    let server = one_server(&["etcd { quota_bytes = 1000000 }", "ui = true"]).await;
+    let mut agent =
+        Agent::new("agent", free_address(), &Role::Client { join: vec![server.address()] }, &[]);
+    agent.start();
+    let (admin, endpoint) = (admin_socket(&server), Endpoint::of(&server));
+    assert!(!wait_for_status(&admin, 0, "All is well").await.contains("etcd"));
+
+    let channel = endpoint.connect().await;
+    channel.put("/private/events/1", &"x".repeat(750_000)).await;
+    let shown = wait_for_status(&admin, 1, "Most is used by /private/events/ (751 kB)").await;
+    assert!(shown.contains("etcd has 1 key, and uses 751 kB of its quota of 1000 kB"), "{shown}");
+    for address in [open_port(&server), open_port(&agent)] {
+        assert!(!wait_for_status(&address, 1, "has passed 70 %").await.contains("private"));
+    }
+    let page = server.http().get("/ui/").await.text();
+    assert!(
+        page.contains("751 kB of 1000 kB")
+            && page.contains("has passed 70 %")
+            && !page.contains("private"),
+        "{page}"
+    );
+
+    channel.put("more", &"x".repeat(200_000)).await;
+    let refused =
+        endpoint.post("/v3/kv/put", &json!({"key": "YQ==", "value": "A".repeat(100_000)})).await;
+    assert!(refused.text().contains("space exceeded"));
+    wait_for_status(&open_port(&agent), 2, "refuses writes").await;
+    endpoint.post("/v3/kv/deleterange", &json!({"key": "AA==", "range_end": "AA=="})).await;
+    endpoint.post("/v3/kv/compaction", &json!({"revision": 4, "physical": true})).await;
+    let put = || async {
+        (endpoint.post("/v3/kv/put", &json!({"key": "YQ=="})).await.status == 200).then_some(())
+    };
+    until("there is room", LIMIT, put).await;
+    wait_for_status(&admin, 0, "All is well").await;
+}
+
+/// Restarts a server with another program and this content of its extra configuration file.
+async fn replace(cluster: &mut Cluster, at: usize, program: &Path, (file, config): (&Path, &str)) {
+    let mut server = cluster.servers.remove(at).with_program(program.to_owned());
+    server.terminate();
+    server.wait_for_exit().await;
+    std::fs::write(file, config).unwrap();
+    server.start();
+    server.wait_until_ready().await;
+    let http = server.http();
+    let put = || async { (http.try_put("/v1/kv/b", "").await.ok()?.status == 200).then_some(()) };
+    until("the cluster takes writes", LIMIT, put).await;
+    cluster.servers.insert(at, server);
+}
+
+#[tokio::test]
+async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back() {
+    let Some(packed) = shared_input("released/42155b5/portolan.xz").filter(|_| !is_consul()) else {
+        return;
+    };
+    let folder = TempDir::new().unwrap();
+    let (old, new, file) =
+        (unpack_release(&packed, folder.path()), program(), folder.path().join("etcd.hcl"));
+    std::fs::write(&file, "").unwrap();
+    let join = [(); 3].map(|()| free_address());
+    let mut cluster = Cluster { servers: Vec::new() };
+    for (name, address) in ["s1", "s2", "s3"].into_iter().zip(join) {
+        let server =
+            Agent::new(name, address, &Role::Server { expect: 3, join: join.to_vec() }, &[]);
+        let mut server = server.with_program(old.clone()).with_file(&file);
+        server.start();
+        cluster.servers.push(server);
+    }
+    cluster.wait_for_voters().await;
+
+    for at in 0..2 {
+        replace(&mut cluster, at, &new, (&file, ETCD_PORT)).await;
+    }
+    wait_for_status(&open_port(&cluster.servers[0]), 1, "host s2: the port for etcd's clients")
+        .await;
+    for address in join {
+        assert!(tokio::net::TcpStream::connect(Endpoint::at(address).0).await.is_err());
+    }
+    replace(&mut cluster, 2, &new, (&file, ETCD_PORT)).await;
+    for endpoint in join.map(Endpoint::at) {
+        endpoint.wait_until_ready().await;
+    }
+    wait_for_status(&open_port(&cluster.servers[0]), 0, "All is well").await;
+
+    let backup = folder.path().join("backup").display().to_string();
+    snapshot(&admin_socket(&cluster.servers[0]), "save", &backup).await;
+    replace(&mut cluster, 0, &old, (&file, "")).await;
+    snapshot(&admin_socket(&cluster.servers[0]), "restore", &backup).await;
+    replace(&mut cluster, 0, &new, (&file, ETCD_PORT)).await;
+    for endpoint in join.map(Endpoint::at) {
+        endpoint.wait_until_ready().await;
+        let put = || async {
+            (endpoint.post("/v3/kv/put", &json!({"key": "YQ=="})).await.status == 200).then_some(())
+        };
+        until("the server knows of the upgrade", LIMIT, put).await;
+    }
+    write(&cluster.servers[0], "1").await;
+    assert_eq!(read(&cluster.servers[2]).await, ["1", "1", "1"]);
+}
