@@ -47,6 +47,7 @@ struct CalibrationCase {
 const CALIBRATION: &[CalibrationCase] = &[
     case(Kind::Etcd, Workload::Register, Level::Default, &[FaultKind::Partition], Validity::Valid),
     case(Kind::Etcd, Workload::Register, Level::Stale, &[FaultKind::Partition], Validity::Invalid),
+    case(Kind::Etcd, Workload::Events, Level::Default, &[FaultKind::Partition], Validity::Valid),
     case(Kind::Consul, Workload::Register, Level::Strong, &[FaultKind::Partition], Validity::Valid),
     case(
         Kind::Consul,
@@ -57,6 +58,13 @@ const CALIBRATION: &[CalibrationCase] = &[
     ),
     case(Kind::Ours, Workload::Register, Level::Default, &[FaultKind::Partition], Validity::Valid),
     case(Kind::Ours, Workload::Register, Level::Stale, &[FaultKind::Partition], Validity::Invalid),
+    case(
+        Kind::OursEtcd,
+        Workload::Register,
+        Level::Stale,
+        &[FaultKind::Partition],
+        Validity::Invalid,
+    ),
     case(Kind::Ours, Workload::Lock, Level::Default, &[FaultKind::Pause], Validity::Valid),
     case(
         Kind::Ours,
@@ -110,23 +118,30 @@ pub(crate) fn calibrate(args: &CampaignArgs) -> anyhow::Result<Validity> {
     Ok(if as_expected { Validity::Valid } else { Validity::Invalid })
 }
 
+/// Each of Portolan's APIs with each of its workloads.
+fn workloads() -> Vec<(Kind, Workload)> {
+    let consul = Workload::ALL.iter().map(|workload| (Kind::Ours, *workload));
+    consul.chain(Workload::ETCD.iter().map(|workload| (Kind::OursEtcd, *workload))).collect()
+}
+
 /// Runs every workload once and returns the worst verdict.
 pub(crate) fn all(args: &CampaignArgs) -> anyhow::Result<Validity> {
     let mut table = vec![
-        "| workload | operations | ops/s | longest outage | verdict |".to_owned(),
-        "|---|---|---|---|---|".to_owned(),
+        "| workload | operations | ops/s | longest outage | verdict | target |".to_owned(),
+        "|---|---|---|---|---|---|".to_owned(),
     ];
     let mut worst = Validity::Valid;
-    for (seed, workload) in (args.seed..).zip(Workload::ALL) {
-        let settings = settings(*workload, seed, args.time, &args.paths);
+    for (seed, (target, workload)) in (args.seed..).zip(workloads()) {
+        let settings = Settings { target, ..settings(workload, seed, args.time, &args.paths) };
         let summary = run_and_print(&settings)?;
         table.push(format!(
-            "| {} | {} | {} | {} ms | {} |",
+            "| {} | {} | {} | {} ms | {} | {} |",
             workload.name(),
             summary.stats.operations,
             summary.stats.ops_per_second,
             summary.stats.longest_outage_ms,
-            summary.verdict
+            summary.verdict,
+            target.name()
         ));
         worst = worse(worst, summary.verdict);
     }
@@ -140,12 +155,14 @@ pub(crate) fn soak(soak: &SoakArgs) -> anyhow::Result<Validity> {
     let until = Instant::now() + Duration::from_secs(soak.minutes * 60);
     let mut ledger = Ledger::open(&soak.ledger)?;
     let mut worst = Validity::Valid;
+    let workloads = workloads();
     while Instant::now() < until {
         let seed = ledger.next_seed();
         let turn = usize::try_from(seed)?;
-        let workload = Workload::ALL[turn % Workload::ALL.len()];
-        let round = turn / Workload::ALL.len();
+        let (target, workload) = workloads[turn % workloads.len()];
+        let round = turn / workloads.len();
         let settings = Settings {
+            target,
             nodes: if round.is_multiple_of(2) { 3 } else { 5 },
             nemesis: SOAK_FAULTS[round % SOAK_FAULTS.len()].to_vec(),
             ..settings(workload, seed, soak.time, &soak.paths)

@@ -117,12 +117,12 @@ pub(crate) fn history(history: &[Op], plan: &Plan) -> Vec<String> {
         let locks = filter_ops(history, is_lock_op);
         violations
             .extend(findings_of("lock", lock::check(&locks, &lock::Options { unfenced: false })));
-        let bound = TIME_BOUND_MARGIN.saturating_add(nanos(plan.fault_duration));
+        let bound = time_bound(plan);
         violations
             .extend(findings_of("session", session::check(&locks, &session::Options { bound })));
     }
     if plan.workloads.contains(&Workload::Watches) {
-        let faults = vec![(0, nanos(plan.fault_duration).saturating_add(TIME_BOUND_MARGIN))];
+        let faults = vec![(0, time_bound(plan))];
         let options = watch::Options { faults, ..watch::Options::default() };
         let watched = filter_ops(history, |action| is_key_op(action) || is_watch(action));
         violations.extend(findings_of("watch", watch::check(&watched, &options)));
@@ -132,7 +132,7 @@ pub(crate) fn history(history: &[Op], plan: &Plan) -> Vec<String> {
 
 /// Returns a checker's findings. An unknown verdict is not a finding, because a seed may produce
 /// few operations for that checker.
-fn findings_of(checker: &str, verdict: Verdict) -> Vec<String> {
+pub(crate) fn findings_of(checker: &str, verdict: Verdict) -> Vec<String> {
     match verdict {
         Verdict::Valid | Verdict::Unknown { .. } => Vec::new(),
         Verdict::Invalid { findings } => {
@@ -147,11 +147,11 @@ fn findings_of(checker: &str, verdict: Verdict) -> Vec<String> {
     }
 }
 
-fn filter_ops(history: &[Op], predicate: impl Fn(&Action) -> bool) -> Vec<Op> {
+pub(crate) fn filter_ops(history: &[Op], predicate: impl Fn(&Action) -> bool) -> Vec<Op> {
     history.iter().filter(|op| predicate(&op.action)).cloned().collect()
 }
 
-fn is_key_op(action: &Action) -> bool {
+pub(crate) fn is_key_op(action: &Action) -> bool {
     match action {
         Action::Write(write) => write.key.starts_with("key/"),
         Action::Read { key, .. } => key.starts_with("key/"),
@@ -179,6 +179,11 @@ fn is_lock_op(action: &Action) -> bool {
             | Action::Release { .. }
             | Action::Use { .. }
     )
+}
+
+/// How late a session may end, or a watch return, in nanoseconds.
+pub(crate) fn time_bound(plan: &Plan) -> u64 {
+    TIME_BOUND_MARGIN.saturating_add(nanos(plan.fault_duration))
 }
 
 fn nanos(span: Duration) -> u64 {

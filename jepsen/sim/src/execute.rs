@@ -17,7 +17,7 @@ use crate::server;
 /// How long a watch waits.
 const WATCH_WAIT: Duration = Duration::from_secs(4);
 /// A client gives up after this long without a response.
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Executes one operation. Without a response, a read has failed and any other operation is
 /// unknown.

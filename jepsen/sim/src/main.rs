@@ -3,7 +3,8 @@
 //!
 //! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
 //! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
-//! the real code. One seed in five runs the scheduler on these servers (`fleet`).
+//! the real code. One seed in five runs the scheduler on these servers (`fleet`), and one in ten
+//! runs etcd's API (`etcd`).
 //!
 //! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
 
@@ -11,6 +12,7 @@ mod batch;
 mod check;
 mod clients;
 mod elections;
+mod etcd;
 mod execute;
 mod fleet;
 mod nemesis;
@@ -65,6 +67,9 @@ enum Command {
         /// Runs only the seeds of the scheduler.
         #[arg(long)]
         scheduler: bool,
+        /// Runs only the seeds of etcd's API.
+        #[arg(long, conflicts_with = "scheduler")]
+        etcd: bool,
     },
     /// Searches for every planted bug. `.ci/planted` builds the binary that contains them.
     Planted {
@@ -88,8 +93,9 @@ enum Command {
 fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::One { seed, json, history } => run_one(seed, json, history.as_deref()),
-        Command::Run { from, seeds, jobs, until_found, scheduler } => {
+        Command::Run { from, seeds, jobs, until_found, scheduler, etcd } => {
             let chosen = (from..).filter(|seed| !scheduler || fleet::is_scheduler_seed(*seed));
+            let chosen = chosen.filter(|seed| !etcd || etcd::is_etcd_seed(*seed));
             run(chosen.take(usize::try_from(seeds)?), jobs, until_found)
         }
         Command::Planted { from, seeds, jobs, tests, only } => {

@@ -11,6 +11,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::etcd::is_etcd_seed;
 use crate::plan::{Fault, Plan};
 use crate::server::{Crash, Server};
 use crate::shared::SharedState;
@@ -49,7 +50,8 @@ impl Nemesis {
         let server = |number| {
             let expect = if number <= plan.servers { expect } else { 0 };
             let mut server = Server::new(number, expect, root.join(format!("n{number}")));
-            server.has_version = crate::fleet::is_scheduler_seed(plan.seed);
+            server.has_version =
+                crate::fleet::is_scheduler_seed(plan.seed) || is_etcd_seed(plan.seed);
             (number, server)
         };
         Self {
@@ -307,6 +309,11 @@ impl Nemesis {
         let started = server.start(self.world, &self.plan).await;
         started.map_err(|error| format!("server {number} does not start: {error}"))?;
         self.shared.set_running(number, server.replica());
+        if is_etcd_seed(self.plan.seed)
+            && let Some(gateway) = server.start_gateway()
+        {
+            self.shared.set_gateway(number, gateway);
+        }
         self.publish_members();
         Ok(())
     }

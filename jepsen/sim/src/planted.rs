@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use portolan_jepsen::planted::{BUGS, Bug};
 
-use crate::{batch, fleet};
+use crate::{batch, etcd, fleet};
 
 /// How many seeds are tried before the unit tests. Most bugs that the simulation finds at all, it finds so soon.
 const FIRST_SEEDS: u64 = 10;
@@ -64,7 +64,7 @@ pub(crate) async fn search(search: &Search) -> anyhow::Result<(usize, usize)> {
 /// Describes what has found the bug.
 async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
     let (middle, end) = (search.from + search.seeds.min(FIRST_SEEDS), search.from + search.seeds);
-    if is_in_scheduler(bug) {
+    if is_in_scheduler(bug) || is_in_etcd(bug) {
         return simulate(search, search.from..end, bug).await;
     }
     if let Some(finder) = simulate(search, search.from..middle, bug).await? {
@@ -80,9 +80,14 @@ fn is_in_scheduler(bug: &Bug) -> bool {
     bug.files.starts_with("src/fleet/")
 }
 
-/// Runs the seeds of the scheduler for a bug of the scheduler, and the other seeds for any other bug.
+fn is_in_etcd(bug: &Bug) -> bool {
+    bug.files.starts_with("src/etcd/")
+}
+
+/// Runs those of the seeds that test the part with the bug.
 async fn simulate(search: &Search, seeds: Range<u64>, bug: &Bug) -> anyhow::Result<Option<String>> {
     let seeds = seeds.filter(|seed| fleet::is_scheduler_seed(*seed) == is_in_scheduler(bug));
+    let seeds = seeds.filter(|seed| etcd::is_etcd_seed(*seed) == is_in_etcd(bug));
     let bug = bug.number;
     let totals = batch::run(seeds, search.jobs, true, Some(bug), |_, _| {}).await?;
     let Some((seed, violation)) = totals.failed.first() else { return Ok(None) };

@@ -13,7 +13,7 @@ use crate::clients::Client;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::shared::SharedState;
-use crate::{check, elections, fleet};
+use crate::{check, elections, etcd, fleet};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(crate) struct Outcome {
     pub(crate) terms: u64,
     /// How often each fault was injected.
     pub(crate) faults: std::collections::BTreeMap<String, u64>,
-    /// How often each optional feature of the scheduler has acted.
+    /// How often each optional feature of the scheduler or of etcd's API has acted.
     pub(crate) exercised: std::collections::BTreeMap<String, u64>,
     /// A checksum of the history and of the servers' progress. The same seed gives the same trace.
     pub(crate) trace: String,
@@ -81,12 +81,15 @@ async fn simulate(
     } else {
         findings.violations.extend(run_scenario(world, plan, &shared, &mut nemesis).await.err());
     }
-    let fleet::Findings { mut violations, history: runs, commands, exercised } = findings;
+    let fleet::Findings { mut violations, history: runs, commands, mut exercised } = findings;
     nemesis.stop_all().await;
     let history = shared.history();
     violations.extend(PANICS.lock().iter().cloned());
     violations.extend(world.witness.broken());
-    if violations.is_empty() {
+    if etcd::is_etcd_seed(plan.seed) {
+        violations.extend(etcd::violations(&history, plan));
+        exercised = etcd::exercised(&history);
+    } else if violations.is_empty() {
         violations.extend(check::history(&history, plan));
     }
     let lines: Vec<String> =
@@ -122,8 +125,12 @@ async fn run_scenario(
     nemesis.bootstrap().await?;
     check::wait_until_available(shared, Duration::from_secs(20)).await?;
     let mut clients = JoinSet::new();
-    for client_index in 0..plan.clients {
-        clients.spawn(Client::new(shared.clone(), plan, client_index).run());
+    if etcd::is_etcd_seed(plan.seed) {
+        etcd::spawn_clients(shared, plan, &mut clients);
+    } else {
+        for client_index in 0..plan.clients {
+            clients.spawn(Client::new(shared.clone(), plan, client_index).run());
+        }
     }
     nemesis.inject_faults().await?;
     nemesis.heal_all().await?;
@@ -139,9 +146,14 @@ async fn run_scenario(
         ended.map_err(|error| format!("a client failed: {error}"))?;
     }
     check::wait_until_converged(shared, Duration::from_secs(20)).await?;
-    check::final_reads(shared).await;
+    if !etcd::is_etcd_seed(plan.seed) {
+        check::final_reads(shared).await;
+    }
     if portolan::time::now() < healthy_at {
         tokio::time::sleep_until(healthy_at).await;
+    }
+    if etcd::is_etcd_seed(plan.seed) {
+        etcd::final_reads(shared).await?;
     }
     elections::check(world, shared).await?;
     match world.witness.broken().first() {

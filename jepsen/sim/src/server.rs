@@ -11,6 +11,7 @@ use portolan::telemetry::Metrics;
 use raft::sim::World;
 use tokio::sync::{mpsc, watch};
 
+use crate::etcd::Gateway;
 use crate::plan::Plan;
 
 /// How a server's process crashes.
@@ -52,6 +53,13 @@ impl Server {
     /// Returns the replica if the process is running, and a receiver that signals its crash.
     pub(crate) fn replica(&self) -> Option<(Replica, watch::Receiver<u64>)> {
         self.process.as_ref().map(|process| (process.replica.clone(), self.incarnation.subscribe()))
+    }
+
+    /// Starts etcd's API, if the process is running.
+    pub(crate) fn start_gateway(&self) -> Option<Gateway> {
+        self.process
+            .as_ref()
+            .map(|process| Gateway::start(self.number, &process.replica, &process.tasks))
     }
 
     pub(crate) fn is_running(&self) -> bool {

@@ -11,6 +11,8 @@ use portolan_jepsen::history::Op;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::etcd::Gateway;
+
 /// A client's handle to a running server: its replica and its incarnation number.
 pub(crate) type ServerHandle = (Replica, watch::Receiver<u64>);
 
@@ -25,6 +27,7 @@ struct Inner {
     /// The last value that [`SharedState::now`] returned.
     last: Mutex<u64>,
     running_servers: Mutex<BTreeMap<u64, ServerHandle>>,
+    gateways: Mutex<BTreeMap<u64, Gateway>>,
     history: Mutex<Vec<Op>>,
     clients: AtomicU64,
     values: AtomicU64,
@@ -39,6 +42,7 @@ impl SharedState {
             started: portolan::time::now(),
             last: Mutex::default(),
             running_servers: Mutex::default(),
+            gateways: Mutex::default(),
             history: Mutex::default(),
             clients: AtomicU64::new(0),
             values: AtomicU64::new(1),
@@ -61,9 +65,11 @@ impl SharedState {
     /// Makes a server available to clients, or unavailable if `handle` is `None`.
     pub(crate) fn set_running(&self, server: u64, handle: Option<ServerHandle>) {
         let mut running_servers = self.inner.running_servers.lock();
-        match handle {
-            Some(handle) => drop(running_servers.insert(server, handle)),
-            None => drop(running_servers.remove(&server)),
+        if let Some(handle) = handle {
+            running_servers.insert(server, handle);
+        } else {
+            running_servers.remove(&server);
+            self.inner.gateways.lock().remove(&server);
         }
     }
 
@@ -71,6 +77,16 @@ impl SharedState {
     pub(crate) fn running_servers(&self) -> Vec<(u64, ServerHandle)> {
         let running_servers = self.inner.running_servers.lock();
         running_servers.iter().map(|(server, handle)| (*server, handle.clone())).collect()
+    }
+
+    pub(crate) fn set_gateway(&self, server: u64, gateway: Gateway) {
+        self.inner.gateways.lock().insert(server, gateway);
+    }
+
+    /// Returns etcd's API on a running server, and a receiver that signals the server's crash.
+    pub(crate) fn gateway(&self, server: u64) -> Option<(Gateway, watch::Receiver<u64>)> {
+        let (_, incarnation) = self.inner.running_servers.lock().get(&server)?.clone();
+        Some((self.inner.gateways.lock().get(&server)?.clone(), incarnation))
     }
 
     pub(crate) fn record(&self, op: Op) {

@@ -7,6 +7,7 @@ pub mod append;
 pub mod catalog;
 pub mod certificate;
 pub mod dns;
+pub mod events;
 pub mod hygiene;
 pub mod lock;
 pub mod membership;

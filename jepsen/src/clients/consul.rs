@@ -92,7 +92,10 @@ impl ConsulClient {
                 .await
                 .map_err(ClientError::Failed),
             Action::Members { level } => self.members(*level).await,
-            Action::Use { .. } | Action::UseUnfenced { .. } => Err(unsupported(action)),
+            Action::Use { .. }
+            | Action::UseUnfenced { .. }
+            | Action::Events { .. }
+            | Action::Compact { .. } => Err(unsupported(action)),
         }
     }
 }

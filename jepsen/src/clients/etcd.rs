@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::history::{Action, Answer};
 
 use super::client::{Client, ClientError, OutcomeFuture, outcome, unsupported};
-use super::http::{Connection, Response};
+use super::http::{Connection, Handler, Response};
 
 /// etcd's errors for a request that it did not propose.
 const DEFINITE_FAILURES: &[&str] =
@@ -27,6 +27,11 @@ impl EtcdClient {
     /// Creates a client of the member at this address. Each action times out after `limit`.
     pub fn new(member: IpAddr, limit: Duration) -> Self {
         Self { http: Connection::new(SocketAddr::from((member, 2379)), limit) }
+    }
+
+    /// Creates a client of a gateway in this process.
+    pub fn in_process(gateway: Box<dyn Handler>, limit: Duration) -> Self {
+        Self { http: Connection::in_process(gateway, limit) }
     }
 
     /// Sends one request and parses the JSON response.
@@ -51,6 +56,8 @@ impl EtcdClient {
             Action::Read { key, level } => self.read(key, *level).await,
             Action::Scan { prefix, level } => self.scan(prefix, *level).await,
             Action::Watch { key, after } => self.watch(key, *after).await,
+            Action::Events { prefix, after } => self.events(prefix, *after).await,
+            Action::Compact { revision } => self.compact(*revision).await,
             Action::Append { key, element } => self.append(key, *element).await,
             Action::List { key, level } => self.list(key, *level).await,
             Action::Lists { steps } => self.lists(steps).await,

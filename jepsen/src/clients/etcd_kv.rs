@@ -162,7 +162,7 @@ fn parse_entry(json: &Value) -> Option<Entry> {
 }
 
 /// Returns the end of the key range with this prefix, by incrementing the last byte.
-fn prefix_end(prefix: &str) -> Vec<u8> {
+pub(super) fn prefix_end(prefix: &str) -> Vec<u8> {
     let mut bytes = prefix.as_bytes().to_vec();
     if let Some(last) = bytes.last_mut() {
         *last = last.saturating_add(1);

@@ -33,8 +33,9 @@ impl EtcdClient {
 
     pub(super) async fn time_to_live(&mut self, session: &str) -> Result<Answer, ClientError> {
         let answer = self.request("/v3/lease/timetolive", &json!({ "ID": session })).await?;
-        // An expired lease has a TTL of -1, which doesn't parse as an unsigned number.
-        Ok(Answer::Alive { alive: number(&answer["TTL"]).is_some() })
+        // An expired lease has a TTL of -1, which doesn't parse as an unsigned number. In a
+        // lease's last second the TTL is 0, which the gateway omits.
+        Ok(Answer::Alive { alive: answer["TTL"].is_null() || number(&answer["TTL"]).is_some() })
     }
 
     pub(super) async fn acquire(

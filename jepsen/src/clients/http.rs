@@ -4,11 +4,12 @@
 //! then take effect twice.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
-use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{HOST, HeaderMap};
 use hyper::{Method, Request, StatusCode};
@@ -60,10 +61,26 @@ impl Response {
     }
 }
 
+type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+/// The future of a [`Handler`]'s response.
+pub type HandlerFuture = Pin<Box<dyn Future<Output = hyper::Response<Body>> + Send>>;
+
+/// A server that takes requests without a socket, as in the simulation.
+pub trait Handler: std::fmt::Debug + Send + Sync {
+    /// Answers one request.
+    fn call(&self, request: Request<Full<Bytes>>) -> HandlerFuture;
+}
+
+#[derive(Debug)]
+enum Server {
+    Remote(SocketAddr),
+    InProcess(Box<dyn Handler>),
+}
+
 /// A connection to one server. It is opened on demand and closed after any error.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    server: SocketAddr,
+    server: Server,
     limit: Duration,
     open: Option<OpenConnection>,
 }
@@ -79,7 +96,11 @@ impl Connection {
     /// Creates a connection to `server`. Each request times out after `limit`, including the time
     /// to connect.
     pub(crate) fn new(server: SocketAddr, limit: Duration) -> Self {
-        Self { server, limit, open: None }
+        Self { server: Server::Remote(server), limit, open: None }
+    }
+
+    pub(crate) fn in_process(handler: Box<dyn Handler>, limit: Duration) -> Self {
+        Self { server: Server::InProcess(handler), limit, open: None }
     }
 
     /// Returns the timeout of one request.
@@ -114,7 +135,7 @@ impl Connection {
         path: &str,
         body: Vec<u8>,
         wait: Duration,
-        parse: impl Fn(&[u8]) -> Option<T>,
+        mut parse: impl FnMut(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, HttpError> {
         let deadline = Instant::now() + wait;
         let response = self.send(Method::POST, path, body, deadline).await?;
@@ -143,22 +164,35 @@ impl Connection {
         path: &str,
         body: Vec<u8>,
         deadline: Instant,
-    ) -> Result<hyper::Response<Incoming>, HttpError> {
-        let request =
-            Request::builder().method(method).uri(path).header(HOST, self.server.to_string());
+    ) -> Result<hyper::Response<Body>, HttpError> {
+        let mut request = Request::builder().method(method).uri(path);
+        if let Server::Remote(server) = &self.server {
+            request = request.header(HOST, server.to_string());
+        }
         let request = request.body(Full::new(Bytes::from(body)));
         let mut request =
             request.map_err(|error| HttpError::NotSent(format!("{path}: {error}")))?;
+        let timed_out = || HttpError::NoResponse("no answer in time".to_owned());
+        let server = match &self.server {
+            Server::Remote(server) => *server,
+            Server::InProcess(handler) => {
+                return timeout_at(deadline, handler.call(request))
+                    .await
+                    .map_err(|_elapsed| timed_out());
+            }
+        };
         // An idle connection may have been closed. If the request wasn't sent, retry on a new one.
         loop {
             let mut open = match self.open.take() {
                 Some(open) if !open.sender.is_closed() => open,
-                Some(_) | None => self.connect(deadline).await?,
+                Some(_) | None => Self::connect(server, deadline).await?,
             };
             match timeout_at(deadline, open.sender.try_send_request(request)).await {
                 Ok(Ok(response)) => {
                     self.open = Some(open);
-                    return Ok(response);
+                    return Ok(
+                        response.map(|body| body.map_err(std::io::Error::other).boxed_unsync())
+                    );
                 }
                 Ok(Err(mut error)) => match error.take_message() {
                     Some(unsent) if Instant::now() < deadline => request = unsent,
@@ -167,13 +201,12 @@ impl Connection {
                         return Err(HttpError::NoResponse(format!("no answer: {}", error.error())));
                     }
                 },
-                Err(_) => return Err(HttpError::NoResponse("no answer in time".to_owned())),
+                Err(_) => return Err(timed_out()),
             }
         }
     }
 
-    async fn connect(&self, deadline: Instant) -> Result<OpenConnection, HttpError> {
-        let server = self.server;
+    async fn connect(server: SocketAddr, deadline: Instant) -> Result<OpenConnection, HttpError> {
         let not_sent =
             |reason: String| HttpError::NotSent(format!("connecting to {server}: {reason}"));
         let stream = match timeout_at(deadline, TcpStream::connect(server)).await {

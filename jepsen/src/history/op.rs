@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::events::Message;
+
 /// One client operation, from its invocation to its completion.
 ///
 /// A client performs one operation at a time. After an [`Outcome::Unknown`] it continues under a
@@ -231,6 +233,18 @@ pub enum Action {
         /// The consistency level.
         level: Level,
     },
+    /// Receives the changes of all keys with a prefix for a while.
+    Events {
+        /// The key prefix.
+        prefix: String,
+        /// The stream starts with the revision after this one.
+        after: u64,
+    },
+    /// Discards the history before a revision.
+    Compact {
+        /// The oldest revision that stays.
+        revision: u64,
+    },
 }
 
 impl Action {
@@ -240,6 +254,7 @@ impl Action {
             Self::Read { .. }
             | Self::Scan { .. }
             | Self::Watch { .. }
+            | Self::Events { .. }
             | Self::List { .. }
             | Self::SessionInfo { .. }
             | Self::Lookup { .. }
@@ -248,6 +263,7 @@ impl Action {
             Self::Lists { steps } => steps.iter().all(|step| matches!(step, ListStep::Read { .. })),
             Self::Write(_)
             | Self::Transaction { .. }
+            | Self::Compact { .. }
             | Self::Append { .. }
             | Self::CreateSession { .. }
             | Self::Renew { .. }
@@ -372,4 +388,19 @@ pub enum Answer {
         /// The name of the leader, if it is known.
         leader: Option<String>,
     },
+    /// What a stream of events has delivered.
+    Events {
+        /// The messages, in the order of their arrival.
+        messages: Vec<Message>,
+        /// The revision of the compaction that has ended the stream.
+        compacted: Option<u64>,
+    },
+}
+
+impl Answer {
+    /// The revision after which the next stream of events continues, if this one has made progress.
+    pub fn resume_after(&self) -> Option<u64> {
+        let Self::Events { messages, compacted } = self else { return None };
+        compacted.or(messages.last().map(Message::reached))
+    }
 }

@@ -254,6 +254,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "the checker of plans refuses to start a service there without its files",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B34",
+        description: "a transaction of etcd checks only its first condition",
+        files: "src/etcd/v3/txn/compare.rs",
+        symptom: "a write succeeds although its key has changed",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B35",
+        description: "after a snapshot of Raft, watches of etcd continue at the snapshot's revision",
+        files: "src/etcd/api/watch/hub.rs",
+        symptom: "a watch loses events",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B36",
+        description: "the expiry of a lease of etcd ignores a renewal that has overtaken it",
+        files: "src/etcd/v3/machine.rs",
+        symptom: "a lease ends early",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use crate::checkers::{
-    Verdict, append, catalog, certificate, dns, hygiene, lock, membership, session, set, watch, wgl,
+    Verdict, append, catalog, certificate, dns, events, hygiene, lock, membership, session, set,
+    watch, wgl,
 };
 use crate::history::{Action, Level, Op, Outcome};
 use crate::nemesis;
@@ -58,7 +59,7 @@ impl Guarantees {
     /// be linearizable.
     pub fn new(system: Kind, level: Level) -> Self {
         let mut linearizable = match system {
-            Kind::Ours | Kind::Etcd => vec![Level::Default, Level::Strong],
+            Kind::Ours | Kind::OursEtcd | Kind::Etcd => vec![Level::Default, Level::Strong],
             Kind::Consul => vec![Level::Strong],
         };
         if !linearizable.contains(&level) {
@@ -89,6 +90,10 @@ pub fn check_history(ops: &[Op], workload: Workload, guarantees: &Guarantees) ->
             ]
         }
         Workload::Kv => vec![result("certificate", check_certificate(ops, guarantees))],
+        Workload::Events => vec![
+            result("events", events::check(ops)),
+            result("certificate", check_certificate(ops, guarantees)),
+        ],
         Workload::Set => vec![result("set", check_set(ops, guarantees))],
         Workload::Append => vec![result("append", check_appends(ops, guarantees))],
         Workload::Lock | Workload::LockUnfenced => vec![
@@ -143,7 +148,7 @@ pub(super) fn check_logs(
 fn check_certificate(ops: &[Op], guarantees: &Guarantees) -> Verdict {
     let options = certificate::Options {
         linearizable: guarantees.linearizable.clone(),
-        store_is_global: guarantees.system == Kind::Etcd,
+        store_is_global: matches!(guarantees.system, Kind::Etcd | Kind::OursEtcd),
         monotone: false,
     };
     certificate::check(ops, &options)
@@ -185,7 +190,7 @@ fn session_bound(ops: &[Op], system: Kind) -> u64 {
         Action::CreateSession { ttl } => ttl * NANOS_PER_MILLI,
         _ => 0,
     });
-    let restart_margin = if system == Kind::Ours { 0 } else { TTL_RESTART_MARGIN };
+    let restart_margin = if system.is_ours() { 0 } else { TTL_RESTART_MARGIN };
     longest.max().unwrap_or_default() + SESSION_MARGIN + leaderless_time(ops) + restart_margin
 }
 

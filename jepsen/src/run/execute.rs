@@ -13,7 +13,7 @@ use crate::history::Op;
 use crate::lab::network::Network;
 use crate::nemesis::{self, Cluster as _, Timing};
 use crate::report::{RunObservations, Summary};
-use crate::targets::{Deployment, Kind};
+use crate::targets::Deployment;
 use crate::workloads::{Plan, RunState};
 
 use super::check::{CONVERGENCE_BOUND, Guarantees, check_history, check_logs};
@@ -69,7 +69,7 @@ pub fn run(settings: &Settings) -> anyhow::Result<Summary> {
     let mut guarantees = Guarantees::new(settings.target, settings.read_level());
     guarantees.faults = read_faults(&folder)?;
     let mut results = check_history(&output.ops, settings.workload, &guarantees);
-    if settings.target == Kind::Ours {
+    if settings.target.is_ours() {
         results.extend(check_logs(&output.logs, &settings.nemesis)?);
         results.extend(samples::check(&output.samples));
     }

@@ -47,7 +47,7 @@ impl Settings {
     pub fn system(&self) -> anyhow::Result<System> {
         let kind = self.target;
         let program = match kind {
-            targets::Kind::Ours => find_binary(self.binary.as_deref())?,
+            targets::Kind::Ours | targets::Kind::OursEtcd => find_binary(self.binary.as_deref())?,
             targets::Kind::Consul | targets::Kind::Etcd => find_peer(kind.name())?,
         };
         // The membership checker can't account for changes that the run didn't request.
@@ -67,7 +67,7 @@ impl Settings {
         };
         let mut fault_support = FaultSupport::for_kinds(&self.nemesis, self.seed, other);
         // Go programs get the time directly from the kernel, which bypasses libfaketime.
-        fault_support.clock &= self.target == targets::Kind::Ours;
+        fault_support.clock &= self.target.is_ours();
         Ok(fault_support)
     }
 
@@ -76,7 +76,7 @@ impl Settings {
     pub fn read_level(&self) -> Level {
         let default = match self.target {
             targets::Kind::Consul => Level::Strong,
-            targets::Kind::Ours | targets::Kind::Etcd => Level::Default,
+            targets::Kind::Ours | targets::Kind::OursEtcd | targets::Kind::Etcd => Level::Default,
         };
         self.level.unwrap_or(default)
     }

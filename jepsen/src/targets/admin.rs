@@ -27,13 +27,15 @@ impl System {
             (Kind::Ours | Kind::Consul, AdminAction::Snapshot) => {
                 (8500, Method::GET, "/v1/snapshot")
             }
-            (Kind::Ours, AdminAction::TransferLeader) => {
+            (Kind::Ours | Kind::OursEtcd, AdminAction::TransferLeader) => {
                 (8500, Method::PUT, "/v1/operator/raft/transfer-leader")
             }
-            (Kind::Etcd, AdminAction::Snapshot) => (2379, Method::POST, "/v3/maintenance/snapshot"),
+            (Kind::Etcd | Kind::OursEtcd, AdminAction::Snapshot) => {
+                (2379, Method::POST, "/v3/maintenance/snapshot")
+            }
             _ => return None,
         };
-        let body = if self.kind == Kind::Etcd { b"{}".to_vec() } else { Vec::new() };
+        let body = if method == Method::POST { b"{}".to_vec() } else { Vec::new() };
         let mut http = Connection::new(SocketAddr::from((IpAddr::V4(via), port)), TIMEOUT);
         Some(match http.request(method, path, body).await {
             Ok(response) if !response.status.is_success() => Err(response.summary()),

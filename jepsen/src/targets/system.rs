@@ -39,15 +39,23 @@ pub enum Kind {
     Consul,
     /// etcd.
     Etcd,
+    /// Portolan, through its port for etcd's clients.
+    OursEtcd,
 }
 
 impl Kind {
+    /// Whether the servers are Portolan's.
+    pub fn is_ours(self) -> bool {
+        matches!(self, Self::Ours | Self::OursEtcd)
+    }
+
     /// Returns the system's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
             Self::Consul => "consul",
             Self::Etcd => "etcd",
+            Self::OursEtcd => "ours-etcd",
         }
     }
 }
@@ -74,7 +82,7 @@ impl System {
     pub fn client(&self, node: Ipv4Addr, limit: Duration) -> Box<dyn Client> {
         match self.kind {
             Kind::Ours | Kind::Consul => Box::new(ConsulClient::new(IpAddr::V4(node), limit)),
-            Kind::Etcd => Box::new(EtcdClient::new(IpAddr::V4(node), limit)),
+            Kind::Etcd | Kind::OursEtcd => Box::new(EtcdClient::new(IpAddr::V4(node), limit)),
         }
     }
 
@@ -82,12 +90,17 @@ impl System {
     /// folder.
     pub(super) fn arguments(&self, node: usize, all: &[Ipv4Addr], data: &Path) -> Vec<String> {
         match self.kind {
-            Kind::Ours => {
+            Kind::Ours | Kind::OursEtcd => {
                 let mut arguments = consul_arguments(node, all, data);
                 let cleanup =
                     format!("autopilot {{ cleanup_dead_servers = {} }}", self.cleanup_dead_servers);
                 for settings in [PORTOLAN_SETTINGS, &cleanup] {
                     arguments.extend(["-hcl".to_owned(), settings.to_owned()]);
+                }
+                if self.kind == Kind::OursEtcd {
+                    let port =
+                        format!("ports {{ etcd = 2379 }} addresses {{ etcd = \"{}\" }}", all[node]);
+                    arguments.extend(["-hcl".to_owned(), port]);
                 }
                 arguments
             }
@@ -100,7 +113,7 @@ impl System {
     /// respond.
     pub(super) async fn leader_seen_by(&self, node: Ipv4Addr, all: &[Ipv4Addr]) -> Option<usize> {
         match self.kind {
-            Kind::Ours | Kind::Consul => {
+            Kind::Ours | Kind::OursEtcd | Kind::Consul => {
                 let text = request(node, 8500, Method::GET, "/v1/status/leader").await?;
                 let leader: SocketAddr = text.as_str()?.parse().ok()?;
                 all.iter().position(|address| IpAddr::V4(*address) == leader.ip())
@@ -117,7 +130,7 @@ impl System {
     /// Returns the number of voters according to the leader, or `None` if it is unknown.
     pub(super) async fn voters(&self, node: Ipv4Addr) -> Option<usize> {
         match self.kind {
-            Kind::Ours | Kind::Consul => {
+            Kind::Ours | Kind::OursEtcd | Kind::Consul => {
                 let path = "/v1/operator/raft/configuration";
                 let configuration = request(node, 8500, Method::GET, path).await?;
                 let servers = configuration["Servers"].as_array()?;
@@ -132,7 +145,7 @@ impl System {
 
     /// Removes a server from the Raft membership through the node `via`.
     pub(super) async fn remove(&self, via: Ipv4Addr, node: Ipv4Addr) -> Option<Result<(), String>> {
-        if self.kind != Kind::Ours {
+        if !self.kind.is_ours() {
             return None;
         }
         let mut http = Connection::new(SocketAddr::from((via, 8500)), Duration::from_secs(5));

@@ -5,6 +5,7 @@
 mod append;
 mod catalog;
 mod driver;
+mod events;
 mod kv;
 mod lock;
 mod membership;

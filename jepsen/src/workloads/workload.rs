@@ -7,7 +7,7 @@ use crate::history::{Action, Answer, Level, Op, Outcome};
 
 use super::driver::{Driver, RunState};
 use super::lock::Fencing;
-use super::{append, catalog, kv, lock, membership, register, session, set, watch};
+use super::{append, catalog, events, kv, lock, membership, register, session, set, watch};
 
 /// The number of sessions that are read again at the end of a run.
 const FINAL_SESSION_READS: usize = 100;
@@ -38,6 +38,8 @@ pub enum Workload {
     Dns,
     /// Clients read the Raft membership while servers leave and join.
     Membership,
+    /// Like the key-value workload, but clients also follow streams of events. It needs etcd's API.
+    Events,
 }
 
 /// The number of clients and their total rate.
@@ -50,7 +52,7 @@ pub struct Plan {
 }
 
 impl Workload {
-    /// All workloads whose runs must be valid.
+    /// All workloads whose runs must be valid on Consul's API.
     pub const ALL: &[Self] = &[
         Self::Register,
         Self::Kv,
@@ -63,6 +65,10 @@ impl Workload {
         Self::Dns,
         Self::Membership,
     ];
+
+    /// All workloads whose runs must be valid on etcd's API.
+    pub const ETCD: &[Self] =
+        &[Self::Register, Self::Set, Self::Append, Self::Lock, Self::Session, Self::Events];
 
     /// Returns the workload's name on the command line.
     pub fn name(self) -> &'static str {
@@ -78,6 +84,7 @@ impl Workload {
             Self::Catalog => "catalog",
             Self::Dns => "dns",
             Self::Membership => "membership",
+            Self::Events => "events",
         }
     }
 
@@ -90,6 +97,7 @@ impl Workload {
             Self::Lock | Self::LockUnfenced => (12, 0),
             Self::Session => (60, 0),
             Self::Watch => (36, 600),
+            Self::Events => (24, 400),
             // The rate is limited because each registration needs one of the 65,535 ports.
             Self::Catalog | Self::Dns => (30, 1_500),
             Self::Membership => (20, 500),
@@ -108,7 +116,10 @@ impl Workload {
                 let group = Arc::clone(&groups[client_index / register::CLIENTS_PER_KEY]);
                 Worker(WorkerState::Register(group, register::SeenRevisions::default()))
             }
-            Self::Kv => Worker(WorkerState::Kv(kv::SeenRevisions::default())),
+            Self::Events if client_index.is_multiple_of(4) => {
+                Worker(WorkerState::Events(events::Follower::new(client_index)))
+            }
+            Self::Kv | Self::Events => Worker(WorkerState::Kv(kv::SeenRevisions::default())),
             Self::Set => Worker(WorkerState::Set(Arc::clone(&sets))),
             Self::Append => Worker(WorkerState::Append(Arc::clone(&lists))),
             Self::Lock => Worker(WorkerState::Lock(lock::Holder::new(Fencing::Tokens))),
@@ -135,7 +146,7 @@ impl Workload {
                 let list = |key| Action::List { key, level };
                 keys(ops).into_iter().map(list).collect()
             }
-            Self::Kv => kv::final_reads(level),
+            Self::Kv | Self::Events => kv::final_reads(level),
             Self::Watch => watch::final_reads(level),
             Self::Catalog => catalog::final_reads(catalog::Api::Http),
             Self::Dns => catalog::final_reads(catalog::Api::Dns),
@@ -158,6 +169,7 @@ enum WorkerState {
     Lock(lock::Holder),
     Session,
     Watch(watch::Watcher),
+    Events(events::Follower),
     Catalog(catalog::Api),
     Membership,
 }
@@ -174,6 +186,7 @@ impl Worker {
                 WorkerState::Lock(holder) => holder.step(driver).await,
                 WorkerState::Session => session::step(driver).await,
                 WorkerState::Watch(watcher) => watcher.step(driver).await,
+                WorkerState::Events(follower) => follower.step(driver).await,
                 WorkerState::Catalog(api) => catalog::step(*api, driver).await,
                 WorkerState::Membership => membership::step(driver).await,
             }

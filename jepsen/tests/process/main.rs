@@ -24,9 +24,26 @@ const SECONDS: u64 = 12;
 /// The seed of the first run. Each later run uses the next seed.
 const SEED: u64 = 1;
 
-/// All runs are in one test, because concurrent runs would disturb each other.
+/// The faults that every workload must tolerate.
+const DEFAULT_FAULTS: [FaultKind; 3] = [FaultKind::Kill, FaultKind::Pause, FaultKind::Partition];
+
+/// The workload and the fault kinds of a run.
+type Run = (Workload, Vec<FaultKind>);
+
+/// These runs are in one test, because their clients send as fast as they can.
 #[test]
 fn every_workload_is_valid_under_kill_pause_and_partition() {
+    check_runs(Kind::Ours, None, runs);
+}
+
+#[test]
+fn transactions_watches_and_leases_of_etcd_are_valid_under_kill_pause_and_partition() {
+    let runs =
+        [Workload::Events, Workload::Session].map(|workload| (workload, DEFAULT_FAULTS.to_vec()));
+    check_runs(Kind::OursEtcd, Some(200), |_| runs.into());
+}
+
+fn check_runs(target: Kind, rate: Option<u32>, runs: impl FnOnce(&Path) -> Vec<Run>) {
     if let Err(reason) = Network::new(1) {
         return report(&format!("SKIPPED: the workloads under faults: no network here: {reason}"));
     }
@@ -36,7 +53,7 @@ fn every_workload_is_valid_under_kill_pause_and_partition() {
     let mut failed = Vec::new();
     for (seed, (workload, nemesis)) in (SEED..).zip(runs(dir.path())) {
         let settings = Settings {
-            target: Kind::Ours,
+            target,
             binary: Some(binary.clone()),
             other: None,
             nodes: 3,
@@ -45,7 +62,7 @@ fn every_workload_is_valid_under_kill_pause_and_partition() {
             seed,
             time: Duration::from_secs(seconds()),
             level: None,
-            rate: None,
+            rate,
             clients: None,
             dir: dir.path().to_owned(),
         };
@@ -63,10 +80,9 @@ fn every_workload_is_valid_under_kill_pause_and_partition() {
 }
 
 /// Returns the workload and the fault kinds of each run.
-fn runs(folder: &Path) -> Vec<(Workload, Vec<FaultKind>)> {
-    let default_faults = || vec![FaultKind::Kill, FaultKind::Pause, FaultKind::Partition];
+fn runs(folder: &Path) -> Vec<Run> {
     let mut runs: Vec<_> =
-        Workload::ALL.iter().map(|workload| (*workload, default_faults())).collect();
+        Workload::ALL.iter().map(|workload| (*workload, DEFAULT_FAULTS.to_vec())).collect();
     let probe: [(FaultKind, Result<(), LabError>); 3] = [
         (FaultKind::Disk, Disk::new(&folder.join("disk"), 64, SEED).map(drop)),
         (FaultKind::Clock, Clock::new(folder.join("clock"), ClockKind::Wall).map(drop)),

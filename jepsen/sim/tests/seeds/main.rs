@@ -18,6 +18,7 @@ fn run_seed(seed: u64) -> String {
 }
 
 /// Checks that these seeds pass, and that each of these features of the scheduler has acted in them.
+/// One of ten seeds tests etcd's API.
 fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     let (from, count) = (seeds.start().to_string(), seeds.count().to_string());
     let output = simulate(&["run", "--from", &from, "--seeds", &count, "--jobs", "1"]);
@@ -25,7 +26,9 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let (_, counts) = text.rsplit_once("seeds with ").expect("the last line has the totals");
     let counts: BTreeMap<&str, u64> = serde_json::from_str(counts).expect("the counts are a map");
-    for feature in features {
+    for feature in
+        features.iter().chain(&["etcd_transactions", "etcd_watches", "etcd_leases_ended"])
+    {
         assert!(counts.contains_key(feature), "no seed has {feature}: {text}");
     }
 }
@@ -53,7 +56,7 @@ fn seeds_31_to_40_pass_with_autoscaling_jobs_and_moves() {
 /// The trace, operations, faults and verdict must be byte-identical in every run.
 #[test]
 fn a_seed_replays_to_the_same_trace() {
-    for seed in [3, 4, 7] {
+    for seed in [3, 4, 7, 8] {
         assert_eq!(run_seed(seed), run_seed(seed), "seed {seed}");
     }
 }
