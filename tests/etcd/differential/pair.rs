@@ -41,6 +41,7 @@ impl Pair {
         let (real, ours) = timeout(ANSWER_LIMIT, Box::pin(both))
             .await
             .unwrap_or_else(|_| panic!("no answer to {what:.2000}"));
+        assert!(!real.is_null(), "etcd has sent nothing for {what:.2000}");
         self.revision = self.revision.max(number(&real["header"]["revision"]));
         self.compare(&what, &real, &ours);
         real["code"].is_null()

@@ -1,6 +1,7 @@
 //! Calls any method of one server with a request in JSON, over gRPC or through the gateway.
 
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::sync::LazyLock;
 
 use futures::stream::{self, BoxStream};
@@ -76,6 +77,7 @@ impl Side {
     ) -> BoxStream<'static, Value> {
         let method = DESCRIPTORS
             .services()
+            .filter(|service| service.name() != "Health")
             .find_map(|service| service.methods().find(|method| method.name() == name));
         let method = method.unwrap_or_else(|| panic!("there is no method {name}"));
         let path = format!("/{}/{name}", method.parent_service().full_name()).parse().unwrap();
@@ -85,8 +87,10 @@ impl Side {
         let channel =
             token.map_or_else(|| self.channel.clone(), |token| self.channel.with_token(token));
         let mut client = tonic::client::Grpc::new(channel);
-        let error =
-            |status: Status| json!({"code": i32::from(status.code()), "message": status.message()});
+        let error = |status: Status| {
+            assert!(status.source().is_none(), "the connection has failed: {status:?}");
+            json!({"code": i32::from(status.code()), "message": status.message()})
+        };
         match client.streaming(tonic::Request::new(requests), path, ToJson(method.output())).await {
             Ok(answers) => {
                 answers.into_inner().map(move |answer| answer.unwrap_or_else(error)).boxed()
