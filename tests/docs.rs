@@ -51,6 +51,11 @@ fn the_page_of_commands_is_current() {
 }
 
 #[test]
+fn the_flags_of_etcd_are_current() {
+    is_current("etcd-command.md", &portolan::cli::etcd_reference());
+}
+
+#[test]
 fn the_table_of_compose_keys_is_current() {
     let mut table = String::from("\n| key | on the fleet |\n|---|---|\n");
     for (key, meaning) in deploy::KEYS {

@@ -22,6 +22,8 @@ mod compose;
 mod console;
 mod debug;
 mod docker;
+mod etcd;
+mod etcd_import;
 mod event;
 mod exec;
 mod failover;
@@ -69,5 +71,6 @@ mod fake_agent;
 #[cfg(test)]
 mod wrong_address;
 
+pub use etcd::etcd_reference;
 pub use reference::reference;
 pub use run::run;

@@ -13,8 +13,8 @@ use super::console::{Console, DONE, FAILED};
 use super::flags::{Translation, translate, wrong_flag};
 use super::hints::{Cause, hint};
 use super::{
-    acl, agent, alert, catalog, cluster, cni, completions, compose, debug, docker, event, exec,
-    hosts, info, ingress, keyring, kv, lock, maint, members, membership, monitor, network,
+    acl, agent, alert, catalog, cluster, cni, completions, compose, debug, docker, etcd, event,
+    exec, hosts, info, ingress, keyring, kv, lock, maint, members, membership, monitor, network,
     operator, remote, rtt, services, session, snapshot, status, unknown_command, unsupported,
     validate, version, volume, watch,
 };
@@ -81,6 +81,8 @@ enum Command {
     /// inside the container. "portolan catalog instances web" shows each address with its port.
     #[command(subcommand)]
     Docker(docker::Docker),
+    #[command(subcommand)]
+    Etcd(Box<etcd::Etcd>),
     Event(event::Event),
     Exec(Box<exec::Exec>),
     ForceLeave(membership::ForceLeave),
@@ -154,6 +156,7 @@ struct Agent {
 /// For the command `agent`, this function reads the configuration and passes it to `run_agent`,
 /// which is called in this thread and outside any async runtime. All other commands run inside this
 /// function. If the program is called through a link named `consul`, its help texts use that name.
+/// Under the name `etcd` it is `portolan etcd`.
 /// Container runtimes start it without arguments, as a plugin of CNI.
 ///
 /// The exit code is 0 after success, 1 after a failure, and 127 for an unknown command. Some
@@ -168,6 +171,9 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     let mut console = Console::new(&mut out, &mut err);
     console.is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
+    if let Some(flags) = etcd::server_arguments(args) {
+        return ExitCode::from(exit_code(etcd::run(flags, &mut console), &mut console));
+    }
     if words.is_empty()
         && let Some(environment) = cni_environment()
     {
@@ -269,6 +275,7 @@ impl Command {
             Self::Debug(debug) => debug.run(console).await,
             Self::DialStdio(dial) => dial.run(console),
             Self::Docker(docker) => docker.run(console).await,
+            Self::Etcd(etcd) => etcd.run(console).await,
             Self::Event(event) => event.run(console).await,
             Self::Exec(exec) => exec.run(console),
             Self::ForceLeave(force_leave) => force_leave.run(console).await,

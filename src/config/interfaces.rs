@@ -166,6 +166,12 @@ pub(super) fn host_addresses() -> Result<Vec<HostAddress>, String> {
     Ok(found)
 }
 
+/// The first IPv4 address of the interface with the default route.
+pub(crate) fn default_route_address() -> Option<IpAddr> {
+    let addresses = host_addresses().ok()?.into_iter().filter(|one| one.default);
+    addresses.map(|one| one.address).find(IpAddr::is_ipv4)
+}
+
 fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
     v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))

@@ -48,6 +48,7 @@ pub use dns::{DnsOptions, RecursorStrategy, Soa};
 pub use docker::{ContainerNaming, DockerOptions};
 pub use duration::{format as format_duration, parse as parse_duration};
 pub use etcd::EtcdOptions;
+pub(crate) use interfaces::default_route_address;
 pub use listen::{AddressList, ListenAddress, ListenAddresses, UnixSockets};
 pub use load::{Format, Rules, os_error_text, validate};
 pub use new_address::{CLUSTER_FILE_HEADER, found_address_line, has_address, outward_addresses};

@@ -47,7 +47,7 @@ impl ServerCluster {
 
 async fn count_leaders(replica: Replica, count: Arc<AtomicU64>) {
     loop {
-        count.fetch_add(replica.consensus().leader.is_some().into(), Ordering::Relaxed);
+        count.fetch_add(replica.consensus().elected.is_some().into(), Ordering::Relaxed);
         replica.leader_changed().await;
     }
 }
@@ -72,7 +72,7 @@ impl Cluster for ServerCluster {
     }
 
     fn raft(&self) -> RaftState {
-        let Consensus { leader, committed, applied } = self.replica.consensus();
+        let Consensus { leader, committed, applied, .. } = self.replica.consensus();
         RaftState {
             leader,
             committed,
@@ -106,7 +106,7 @@ impl Cluster for ServerCluster {
         let moved =
             self.replica.transfer_leader(Some(&peer.ok_or(Error::BadLeaderTransferee)?.id)).await;
         match moved {
-            Ok(()) if self.raft().leader == Some(target) => Ok(()),
+            Ok(()) if self.replica.consensus().elected == Some(target) => Ok(()),
             Ok(()) => Err(Error::LeaderChanged.into()),
             Err(_) => Err(Error::Timeout.into()),
         }

@@ -23,6 +23,7 @@ mod endpoints;
 mod error;
 mod etcd;
 mod etcd_cluster;
+pub(crate) mod etcd_member;
 mod etcd_report;
 mod exposure;
 mod full_disk;

@@ -92,7 +92,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
 ///
 /// Raft's tasks are short and wake each other, which costs least on one thread. This thread runs
 /// nothing else, so a long answer of the HTTP API or the DNS server does not delay heartbeats.
-fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
+pub(super) fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
     let raft =
         || Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build();
     Ok((Runtime::new()?, server.then(raft).transpose()?))

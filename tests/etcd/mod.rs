@@ -1,7 +1,9 @@
 //! Tests of etcd's APIs, with etcd's real clients and beside the real etcd.
 
 mod clients;
+mod command;
 mod differential;
 pub(crate) mod harness;
+mod keys;
 mod moving;
 mod operating;

@@ -10,7 +10,9 @@ use super::handle::Replica;
 /// What this server knows about the leader and the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Consensus {
-    /// The leader, if a majority has answered it lately.
+    /// The winner of the last election that this server knows.
+    pub elected: Option<NodeId>,
+    /// The same, if this server has contact with it and a majority has answered it lately.
     pub leader: Option<NodeId>,
     /// The index of the last entry that is known to be committed.
     pub committed: u64,
@@ -31,10 +33,12 @@ impl Replica {
 
     /// The leader and the indexes. This is much cheaper than [`Replica::status`].
     pub fn consensus(&self) -> Consensus {
-        let leader = self.inner.raft.leader().0.filter(|_| self.inner.has_leader());
+        let elected = self.inner.raft.leader().0;
+        let has_contact = self.inner.last_contact() <= self.inner.options.election.1;
+        let leader = elected.filter(|_| has_contact && self.inner.has_leader());
         let status = self.inner.raft.status();
         let status = status.borrow();
-        Consensus { leader, committed: status.committed, applied: status.applied }
+        Consensus { elected, leader, committed: status.committed, applied: status.applied }
     }
 
     /// The servers in Raft's membership, including the learners.

@@ -23,12 +23,12 @@ pub(super) const ROUND: Duration = Duration::from_millis(250);
 const EXPIRIES_A_ROUND: usize = 1024;
 
 /// Performs the duties whenever this server leads, until `shutdown`.
-pub(super) async fn run(inner: Arc<Inner>, mut shutdown: Shutdown) {
+pub(super) async fn run(inner: Arc<Inner>, has_autopilot: bool, mut shutdown: Shutdown) {
     let duties = async {
         let mut leadership = inner.raft.leadership();
         // An error means that Raft has stopped.
         while leadership.wait_for(|now| now.is_leader).await.is_ok() {
-            lead(&inner).await;
+            lead(&inner, has_autopilot).await;
             inner.clock.follow();
             inner.renewals.clear();
             inner.health.lock().clear();
@@ -43,7 +43,7 @@ pub(super) async fn run(inner: Arc<Inner>, mut shutdown: Shutdown) {
 }
 
 /// Performs the duties of the leader for one term.
-async fn lead(inner: &Arc<Inner>) {
+async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
     let term = inner.raft.now().term;
     // Cluster time continues from the last time stamp in the store, so everything that was
     // committed must be applied first.
@@ -64,10 +64,10 @@ async fn lead(inner: &Arc<Inner>) {
     tokio::select! {
         () = keep_time(inner, term) => {}
         () = autopilot::watch_servers(inner) => {}
-        () = autopilot::keep_servers(inner) => {}
-        () = autopilot::keep_nodes(inner) => {}
+        () = autopilot::keep_servers(inner), if has_autopilot => {}
+        () = autopilot::keep_nodes(inner), if has_autopilot => {}
         () = keep_spaces(inner) => {}
-        () = keep_identities(inner) => {}
+        () = keep_identities(inner), if has_autopilot => {}
         // An error means that Raft has stopped.
         _ = lost => {}
     }

@@ -126,6 +126,29 @@ pub async fn start_as(
     members: watch::Receiver<MemberList>,
     tasks: &Tasks,
 ) -> Result<Replica, StartError> {
+    start_managed(Management::Autopilot(access.map(Box::new)), options, listener, members, tasks)
+        .await
+}
+
+/// Who adds and removes the servers.
+pub(super) enum Management {
+    /// The leader follows gossip. Only such a server can have an identity and tokens.
+    Autopilot(Option<Box<(Identity, acl::Settings)>>),
+    /// The caller does, through `explicit`.
+    Explicit,
+}
+
+pub(super) async fn start_managed(
+    management: Management,
+    options: Options,
+    listener: Listener,
+    members: watch::Receiver<MemberList>,
+    tasks: &Tasks,
+) -> Result<Replica, StartError> {
+    let (has_autopilot, access) = match management {
+        Management::Autopilot(access) => (true, access.map(|access| *access)),
+        Management::Explicit => (false, None),
+    };
     let (store, view) = Store::open(&options.dir.join("state"))?;
     let (identity, acl) = access.unzip();
     let has_identity = identity.is_some();
@@ -140,9 +163,11 @@ pub async fn start_as(
     let replica = Replica::new(raft, (view, hub, replaced), access, options, members);
     handler.open(&replica.inner);
     let inner = &replica.inner;
-    tasks.spawn(leader::run(Arc::clone(inner), tasks.shutdown()));
-    tasks.spawn(autopilot::follow_members(Arc::clone(inner), tasks.shutdown()));
-    tasks.spawn(autopilot::bootstrap(Arc::clone(inner), tasks.shutdown()));
+    tasks.spawn(leader::run(Arc::clone(inner), has_autopilot, tasks.shutdown()));
+    if has_autopilot {
+        tasks.spawn(autopilot::follow_members(Arc::clone(inner), tasks.shutdown()));
+        tasks.spawn(autopilot::bootstrap(Arc::clone(inner), tasks.shutdown()));
+    }
     tasks.spawn(age::run_barriers(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(outages::log_outages(Arc::clone(inner), tasks.shutdown()));
     if has_identity {

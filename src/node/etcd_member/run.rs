@@ -1,0 +1,254 @@
+//! Runs a member from its options to its end.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcd_api::{Cluster, Serves};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use super::certificates::sign_own;
+use super::cluster::RosterCluster;
+use super::error::MemberError;
+use super::first_start::{Beginning, begin, force_new_cluster};
+use super::folder::Folder;
+use super::local::{DATACENTER, LocalMember, versions, wanted_servers};
+use super::options::Options;
+use super::peer_client::{PeerClient, RaftTransport};
+use super::peer_server::PeerServer;
+use super::ports::{Port, Ports};
+use super::takeover::lock_out_etcd;
+use crate::agent::raise_open_files_limit;
+use crate::http::GrpcListener;
+use crate::lifecycle::Tasks;
+use crate::memory::release_after_bursts;
+use crate::model::{Autopilot, MemberList};
+use crate::node::etcd_cluster::ServerCluster;
+use crate::node::run::runtimes;
+use crate::node::signals::{Received, Signals};
+use crate::node::{NodeError, etcd, systemd};
+use crate::replica::{self, ExplicitReplica};
+use crate::telemetry::Metrics;
+
+/// How long running requests get when the member stops.
+const STOP_TIME: Duration = Duration::from_secs(2);
+/// How long a removed member goes on, so that the client which has removed it gets the answer.
+const REMOVAL_TIME: Duration = Duration::from_millis(300);
+/// After this time without a quorum, a restarted member answers what needs none, such as its status.
+const QUORUM_WAIT: Duration = Duration::from_secs(3);
+/// Maximum number of connections that wait for Raft.
+const CONNECTIONS_WAITING_MAX: usize = 64;
+
+/// Runs a member until a signal stops it, or it is removed.
+pub(crate) fn run(options: Options) -> Result<(), MemberError> {
+    raise_open_files_limit();
+    let (main, raft) = runtimes(true).map_err(NodeError::Runtime)?;
+    let raft_runtime = raft.as_ref().unwrap_or(&main).handle().clone();
+    let ended = main.block_on(Box::pin(run_until_stopped(options, raft_runtime)));
+    // A look-up of a name may still run.
+    [main].into_iter().chain(raft).for_each(tokio::runtime::Runtime::shutdown_background);
+    match ended {
+        // As in etcd this is no failure, so a service manager does not start the member again.
+        Err(removed @ MemberError::Removed) => tracing::warn!("{removed}"),
+        other => other?,
+    }
+    tracing::info!("closed etcd server");
+    Ok(())
+}
+
+/// The parts of a member that exist before its replica.
+struct Process {
+    options: Arc<Options>,
+    folder: Folder,
+    local: Arc<LocalMember>,
+    client: PeerClient,
+    metrics: Metrics,
+    raft_runtime: Handle,
+    tasks: Tasks,
+    /// The tasks of the peer ports, on Raft's runtime.
+    peer_tasks: Tasks,
+}
+
+async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result<(), MemberError> {
+    let mut signals = Signals::new().map_err(NodeError::Runtime)?;
+    let folder = Folder::open(&options.data_dir)?;
+    let client_urls =
+        [&options.listen.clients[..], &options.listen.http, &options.client_urls].concat();
+    sign_own(&mut options.client_security, &folder.path.join("fixtures/client"), &client_urls)?;
+    sign_own(
+        &mut options.peer_security,
+        &folder.path.join("fixtures/peer"),
+        &options.listen.peers,
+    )?;
+    let client = PeerClient::new(&options.peer_security)?;
+    let Beginning { mut file, rows } = begin(&options, folder.load(&options)?, &client).await?;
+    // A start that fails here leaves no member behind, so that the next one can have other flags.
+    let mut ports = Ports::open(&options, &raft_runtime)?;
+    if options.forces_new_cluster {
+        force_new_cluster(&folder, &mut file).await?;
+    }
+    folder.save(&file)?;
+    lock_out_etcd(&options)?;
+    let (member, cluster) = (format!("{:x}", file.id), format!("{:x}", file.roster.cluster.id));
+    tracing::info!(
+        name = options.name,
+        "local-member-id" = member,
+        "cluster-id" = cluster,
+        "starting etcd server"
+    );
+    let peer_tasks = {
+        let _entered = raft_runtime.enter();
+        Tasks::new()
+    };
+    let (options, local) = (Arc::new(options), Arc::new(LocalMember::new(&file)));
+    let (metrics, tasks) = (Metrics::new(), Tasks::new());
+    let process =
+        Process { options, folder, local, client, metrics, raft_runtime, tasks, peer_tasks };
+    let gate = watch::Sender::new(versions(&file.roster));
+    let cluster = process.start(take(&mut ports.peers), gate.subscribe()).await?;
+    process.tasks.spawn_until_shutdown(Arc::clone(&cluster).lead(rows));
+    let serving = async {
+        process.serve_clients(&cluster, &mut ports).await;
+        std::future::pending().await
+    };
+    let ended = tokio::select! {
+        never = serving => never,
+        ended = cluster.apply_rosters(&process.folder, file, gate) => ended,
+        ended = process.wait_for_end(&cluster, &mut signals) => ended,
+    };
+    systemd::report_stopping();
+    if matches!(ended, Err(MemberError::Removed)) {
+        tokio::time::sleep(REMOVAL_TIME).await;
+    }
+    cluster.server.hand_over().await;
+    process.tasks.stop(STOP_TIME).await;
+    cluster.server.stop().await;
+    process.peer_tasks.stop_tasks().await;
+    ended
+}
+
+impl Process {
+    /// Starts the replica, the peer ports and the duties of every member.
+    async fn start(
+        &self,
+        peers: Vec<Port>,
+        gate: watch::Receiver<MemberList>,
+    ) -> Result<Arc<RosterCluster>, NodeError> {
+        let (tasks, roster) = (&self.tasks, self.local.roster());
+        let (raft, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
+        for Port { socket, credentials, .. } in peers {
+            let (local, checks_address) =
+                (Arc::clone(&self.local), self.options.peer_security.checks_address);
+            let server = PeerServer { local, credentials, checks_address, raft: raft.clone() };
+            self.peer_tasks.spawn_until_shutdown(server.run(socket, self.peer_tasks.clone()));
+        }
+        let server =
+            ExplicitReplica::start(self.replica_options(), connections, gate, tasks).await?;
+        if roster.serial == 0 {
+            server.bootstrap(wanted_servers(&roster)).await;
+        }
+        let servers = ServerCluster::new(server.replica.clone(), roster.cluster.id, tasks);
+        let (local, options) = (Arc::clone(&self.local), Arc::clone(&self.options));
+        let cluster = Arc::new(RosterCluster { local, server, servers, options });
+        tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_store());
+        tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_peers(self.client.clone()));
+        tasks.spawn(release_after_bursts(tasks.shutdown()));
+        tasks.spawn(systemd::feed_watchdog(tasks.shutdown()));
+        Ok(cluster)
+    }
+
+    fn replica_options(&self) -> replica::Options {
+        let raft = &self.options.raft;
+        replica::Options {
+            dir: self.folder.path.clone(),
+            number: self.local.id,
+            id: format!("{:x}", self.local.id),
+            name: self.options.name.clone(),
+            datacenter: DATACENTER.to_owned(),
+            heartbeat: raft.heartbeat,
+            election: raft.election,
+            leader_hold: self.options.api.request_timeout(),
+            wait_default: Duration::from_mins(1),
+            wait_max: Duration::from_mins(1),
+            snapshot_every: raft.snapshot_every,
+            // Under a heavy load, a low count would cause many snapshots a second.
+            snapshot_pause: Duration::from_millis(raft.snapshot_every).min(Duration::from_secs(30)),
+            keep_behind: raft.keep_behind,
+            segment_bytes: replica::Options::SEGMENT_BYTES,
+            runtime: self.raft_runtime.clone(),
+            sync: raft.sync,
+            wire: Some(Arc::new(RaftTransport(self.client.clone(), Arc::clone(&self.local)))),
+            metrics: self.metrics.clone(),
+            // Only autopilot reads these.
+            address: String::new(),
+            expect: 0,
+            autopilot: Autopilot::default(),
+            reconnect_timeout: Duration::MAX,
+            dismiss: mpsc::channel(1).0,
+        }
+    }
+
+    /// Serves the metrics at once, and the clients when this member has caught up.
+    async fn serve_clients(&self, cluster: &Arc<RosterCluster>, ports: &mut Ports) {
+        let members = Arc::clone(cluster) as Arc<dyn Cluster>;
+        let api = etcd::start_api(
+            &cluster.server.replica,
+            members,
+            self.options.api.clone(),
+            self.metrics.clone(),
+            &self.tasks,
+        );
+        let serve = |Port { url, socket, credentials, accepts_plain }, serves| {
+            let (options, metrics) = (self.options.listen.grpc, self.metrics.clone());
+            etcd::serve(
+                &api,
+                GrpcListener { socket, credentials, accepts_plain, options, metrics },
+                serves,
+                &self.tasks,
+            );
+            tracing::info!(%url, ?serves, "serving client traffic");
+        };
+        for port in take(&mut ports.metrics) {
+            serve(port, Serves::Metrics);
+        }
+        let has_served = cluster
+            .read_local()
+            .is_ok_and(|read| self.local.entry(&read.roster).is_ok_and(|own| own.disk.is_some()));
+        let mut publishing = Box::pin(cluster.publish());
+        let is_late =
+            timeout(if has_served { QUORUM_WAIT } else { Duration::MAX }, &mut publishing)
+                .await
+                .is_err();
+        for (port, serves) in take(&mut ports.clients) {
+            serve(port, serves);
+        }
+        if is_late {
+            publishing.await;
+        }
+        tracing::info!("published local member to cluster through raft");
+        tracing::info!("ready to serve client requests");
+        systemd::report_ready();
+    }
+
+    /// Waits for a signal or a fault.
+    async fn wait_for_end(
+        &self,
+        cluster: &RosterCluster,
+        signals: &mut Signals,
+    ) -> Result<(), MemberError> {
+        let mut faults = cluster.server.replica.fault();
+        let stopped = async { while signals.next().await == Received::Reload {} };
+        let fault = tokio::select! {
+            () = stopped => {
+                tracing::info!("received signal; shutting down");
+                return Ok(());
+            }
+            Ok(fault) = faults.wait_for(Option::is_some) => fault.clone(),
+            () = self.tasks.failed() => None,
+            () = self.peer_tasks.failed() => None,
+        };
+        Err(NodeError::Fault(fault.unwrap_or_else(|| "a task has panicked".to_owned())).into())
+    }
+}

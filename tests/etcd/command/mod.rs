@@ -1,0 +1,5 @@
+//! `portolan etcd` in place of etcd's program, and the members that clients see.
+
+mod members;
+mod process;
+mod start;
