@@ -166,9 +166,17 @@ async fn members_make_their_own_certificates() {
     b.start(&["--config-file=etcd.yaml"]).is_ready().await;
     let trusted =
         format!("--cacert={}", b.path("data/member/portolan/fixtures/client/cert.pem").display());
-    insist(
-        &Etcdctl::new(real.program("etcdctl"), &url).with(&[&trusted]),
-        &["put", "key", "value"],
-    )
-    .await;
+    let etcdctl = Etcdctl::new(real.program("etcdctl"), &url).with(&[&trusted]);
+    insist(&etcdctl, &["put", "key", "value"]).await;
+
+    // An import needs only this port, and leaves the members alone.
+    let saved = b.path("saved").display().to_string();
+    insist(&etcdctl, &["snapshot", "save", &saved]).await;
+    insist(&etcdctl, &["del", "key"]).await;
+    let import = ["etcd", "import", "--overwrite", "--endpoints", &url, &saved, &trusted];
+    assert!(crate::harness::command(&import[..6], &[]).await.1.contains("certificate"));
+    let (code, text) = crate::harness::command(&import, &[]).await;
+    assert_eq!(code, 0, "{text}");
+    assert_eq!(insist(&etcdctl, &["get", "key"]).await, "key\nvalue");
+    assert_eq!(insist(&etcdctl, &["member", "list"]).await.lines().count(), 2);
 }
