@@ -5,5 +5,7 @@ mod command;
 mod differential;
 pub(crate) mod harness;
 mod keys;
+mod locks;
 mod moving;
 mod operating;
+mod watches;
