@@ -8,4 +8,6 @@ mod keys;
 mod locks;
 mod moving;
 mod operating;
+mod users;
+mod v2;
 mod watches;

@@ -22,6 +22,7 @@ pub fn targets() -> Vec<Target> {
     let portolan_targets = [
         etcd_api::fuzz::TARGETS,
         etcd_api::transfer::FUZZ_TARGETS,
+        etcd_api::fuzz::V2_TARGETS,
         etcd_v3::fuzz::TARGETS,
         portolan::compose::fuzz::TARGETS,
         portolan::config::fuzz::TARGETS,

@@ -8,6 +8,7 @@ use tonic::Status;
 
 use crate::gateway::{json_writer::JsonWriter, paths, request};
 use crate::rpc::{Upload, Uploads};
+pub use crate::v2::fuzz::TARGETS as V2_TARGETS;
 use crate::{Messages, grpc};
 
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;

@@ -6,7 +6,7 @@ use base::model::ClusterTime;
 use base::space::RowChange;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{EVENTS_MAX, HISTORY_BYTES_MAX};
+use crate::limits::{EVENTS_MAX, HISTORY_BYTES_MAX, WINDOW};
 use crate::{Code, Failure, Node, Tree, rows};
 
 /// What has happened to a node. Its JSON form is the name in the API.
@@ -75,12 +75,26 @@ impl Tree {
     ///
     /// If some of them are no longer kept.
     pub fn events_from(&self, index: u64) -> Result<impl Iterator<Item = &Arc<Event>>, Failure> {
-        if index <= self.counters.cleared {
-            let first = self.counters.cleared + 1;
+        self.check_after(self.counters.cleared, index)?;
+        Ok(self.events.range(self.events.partition_point(|event| event.index() < index)..))
+    }
+
+    /// Checks that a new request may wait from `index` on.
+    ///
+    /// # Errors
+    ///
+    /// If that is too long ago.
+    pub fn check_window(&self, index: u64) -> Result<(), Failure> {
+        self.check_after(self.counters.cleared.max(self.index().saturating_sub(WINDOW)), index)
+    }
+
+    fn check_after(&self, cleared: u64, index: u64) -> Result<(), Failure> {
+        if index <= cleared {
+            let first = cleared + 1;
             let cause = format!("the requested history has been cleared [{first}/{index}]");
             return Err(Code::HistoryCleared.because(cause).at(self.index()));
         }
-        Ok(self.events.range(self.events.partition_point(|event| event.index() < index)..))
+        Ok(())
     }
 
     pub(crate) fn record(&mut self, event: Event, changes: &mut Vec<RowChange>) -> Arc<Event> {

@@ -71,18 +71,20 @@ fn keys(nodes: Nodes) -> Vec<String> {
 }
 
 #[test]
-fn last_thousand_events_survive_a_restart() {
+fn recent_events_survive_a_restart() {
     let mut store = Store::default();
     store.restart();
-    for number in 0..1500 {
+    for number in 0..10_500 {
         store.write(put(&format!("/{}/{number}", number % 3))).unwrap();
     }
     let before = store.tree.nodes();
     store.write(delete("/1")).unwrap();
     store.restart();
-    assert_eq!((keys(before).len(), store.tree.node_count()), (1503, 1002));
-    let oldest = store.tree.index() - 999;
-    assert_eq!(store.tree.events_from(oldest).unwrap().count(), 1000);
+    assert_eq!((keys(before).len(), store.tree.node_count()), (10_503, 7002));
+    let oldest = store.tree.index() - 9999;
+    assert!(store.tree.check_window(oldest + 9000).is_ok());
+    assert!(store.tree.check_window(oldest + 8999).is_err());
+    assert_eq!(store.tree.events_from(oldest).unwrap().count(), 10_000);
     assert_eq!(store.tree.events_from(oldest - 1).err().unwrap().code, Code::HistoryCleared);
 }
 

@@ -3,6 +3,8 @@
 mod accounts;
 mod client;
 mod form;
+#[cfg(feature = "fuzz")]
+pub(crate) mod fuzz;
 mod json;
 mod keys;
 mod members;

@@ -126,6 +126,9 @@ impl Wait {
         if etcd.v2_waits.count() >= WAITS_MAX {
             return Err(Code::Internal.because("etcdserver: too many requests"));
         }
+        if interest.index > 0 {
+            etcd.v2.read().check_window(interest.index)?;
+        }
         let mut wait = Self { etcd: Arc::clone(etcd), interest, number: 0, receiver: None };
         // etcd hides keys only from the waits that were there before the change.
         let index = wait.register(true)?;
