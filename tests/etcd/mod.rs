@@ -8,6 +8,8 @@ mod keys;
 mod locks;
 mod moving;
 mod operating;
+mod port;
+mod port_tls;
 mod users;
 mod v2;
 mod watches;
