@@ -19,9 +19,9 @@ use crate::replica;
 const ELECTION_MS_MAX: u64 = 50_000;
 /// A request must fit a command of the store, with room to spare.
 const REQUEST_BYTES_MAX: usize = crate::limits::COMMAND_BYTES_MAX - 512 * 1024;
-/// The shortest times that are used. Raft also gives up connections after an election timeout.
+/// The shortest times that are used. With a shorter election timeout, one slow sync starts an election.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
-const ELECTION_MIN: Duration = Duration::from_millis(100);
+const ELECTION_MIN: Duration = Duration::from_millis(300);
 
 pub(super) fn read(values: &Values) -> Result<Options, FlagError> {
     let (name, listen) = (values.text("name").to_owned(), listen(values)?);

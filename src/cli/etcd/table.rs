@@ -75,7 +75,7 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("strict-reconfig-check", Bool, "true", "Adds members only while all voters answer."),
     honoured("max-learners", Number, "1", "Maximum number of learners."),
     honoured("heartbeat-interval", Number, "100", "Milliseconds between heartbeats. Less than 10 counts as 10."),
-    honoured("election-timeout", Number, "1000", "Milliseconds without a leader before an election. Less than 100 counts as 100."),
+    honoured("election-timeout", Number, "1000", "Milliseconds without a leader before an election. Less than 300 counts as 300."),
     honoured("snapshot-count", Number, "16384", "Minimum number of entries between two snapshots of Raft."),
     honoured("snapshot-catchup-entries", Number, "10000", "Entries that stay in the log for slow members."),
     honoured("unsafe-no-fsync", Bool, "", "Never syncs the log, so a loss of power loses writes."),

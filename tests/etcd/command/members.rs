@@ -20,7 +20,11 @@ async fn own_id(etcdctl: &Etcdctl) -> String {
 /// Repeats a command that is refused while a member answers slowly, as on a loaded machine.
 pub(super) async fn insist(etcdctl: &Etcdctl, args: &[&str]) -> String {
     until(&format!("etcdctl {args:?} succeeds"), LIMIT, || async {
-        etcdctl.run(args, "").await.ok()
+        // An attempt that has timed out may have made the change.
+        let is_done = |error: &str| {
+            error.ends_with("member not found") || error.ends_with("a learner member")
+        };
+        etcdctl.run(args, "").await.map_or_else(|error| is_done(&error).then_some(error), Some)
     })
     .await
     .0
