@@ -120,7 +120,14 @@ impl Port {
         let Ok(Some((stream, security, is_http2))) = opened else { return };
         let answer = |request| (self.answer)(&security, request);
         if is_http2 {
-            duplex::serve_http2(stream, activity, answer, self.options, &self.tasks).await;
+            duplex::serve_http2(
+                stream.with_valid_authority(),
+                activity,
+                answer,
+                self.options,
+                &self.tasks,
+            )
+            .await;
         } else {
             duplex::serve_http1(stream, activity, answer, shutdown).await;
         }

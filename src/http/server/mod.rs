@@ -14,6 +14,7 @@
 
 mod accept;
 mod activity;
+mod authority;
 mod connection;
 mod connections;
 mod duplex;

@@ -2,20 +2,28 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use engines::tunnel::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+
+use super::authority::AuthorityRewriter;
 
 /// A connection that returns the bytes which were looked at once more.
 pub(super) struct Peeked {
     socket: Box<dyn Socket>,
     first: Vec<u8>,
+    rewriter: Option<AuthorityRewriter>,
 }
 
 impl Peeked {
     pub(super) fn new(socket: Box<dyn Socket>) -> Self {
-        Self { socket, first: Vec::new() }
+        Self { socket, first: Vec::new(), rewriter: None }
+    }
+
+    /// Lets HTTP/2 accept the requests of older clients of etcd. Call it before the first read.
+    pub(super) fn with_valid_authority(self) -> Self {
+        Self { rewriter: Some(AuthorityRewriter::new()), ..self }
     }
 
     /// Waits for the first `N` bytes. `None` if the client hangs up before them.
@@ -33,11 +41,16 @@ impl AsyncRead for Peeked {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
         if self.first.is_empty() {
-            return Pin::new(&mut self.socket).poll_read(context, into);
+            ready!(Pin::new(&mut self.socket).poll_read(context, into))?;
+        } else {
+            let count = self.first.len().min(into.remaining());
+            into.put_slice(self.first.drain(..count).as_slice());
         }
-        let count = self.first.len().min(into.remaining());
-        into.put_slice(self.first.drain(..count).as_slice());
+        if let Some(rewriter) = &mut self.rewriter {
+            rewriter.rewrite(&mut into.filled_mut()[before..]);
+        }
         Poll::Ready(Ok(()))
     }
 }
