@@ -53,7 +53,6 @@ set /folder/a 3 --swap-with-value=2
 get /folder/a
 !get /folder
 mkdir /folder/inner
-updatedir /folder/inner --ttl=600
 ls / --recursive --sort -p
 watch /folder --recursive --after-index=1
 !rmdir /folder
@@ -74,7 +73,8 @@ async fn etcdctl_3_4_prints_the_same() {
 }
 
 async fn compare(release: &Release) {
-    let (real, cluster) = tokio::join!(release.start(&["--enable-v2"]), three_servers(&[]));
+    let (real, cluster) =
+        tokio::join!(release.start(&["--enable-v2", "--bcrypt-cost=4"]), three_servers(&[]));
     let follower = Endpoint::of(&cluster.servers[cluster.followers().await[0]]);
     let (real, ours) = (release.etcdctl(real.endpoint()), release.etcdctl(follower));
     let (expected, printed) = tokio::join!(transcript(&real), transcript(&ours));

@@ -19,6 +19,25 @@ pub(super) fn bytes(raw: impl AsRef<[u8]>) -> Value {
     BASE64_STANDARD.encode(raw).into()
 }
 
+/// Turns a range into one key where permissions differ on purpose: if it is empty, or a watch without an end.
+pub(super) fn avoid_unusual_ranges(request: &mut Value, is_watch: bool) {
+    let decode = |field: &Value| BASE64_STANDARD.decode(field.as_str()?).ok();
+    if let (Some(key), Some(end)) = (decode(&request["key"]), decode(&request["range_end"])) {
+        let is_unusual = if end == b"\0" { is_watch } else { end <= key };
+        if is_unusual {
+            request["range_end"] = bytes("");
+        }
+    }
+    let inner: Vec<&mut Value> = match request {
+        Value::Array(all) => all.iter_mut().collect(),
+        Value::Object(fields) => fields.values_mut().collect(),
+        _ => Vec::new(),
+    };
+    for part in inner {
+        avoid_unusual_ranges(part, is_watch);
+    }
+}
+
 /// What a transaction may contain.
 #[derive(Clone, Copy, PartialEq)]
 enum Mix {

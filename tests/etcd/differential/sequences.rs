@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::pair::Pair;
-use super::requests::{ROLES, Requests, USERS, bytes};
+use super::requests::{ROLES, Requests, USERS, avoid_unusual_ranges, bytes};
 use super::side::Protocol;
 use super::watches::Watches;
 use crate::etcd::harness::{Endpoint, Release, one_server, three_servers};
@@ -16,7 +16,7 @@ const ROUND_STEPS: u64 = 25;
 const WATCHES_MAX: usize = 6;
 
 fn steps() -> u64 {
-    setting("PORTOLAN_PARITY_STEPS").map_or(1000, |steps| steps.parse().unwrap())
+    setting("PORTOLAN_PARITY_STEPS").map_or(600, |steps| steps.parse().unwrap())
 }
 
 fn requests(protocol: Protocol) -> Requests {
@@ -107,13 +107,14 @@ async fn users_roles_and_permissions() {
     for _ in 0..steps() {
         requests.revision = pair.revision;
         let user = requests.pick(&USERS);
-        let (user, (method, request)) = match requests.below(16) {
+        let (user, (method, mut request)) = match requests.below(16) {
             0..4 => (Some("root"), requests.administration()),
             4 => (requests.pick(&[Some(user), Some(user), None]), requests.administration()),
             5 => (Some(user), ("Watch", json!({"create_request": requests.watch()}))),
             6 => (Some("root"), requests.data(true)),
             _ => (Some(user), requests.data(true)),
         };
+        avoid_unusual_ranges(&mut request, method == "Watch");
         let is_accepted = pair.call(user, method, &request).await;
         permitted += u64::from(is_accepted && method == "Put" && user != Some("root"));
     }

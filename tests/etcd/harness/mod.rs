@@ -1,7 +1,7 @@
 //! Starts our servers and the real etcd, and connects clients to either.
 //!
 //! An [`Endpoint`] is the client port of any server. It gives a [`Channel`] for gRPC and a client for
-//! HTTP. A [`Release`] has the real programs: it starts a [`RealEtcd`], and points [`Etcdctl`] at an endpoint.
+//! HTTP. A [`Release`] has the real programs: it starts etcd, and points [`Etcdctl`] at an endpoint.
 
 mod channel;
 mod endpoint;
@@ -10,5 +10,5 @@ mod release;
 
 pub(crate) use channel::Channel;
 pub(crate) use endpoint::{ETCD_PORT, Endpoint, one_server, three_servers};
-pub(crate) use etcdctl::{Etcdctl, Running};
-pub(crate) use release::{RealEtcd, Release};
+pub(crate) use etcdctl::Etcdctl;
+pub(crate) use release::Release;
