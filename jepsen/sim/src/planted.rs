@@ -64,7 +64,11 @@ pub(crate) async fn search(search: &Search) -> anyhow::Result<(usize, usize)> {
 /// Describes what has found the bug.
 async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
     let (middle, end) = (search.from + search.seeds.min(FIRST_SEEDS), search.from + search.seeds);
-    if is_in_scheduler(bug) || is_in_etcd(bug) {
+    if is_in_etcd(bug) {
+        // Only one seed in ten tests etcd's API.
+        return simulate(search, search.from..search.from + 10 * search.seeds, bug).await;
+    }
+    if is_in_scheduler(bug) {
         return simulate(search, search.from..end, bug).await;
     }
     if let Some(finder) = simulate(search, search.from..middle, bug).await? {
