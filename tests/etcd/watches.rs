@@ -150,6 +150,21 @@ async fn messages_are_those_of_the_real_etcd() {
     );
 }
 
+/// A client resumes after the revision of a notification. Source: etcd's issue 20221.
+#[tokio::test]
+async fn requested_progress_skips_a_watch_that_starts_in_the_future() {
+    let server = one_server(&[]).await;
+    let channel = Endpoint::of(&server).connect().await;
+    let mut stream = Stream::open(&channel, from(4)).await;
+    stream.ask(RequestUnion::CreateRequest(from(0)), 2).await;
+    for expected in [(1, 2), (-1, 3)] {
+        channel.put("z", "").await;
+        stream.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+        let progress = stream.next().await;
+        assert_eq!((progress.watch_id, progress.header.unwrap().revision), expected);
+    }
+}
+
 #[tokio::test]
 async fn many_watchers_get_their_event_beside_a_client_that_does_not_read() {
     const WATCHERS: usize = 2000;

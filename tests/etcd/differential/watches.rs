@@ -106,6 +106,8 @@ impl Watches {
     }
 }
 
+/// Beside a watch that starts in the future, Portolan notifies single watches instead of the stream.
 fn is_progress(response: &Value) -> bool {
-    response["watch_id"] == "-1" && response["created"].is_null()
+    !response["header"].is_null()
+        && ["created", "canceled", "events"].into_iter().all(|field| response[field].is_null())
 }

@@ -302,11 +302,26 @@ impl Subscription {
             self.ready.extend(idle.map(|(&id, _)| Notice::Progress { id, revision }));
         }
         if self.behind.is_empty() {
-            let requests = std::mem::take(&mut self.progress_requests);
-            if self.watchers.len() > self.ended.len() {
-                self.ready
-                    .extend((0..requests).map(|_| Notice::Progress { id: NO_WATCH, revision }));
-            }
+            self.answer_progress_requests(revision);
+        }
+    }
+
+    /// A notification for the whole stream would set back a watch that starts in the future. Beside such a watch,
+    /// each of the others gets its own.
+    fn answer_progress_requests(&mut self, revision: i64) {
+        let requests = std::mem::take(&mut self.progress_requests);
+        if requests == 0 || self.watchers.len() <= self.ended.len() {
+            return;
+        }
+        let has_begun = |watcher: &Arc<Watcher>| watcher.next() <= revision + 1;
+        if self.watchers.values().all(has_begun) {
+            self.ready.extend((0..requests).map(|_| Notice::Progress { id: NO_WATCH, revision }));
+        } else {
+            let running = self
+                .watchers
+                .iter()
+                .filter(|(id, watcher)| has_begun(watcher) && !self.ended.contains(id));
+            self.ready.extend(running.map(|(&id, _)| Notice::Progress { id, revision }));
         }
     }
 }
