@@ -1,6 +1,6 @@
 //! `etcd import`: sends a snapshot of etcd to the port for etcd's clients, with the flags of `etcdctl`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,6 +69,12 @@ impl Import {
         self.read_variables()?;
         let (login, limit) =
             (self.login()?, duration(self.command_timeout.as_deref(), Duration::MAX)?);
+        ensure!(
+            !is_taken_over(&self.file),
+            "{} lacks all writes since Portolan took over that folder. Start \"portolan etcd\" there, and run \
+            \"etcdctl snapshot save\". To import the old data anyway, copy the file to another folder",
+            self.file.display()
+        );
         let file = SnapshotFile::open(&self.file, !self.skip_hash_check);
         let file = file.with_context(|| format!("Error reading {}", self.file.display()))?;
         let upload =
@@ -189,14 +195,27 @@ impl Import {
     }
 }
 
+/// Whether this is etcd's database in a data folder in which `portolan etcd` has run.
+fn is_taken_over(file: &Path) -> bool {
+    file.canonicalize().is_ok_and(|file| {
+        file.ends_with("snap/db") && file.with_file_name("../portolan/member.json").exists()
+    })
+}
+
 async fn handshake(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     origin: Uri,
 ) -> Result<Channel> {
     let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
-    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
     hyper::rt::Executor::execute(&TokioExecutor::new(), connection);
+    // Only an answer shows that the server accepts the protocol and the certificate. Any status will do.
+    let mut probe = hyper::Request::default();
+    *probe.uri_mut() = format!("{origin}version").parse()?;
+    sender.send_request(probe).await.context(
+        "the server has closed the connection. It must be the port for etcd's clients, and may need https, --cacert, --cert and --key",
+    )?;
     Ok(Channel { sender, origin })
 }
 

@@ -16,6 +16,8 @@ use crate::snapshot::{ArchiveError, Meta, inspect};
 
 /// Maximum length of an archive that can be restored, in bytes. The archive is read into memory.
 const RESTORE_BYTES_MAX: u64 = crate::snapshot::SPACE_BYTES_MAX as u64;
+/// What follows the header of the first page in a database of etcd.
+const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 
 /// The response header that lists which data of a Consul snapshot was not imported. This program
 /// does not support such data.
@@ -175,6 +177,11 @@ async fn upload(
     if bytes.len() as u64 > RESTORE_BYTES_MAX {
         return console.fail(format_args!(
             "{file} is longer than {RESTORE_BYTES_MAX} bytes, the most that can be restored"
+        ));
+    }
+    if bytes.get(16..20) == Some(&BBOLT_MAGIC[..]) {
+        return console.fail(format_args!(
+            "{file} looks like a snapshot of etcd. Use \"portolan etcd import\""
         ));
     }
     let answer = target.open()?.open(reqwest::Method::PUT, "snapshot", &[], bytes).await;

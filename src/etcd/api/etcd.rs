@@ -73,7 +73,7 @@ impl Etcd {
             settings,
         });
         tasks.spawn_until_shutdown(kv::compact_automatically(Arc::clone(&etcd)));
-        tasks.spawn_until_shutdown(kv::log_quota(Arc::clone(&etcd)));
+        tasks.spawn_until_shutdown(kv::watch_quota(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(lease::send_renewals(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(rpc::follow_leader(Arc::clone(&etcd)));
         tasks.spawn_until_shutdown(Arc::clone(&etcd.watches).run());

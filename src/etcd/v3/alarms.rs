@@ -68,6 +68,14 @@ impl Keyspace {
             .collect()
     }
 
+    /// Whether the member has raised `NOSPACE` under a smaller quota, and has room under its present one.
+    pub fn has_outgrown_alarm(&self, origin: Origin) -> bool {
+        let Some(Some(cause)) = self.state.alarms.get(&(NO_SPACE, origin.member)) else {
+            return false;
+        };
+        cause.quota_bytes < origin.quota_bytes && leaves_room(self.used_bytes(), origin.quota_bytes)
+    }
+
     fn has_alarm(&self, kind: i32) -> bool {
         self.state.alarms.keys().any(|(active, _)| *active == kind)
     }

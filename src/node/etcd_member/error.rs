@@ -45,6 +45,15 @@ pub(crate) enum MemberError {
         `etcdctl member add`, and start it with an empty --data-dir and --initial-cluster-state=existing"
     )]
     LostData(u64),
+    #[error(
+        "a running cluster waits for this member as {0:x}. Start it with --initial-cluster-state=existing"
+    )]
+    MustJoin(u64),
+    #[error(
+        "--force-new-cluster is still set, and would split this member from those that have joined since its last start. \
+        Remove the flag. If the majority is lost again, start once without the flag, and then with it"
+    )]
+    ForcedAgain,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
     #[error("{}: this member's log is there, which does not fit --wal-dir", .0.display())]
@@ -52,7 +61,7 @@ pub(crate) enum MemberError {
     #[error("{}: this is data of another server, or of a member whose member.json is lost", .0.display())]
     ForeignData(PathBuf),
     #[error(
-        "{path} has data of etcd that can't be taken over: {1}. Start etcd there and run `etcdctl snapshot save FILE`. Then \
+        "{path} has data of etcd that can't be taken over: {1}. While etcd runs, use `etcdctl snapshot save FILE`. Then \
         make a new folder for each member with `etcdutl snapshot restore FILE`, or start with empty folders and run \
         `portolan etcd import FILE`", path = .0.display()
     )]

@@ -53,19 +53,45 @@ pub(super) async fn begin(
     } else {
         let (id, roster) = from_flags(options, client).await?;
         Beginning {
-            file: MemberFile { id, disk: time::random(), etcd_index: None, roster },
+            file: MemberFile {
+                id,
+                disk: time::random(),
+                etcd_index: None,
+                was_forced: false,
+                roster,
+            },
             rows: None,
         }
     };
     // The others may have formed the cluster, or know that this member has run before.
     let local = LocalMember::new(&beginning.file);
     let seen: Vec<Roster> = client.rosters_of_others(&local.roster(), local.id).collect().await;
+    if beginning.file.etcd_index.is_none() && !options.joins && !options.forces_new_cluster {
+        check_founder(&local, &seen).await?;
+    }
     for roster in seen {
         local.adopt(roster);
     }
     beginning.file.roster = Roster::clone(&local.roster());
     local.entry(&beginning.file.roster)?;
     Ok(beginning)
+}
+
+/// Refuses to form a cluster if a running one has this member's URLs. The ids don't show that if the
+/// cluster began with a snapshot, or if the member was added later.
+async fn check_founder(local: &LocalMember, seen: &[Roster]) -> Result<(), MemberError> {
+    let own = local.roster();
+    let is_own = |roster: &Roster| roster.cluster.matches(own.cluster);
+    let formed = seen.iter().filter(|roster| roster.serial > 0);
+    let Some(roster) = formed.max_by_key(|roster| (is_own(roster), roster.serial)) else {
+        return Ok(());
+    };
+    let urls = &local.entry(&own)?.member.peer_urls;
+    match find_member(roster, urls).await {
+        Some(id) if roster.members[&id].disk.is_some() => Err(MemberError::LostData(id)),
+        Some(id) if id != local.id || !is_own(roster) => Err(MemberError::MustJoin(id)),
+        _ => Ok(()),
+    }
 }
 
 async fn from_flags(options: &Options, client: &PeerClient) -> Result<(u64, Roster), MemberError> {
@@ -147,6 +173,12 @@ pub(super) async fn force_new_cluster(
     file: &mut MemberFile,
 ) -> Result<(), MemberError> {
     let roster = &mut file.roster;
+    // The flag was probably left in a unit or a manifest.
+    if file.was_forced
+        && roster.members.iter().any(|(id, entry)| *id != file.id && entry.disk.is_some())
+    {
+        return Err(MemberError::ForcedAgain);
+    }
     if roster.members.len() > 1 {
         let mut own = roster.members.remove(&file.id).ok_or(MemberError::Removed)?;
         (own.is_leaving, own.member.is_learner) = (false, false);

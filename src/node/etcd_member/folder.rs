@@ -27,6 +27,9 @@ pub(super) struct MemberFile {
     pub(super) disk: u64,
     /// The last index in etcd's log, if the data was taken over from there.
     pub(super) etcd_index: Option<u64>,
+    /// Whether the last start had `--force-new-cluster`.
+    #[serde(default)]
+    pub(super) was_forced: bool,
     /// The newest roster that this member has seen.
     pub(super) roster: Roster,
 }

@@ -149,7 +149,7 @@ mod tests {
             let cluster = ClusterIdentity { id: 9, origin: 0, incarnation };
             let members = [(2, RosterEntry { disk: Some(20), ..RosterEntry::default() })].into();
             let roster = Roster { cluster, serial: 1, members };
-            LocalMember::new(&MemberFile { id, disk, etcd_index: None, roster })
+            LocalMember::new(&MemberFile { id, disk, etcd_index: None, was_forced: false, roster })
         };
         for (other, expected) in [
             (member(2, 20, 5), Ok(())),

@@ -89,6 +89,7 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     if options.forces_new_cluster {
         force_new_cluster(&folder, &mut file).await?;
     }
+    file.was_forced = options.forces_new_cluster;
     folder.save(&file)?;
     lock_out_etcd(&options)?;
     let (member, cluster) = (format!("{:x}", file.id), format!("{:x}", file.roster.cluster.id));

@@ -203,6 +203,7 @@ impl EtcdFolder {
             id: log.ids.member,
             disk: time::random(),
             etcd_index: Some(log.last_index),
+            was_forced: false,
             roster,
         };
         Ok(Beginning { file, rows: Some(database.rows.into()) })

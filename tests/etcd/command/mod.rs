@@ -1,5 +1,6 @@
 //! `portolan etcd` in place of etcd's program, and the members that clients see.
 
 mod members;
+mod mistakes;
 mod process;
 mod start;

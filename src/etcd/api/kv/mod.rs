@@ -14,6 +14,6 @@ mod service;
 pub use compaction::AutoCompaction;
 pub(crate) use compaction::{compact, compact_automatically};
 pub(crate) use maintenance::{alarm, defragment, hash, hash_kv, refresh};
-pub(crate) use quota::{log_quota, origin};
+pub(crate) use quota::{origin, watch_quota};
 pub(crate) use reading::ReadBudget;
 pub(crate) use service::{delete_range, get, propose, put, range, transact, txn};

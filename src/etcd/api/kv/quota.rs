@@ -1,11 +1,12 @@
-//! Passes this server's quota to the state machine, and logs when it fills up.
+//! Passes this server's quota to the state machine, logs when it fills up, and ends the alarm of a smaller one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_proto::etcdserverpb::AlarmType;
-use etcd_v3::Origin;
+use etcd_v3::{Operation, Origin};
 
+use super::propose;
 use crate::Etcd;
 
 /// The use of the quota at which the warning begins, and below which it ends.
@@ -26,10 +27,20 @@ pub(crate) fn origin(etcd: &Etcd) -> Origin {
     Origin { member: etcd.cluster.member_id(), quota_bytes: etcd.settings.quota_bytes }
 }
 
-pub(crate) async fn log_quota(etcd: Arc<Etcd>) {
+pub(crate) async fn watch_quota(etcd: Arc<Etcd>) {
     let (mut progress, mut logged) = (etcd.v3.subscribe(), Level::Normal);
     progress.mark_changed();
     while progress.changed().await.is_ok() {
+        let own = origin(&etcd);
+        let is_outgrown = || etcd.v3.read().has_outgrown_alarm(own);
+        if is_outgrown() {
+            // No write may come to end the alarm, because it fails the health checks.
+            if etcd.v3.barrier().await.is_ok() && is_outgrown() {
+                let (member, kind) = (own.member, AlarmType::Nospace.into());
+                drop(propose(&etcd, &Operation::Alarm { member, kind, is_active: false }).await);
+            }
+            progress.mark_changed(); // the next round repeats a failed attempt
+        }
         let (used, alarms) = {
             let keyspace = etcd.v3.read();
             (keyspace.used_bytes(), keyspace.alarms())
