@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use etcd_proto::etcdserverpb::auth_client::AuthClient;
-use etcd_proto::etcdserverpb::cluster_client::ClusterClient;
 use etcd_proto::etcdserverpb::kv_client::KvClient;
 use etcd_proto::etcdserverpb::lease_client::LeaseClient;
 use etcd_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -65,10 +64,6 @@ impl Channel {
 
     pub(crate) fn auth(&self) -> AuthClient<Self> {
         AuthClient::new(self.clone())
-    }
-
-    pub(crate) fn cluster(&self) -> ClusterClient<Self> {
-        ClusterClient::new(self.clone())
     }
 
     pub(crate) fn maintenance(&self) -> MaintenanceClient<Self> {
