@@ -174,8 +174,8 @@ async fn members_make_their_own_certificates() {
     insist(&etcdctl, &["snapshot", "save", &saved]).await;
     insist(&etcdctl, &["del", "key"]).await;
     let import = ["etcd", "import", "--overwrite", "--endpoints", &url, &saved, &trusted];
-    assert!(crate::harness::command(&import[..6], &[]).await.1.contains("certificate"));
-    let (code, text) = crate::harness::command(&import, &[]).await;
+    assert!(command(&import[..6], &[]).await.1.contains("certificate"));
+    let (code, text) = command(&import, &[]).await;
     assert_eq!(code, 0, "{text}");
     assert_eq!(insist(&etcdctl, &["get", "key"]).await, "key\nvalue");
     assert_eq!(insist(&etcdctl, &["member", "list"]).await.lines().count(), 2);
