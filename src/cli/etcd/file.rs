@@ -72,7 +72,7 @@ impl<'a> Reader<'a> {
                     self.set(name, &items?.join(","))?;
                 }
                 Event::MappingStart { .. } if section.is_none() && find(&key).is_none() => {
-                    self.mapping(Some(&key))?
+                    self.mapping(Some(&key))?;
                 }
                 _ => return Err(FlagError::Structure(self.line)),
             }

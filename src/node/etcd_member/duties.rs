@@ -96,7 +96,7 @@ impl RosterCluster {
                 Ok(true) => break,
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "this member waits for a majority of the members")
+                    tracing::warn!(%error, "this member waits for a majority of the members");
                 }
             }
             drop(timeout(self.options.raft.heartbeat, rosters.changed()).await);

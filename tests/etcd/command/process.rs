@@ -110,7 +110,6 @@ impl Member {
 }
 
 impl Drop for Member {
-    #[expect(clippy::print_stderr, reason = "a failed test shows the logs")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("log of {}:\n{}", self.address, self.log());

@@ -86,11 +86,11 @@ impl Pair {
                         field
                             .as_str()
                             .map(|time| chrono::DateTime::parse_from_rfc3339(time).is_ok())
-                    )
+                    );
                 }
                 "ttl" => *field = json!(field.as_u64().map(|ttl| ttl.div_ceil(10_000))),
                 "index" | "modifiedIndex" | "createdIndex" if !self.compares_indexes => {
-                    *field = json!(0)
+                    *field = json!(0);
                 }
                 "read" | "write" | "roles" if field.is_null() => *field = json!([]),
                 _ => self.normalize(field),

@@ -70,7 +70,7 @@ impl Disk {
         for change in changes.into_iter().chain([slot.head_row()]) {
             match change {
                 SpaceChange::Row(prefix, (name, value)) => {
-                    drop(self.0.insert((prefix, name), value.unwrap()))
+                    drop(self.0.insert((prefix, name), value.unwrap()));
                 }
                 SpaceChange::Clear { prefix, .. } => self.0.retain(|name, _| name.0 != prefix),
             }
