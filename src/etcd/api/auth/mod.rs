@@ -1,4 +1,4 @@
-//! Authentication: who has sent a request, and the methods that manage users and roles.
+//! Authentication: the identity of the caller, and the methods that manage users and roles.
 //!
 //! This module checks passwords and tokens, which is slow or needs this server's keys. The keyspace decides
 //! what the resulting identity may do. Start reading in `identity.rs`.
