@@ -68,6 +68,8 @@ pub(super) struct Inner {
     pub(super) options: Options,
     pub(super) tls: TlsOptions,
     key: PrivateKey,
+    /// Whether an earlier start has left a certificate.
+    was_certified: bool,
     /// It is locked while the file is written. `None` as long as there is no file.
     saved: Mutex<Option<Saved>>,
     secret_of_key: Secret,
@@ -134,6 +136,7 @@ impl Identity {
         let identity = Self {
             inner: Arc::new(Inner {
                 key: PrivateKey::from_secret(&secret_of_key),
+                was_certified: saved.as_ref().is_some_and(|it| it.certificates().is_some()),
                 saved: Mutex::new(saved.clone()),
                 secret_of_key,
                 secrets: Mutex::new(secrets),
@@ -267,6 +270,11 @@ impl Identity {
             Current { is_converting: true, .. } => Stage::Converting,
             _ => Stage::Secure,
         }
+    }
+
+    /// Whether this host has started in order to create or to join a secure cluster.
+    pub fn is_newcomer(&self) -> bool {
+        !self.inner.was_certified && !self.inner.options.has_log && self.stage() == Stage::Secure
     }
 
     /// The gossip keys of this host.

@@ -102,6 +102,8 @@ struct Known {
     mode: Mode,
     /// Whether `mode` came from a server, and not from the file or the configuration.
     is_heard: bool,
+    /// Whether local users are limited because no server has said yet what they may do.
+    presumes_limit: bool,
     /// Counts the changes after which cached rights may be wrong.
     generation: u64,
     configured: AgentTokens,
@@ -180,7 +182,13 @@ impl Resolver {
 
     /// Whether the cluster limits the users who may not use Docker, as far as this agent knows.
     pub fn limits_local_users(&self) -> bool {
-        self.mode().limits_local_users == Some(true)
+        let known = self.0.known.borrow();
+        known.presumes_limit || known.mode.limits_local_users == Some(true)
+    }
+
+    /// Limits these users until a server says whether the cluster does. A new host would otherwise be open to them.
+    pub fn presume_limit_of_local_users(&self) {
+        self.0.known.send_modify(|known| known.presumes_limit = true);
     }
 
     /// Whether a request has to carry its credential to the servers: tokens count, or no server has said yet
@@ -420,12 +428,16 @@ impl Resolver {
     }
 
     async fn take(&self, mode: Mode) {
-        let Known { mode: old, is_heard, .. } = *self.0.known.borrow();
+        let Known { mode: old, is_heard, presumes_limit: presumed, .. } = *self.0.known.borrow();
+        // A server that is founding its cluster will say it soon. One of an earlier release never does.
+        let presumes = presumed
+            && mode.limits_local_users.is_none()
+            && self.0.client.supports(Feature::Hardening);
         let mode =
             Mode { limits_local_users: mode.limits_local_users.or(old.limits_local_users), ..mode };
         self.0.known.send_if_modified(|known| {
-            let is_new = !is_heard || old != mode;
-            (known.mode, known.is_heard) = (mode, true);
+            let is_new = !is_heard || old != mode || presumes != presumed;
+            (known.mode, known.is_heard, known.presumes_limit) = (mode, true, presumes);
             known.generation += u64::from(is_new);
             is_new
         });
@@ -439,7 +451,7 @@ impl Resolver {
         let new = Saved {
             is_on: mode.is_on,
             has_dns_token: mode.has_dns_token,
-            limits_local_users: self.limits_local_users(),
+            limits_local_users: mode.limits_local_users == Some(true),
             ..saved.clone()
         };
         if let Err(error) = self.save(&mut saved, new).await {

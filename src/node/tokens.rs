@@ -17,6 +17,9 @@ pub(super) fn start(
 ) -> Result<Resolver, NodeError> {
     let opened = Resolver::open(local.config.acl.clone(), client.clone(), &local.data_dir);
     let acl = opened.map_err(|(path, error)| NodeError::file(path, &error))?;
+    if local.identity.is_newcomer() {
+        acl.presume_limit_of_local_users();
+    }
     local.certificates.acl.get_or_init(|| acl.clone());
     tasks.spawn_until_shutdown(acl.clone().follow());
     Ok(acl)

@@ -26,6 +26,11 @@ async fn a_line_that_does_not_fit_is_named() {
         let member = Member::prepare(name, &["join", line], &[]).await.started();
         assert_ne!(member.wait_for(&["status"], cause).await, 0);
         member.wait_for(&["status"], "portolan cluster token").await;
+        let shown = member.ask("GET", "/v1/agent/self", &serde_json::Value::Null).await;
+        assert_eq!(
+            shown["DebugConfig"]["LimitsLocalUsers"], true,
+            "{name} is open before it has joined"
+        );
     }
 }
 
