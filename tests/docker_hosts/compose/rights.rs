@@ -94,6 +94,8 @@ fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
 /// Starts the agent anew with this configuration, whose paths are moved to the host's own folder.
 fn configure(host: &Host, hcl: &str) {
     let hcl = hcl.replace("/var/lib/", "/srv/").replace("/etc/portolan/", "/srv/");
+    let hcl =
+        hcl.replace("10.0.0.1", &host.address().to_string()).replace("/etc/etcd/", "/srv/tls/");
     let hcl = hcl.replace(r#"group = "portolan""#, r#"group = "root""#);
     std::fs::write(host.file("config/recipe.hcl"), &hcl).unwrap();
     // The harness has a flag for this option, which only a later flag overrules.
@@ -117,7 +119,7 @@ fn open_ports(outside: &Host, host: &Host) -> String {
     let connect = format!("(: </dev/tcp/{}/$port)", host.address());
     outside
         .run(&format!(
-            "for port in 853 8443 8500 8501 8600; do if {connect}; then echo $port; fi; done"
+            "for port in 853 2379 8443 8500 8501 8600; do if {connect}; then echo $port; fi; done"
         ))
         .stdout
 }
@@ -125,6 +127,7 @@ fn open_ports(outside: &Host, host: &Host) -> String {
 /// Each configuration of the docs that has a port or an address is tried alone, without the steps around it.
 fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
     host.run("cd /srv; mkdir portolan portolan-api tls; cd tls; portolan tls ca create; portolan tls cert create -server");
+    host.run("cd /srv/tls; cp *-ca.pem ca.crt; cp *server*-0.pem server.crt; cp *server*-0-key.pem server.key");
     let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap();
     let pages: Vec<_> =
         pages.filter_map(|page| std::fs::read_to_string(page.unwrap().path()).ok()).collect();
@@ -137,6 +140,13 @@ fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
     assert!(recipes.len() >= 6, "{recipes:?}");
     for (_, recipe) in recipes {
         configure(host, recipe);
+        if recipe.contains("/etc/etcd/") {
+            the_port_of_etcd_needs_a_certificate(host, outside);
+            continue;
+        }
+        if recipe.contains("etcd = 2379") {
+            host.wait_for_success("curl -sf 127.0.0.1:2379/health", seconds(60));
+        }
         let is_open = recipe.contains("0.0.0.0");
         assert_eq!(open_ports(outside, host), if is_open { "8501" } else { "" }, "{recipe}");
         if is_open {
@@ -146,6 +156,14 @@ fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
             wait_until(recipe, seconds(30), warns, |warns| !warns);
         }
     }
+}
+
+fn the_port_of_etcd_needs_a_certificate(host: &Host, outside: &Host) {
+    let request = format!("curl -sSfk -m 30 https://{}:2379/version", host.address());
+    let certificate = "--cert /srv/tls/server.crt --key /srv/tls/server.key";
+    host.wait_for_text(&format!("{request} {certificate}"), "etcdserver", seconds(60));
+    assert_eq!(open_ports(outside, host), "2379");
+    assert_eq!(outside.try_run(&request).stdout, "");
 }
 
 fn an_open_port_is_named(host: &Host, outside: &Host) {
