@@ -109,6 +109,10 @@ class Cluster:
             self.fail(f"portolan {' '.join(words)}: {result.stdout}{result.stderr}")
         return result.stdout
 
+    def hosts(self) -> list[Json]:
+        """Returns the hosts that the first server lists."""
+        return list(json.loads(self.command("node", "ls", "-json")))
+
     def join_values(self) -> Json:
         """Returns the values with the present gossip key and join secret."""
         token = self.command("cluster", "token", f"-config-dir={self.folder / FIRST}/etc/portolan").split()[-1]
@@ -122,7 +126,7 @@ class Cluster:
                 return False
         if not all(self.probe(name, "readiness") for name in names):
             return False
-        hosts = json.loads(self.command("node", "ls", "-json"))
+        hosts = self.hosts()
         return set(names) - {AGENT} <= {host["Name"] for host in hosts if host["Raft"] and host["Status"] == "alive"}
 
     def wait(self, what: str, condition: Callable[[], object]) -> None:
@@ -179,7 +183,9 @@ def converted_cluster(cluster: Cluster) -> None:
     cluster.helm(1)
     cluster.start(FIRST, AGENT)
     cluster.wait("An upgraded cluster works.", lambda: cluster.request(AGENT, "/v1/kv/color", b"blue") == b"true")
-    if {host["Identity"] for host in json.loads(cluster.command("node", "ls", "-json"))} != {"none"}:
+    # An agent can write before the server lists it, and `secure` refuses if the list changes meanwhile.
+    cluster.wait("The server lists both hosts.", lambda: [host["Status"] for host in cluster.hosts()] == ["alive"] * 2)
+    if {host["Identity"] for host in cluster.hosts()} != {"none"}:
         sys.exit("an upgrade has given identities to the hosts")
     cluster.command("secure", "-yes")
     cluster.helm(2, **cluster.join_values())
