@@ -196,16 +196,17 @@ async fn kill_leader_then_primary(
     })
     .await;
     eprintln!("patroni: our leader was killed; writes resumed after {took:?}");
-    let before = last_store_contact(&members[first]).await;
+    let (before, _) =
+        until("the primary answers", FAILOVER_LIMIT, || last_store_contact(&members[first])).await;
     until("the primary renews its lease", FAILOVER_LIMIT, || async {
-        (last_store_contact(&members[first]).await > before).then_some(())
+        (last_store_contact(&members[first]).await? > before).then_some(())
     })
     .await;
-    assert_eq!(
-        primary(members, None).await,
-        Some(first),
-        "our failover causes no Patroni failover"
-    );
+    // A request that times out shows nothing about the role, so the first answer decides.
+    let http = members[first].http();
+    let role = || async { http.try_get("/primary").await.ok() };
+    let (reply, _) = until("the primary reports its role", FAILOVER_LIMIT, role).await;
+    assert_eq!(reply.status, 200, "our failover causes no Patroni failover: {}", reply.text());
 
     let folder = members[first].kill().await;
     let (second, took) =

@@ -52,6 +52,8 @@ async fn an_import_explains_a_wrong_port_and_an_outdated_file() {
     let mut member = Member::new();
     member.start_program(&real.program("etcd"), &[]).is_ready().await;
     insist(&real.etcdctl(member.endpoint()), &["put", "key", "old"]).await;
+    // etcd handles signals only from this line on.
+    member.logs("notifying init daemon").await;
     member.stop(Signal::TERM).await;
     // The port for clients then serves only gRPC.
     let http = format!("--listen-client-http-urls=http://{}:2381", member.address);

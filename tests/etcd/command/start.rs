@@ -72,6 +72,7 @@ async fn the_folder_of_a_single_member_is_taken_over_without_loss() {
     assert_ne!(member.start_program(&etcd, &["--wal-dir=wal"]).exit_code().await, Some(0));
     fs::remove_dir(member.path("wal/ffffffffffffffff-ffffffffffffffff.wal")).unwrap();
     member.start_program(&etcd, &["--wal-dir=wal", "--enable-v2"]).is_ready().await;
+    member.logs("notifying init daemon").await;
     assert_eq!(etcdctl.ok(&["get", "key"]).await, "key\nold");
     etcdctl.v2().ok(&["set", "key", "v2"]).await;
     member.stop(Signal::TERM).await;
