@@ -1,6 +1,7 @@
 //! Secure clusters of real processes, set up with the commands of the README. `fleet` is their harness.
 //! What needs containers or `sshd` is in `docker_hosts`.
 
+mod alerts;
 mod backup;
 mod engines;
 mod fleet;
