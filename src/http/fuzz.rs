@@ -68,6 +68,7 @@ pub const TARGETS: &[Target] = &[
         seeds: archive_seeds,
     },
     filter::fuzz::TARGET,
+    super::server::fuzz::TARGET,
 ];
 
 fn head(bytes: &[u8]) {

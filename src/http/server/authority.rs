@@ -9,14 +9,14 @@
 //! new text has the same length on the wire. Decoded it is no longer than the old one, so the server's
 //! table of headers keeps every entry that the client's has.
 
-const PREFACE_BYTES: usize = 24;
-const HEADERS: u8 = 1;
+pub(super) const PREFACE_BYTES: usize = 24;
+pub(super) const HEADERS: u8 = 1;
 /// The flags PADDED and PRIORITY, which put other data before the fields.
 const OTHER_DATA: u8 = 0x28;
 /// The first bytes of `/etcdserverpb` in HPACK's Huffman code.
-const SERVICE_PREFIX: &[u8] = &[0x60, 0xa9, 0x24, 0x88, 0x2d, 0x9d, 0xcb, 0x65, 0x71];
+pub(super) const SERVICE_PREFIX: &[u8] = &[0x60, 0xa9, 0x24, 0x88, 0x2d, 0x9d, 0xcb, 0x65, 0x71];
 /// The letter `X` in that code.
-const HUFFMAN_X: u8 = 0xfc;
+pub(super) const HUFFMAN_X: u8 = 0xfc;
 /// The high bit of a byte marks an index, a Huffman code, or a number that continues.
 const HIGH_BIT: u8 = 0x80;
 

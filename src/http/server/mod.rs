@@ -18,6 +18,8 @@ mod authority;
 mod connection;
 mod connections;
 mod duplex;
+#[cfg(feature = "fuzz")]
+pub(super) mod fuzz;
 mod grpc;
 mod http2;
 mod https;
