@@ -210,13 +210,15 @@ impl Inspect {
         let [file] = self.args.as_slice() else { return one_file(console, self.args.len()) };
         let meta = verify(open(file)?);
         let meta = meta.context("Error verifying snapshot")?;
-        console.print(pairs(&[
+        let mut rows = vec![
             ("ID", meta.id),
             ("Size", meta.size.to_string()),
             ("Index", meta.index.to_string()),
             ("Term", meta.term.to_string()),
             ("Version", meta.version.to_string()),
-        ]))?;
+        ];
+        rows.extend(meta.spaces.into_iter().map(|(name, size)| (name, size.to_string())));
+        console.print(pairs(&rows))?;
         console.print("")?;
         Ok(DONE)
     }

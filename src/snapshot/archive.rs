@@ -74,6 +74,9 @@ pub(crate) struct Meta {
     /// The size of `state.bin` in bytes; 0 if the writer did not store it.
     #[serde(default)]
     pub(crate) size: u64,
+    /// The files of etcd's keyspaces with their sizes in bytes, which [`inspect`] adds.
+    #[serde(skip)]
+    pub(crate) spaces: Vec<(&'static str, u64)>,
 }
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
@@ -88,7 +91,9 @@ pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
             format!("snapshot holds {size} bytes of data, but its metadata says {}", meta.size);
         return Err(ArchiveError::Meta(why));
     }
-    Ok(Meta { size, ..meta })
+    let spaces =
+        SPACE_FILES.into_iter().filter_map(|name| Some((name, files.get(name)?.length))).collect();
+    Ok(Meta { size, spaces, ..meta })
 }
 
 /// Writes `state.bin`, of at most `state_max` bytes, and the [`SPACE_FILES`] to the outputs. Together they may

@@ -96,6 +96,9 @@ async fn only_a_full_backup_has_and_replaces_the_keyspaces() {
         ["meta.json", "state.bin", "etcd.bin", "etcd-v2.bin", "SHA256SUMS"]
     );
     assert_eq!([files_of(&early).len(), files_of(&consul).len()], [3, 3]);
+    let shown = snapshot(&admin, "inspect", &full).await;
+    assert!(shown.contains("\netcd.bin ") && shown.contains("\netcd-v2.bin "), "{shown}");
+    assert!(!snapshot(&admin, "inspect", &consul).await.contains("etcd"));
 
     write(&server, "2").await;
     snapshot(&open, "restore", &consul).await;
