@@ -12,7 +12,7 @@ use super::security::{self, Side};
 use super::values::Values;
 use crate::config::default_route_address;
 use crate::http::GrpcOptions;
-use crate::node::etcd_member::{Listen, Options, RaftOptions};
+use crate::node::etcd_member::{HashChecks, Listen, Options, RaftOptions};
 use crate::replica;
 
 /// The longest election timeout that etcd accepts, in milliseconds.
@@ -58,6 +58,7 @@ pub(super) fn read(values: &Values) -> Result<Options, FlagError> {
         client_security: security::read(values, Side::Clients)?,
         peer_security: security::read(values, Side::Peers)?,
         raft: raft(values)?,
+        hash_checks: hash_checks(values)?,
         api: api(values)?,
         name,
         peer_urls,
@@ -139,6 +140,17 @@ fn raft(values: &Values) -> Result<RaftOptions, FlagError> {
         } else {
             replica::Sync::Always
         },
+    })
+}
+
+fn hash_checks(values: &Values) -> Result<HashChecks, FlagError> {
+    let interval = |flag| Some(values.duration(flag)).filter(|time| !time.is_zero());
+    let flag = "compact-hash-check-time";
+    let after_compaction = interval(flag).ok_or(FlagError::Zero(flag))?;
+    Ok(HashChecks {
+        at_start: values.is_on("initial-corrupt-check"),
+        periodic: interval("corrupt-check-time"),
+        after_compaction: values.is_on("compact-hash-check-enabled").then_some(after_compaction),
     })
 }
 

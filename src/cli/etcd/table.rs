@@ -46,7 +46,6 @@ const BBOLT: &str = "There is no bbolt file, and nothing to defragment.";
 const OLD_FILES: &str = "Old logs and snapshots are removed when no member needs them.";
 const COMPACTION: &str = "A compaction always runs in small steps.";
 const LEASES: &str = "The deadlines of leases are always replicated.";
-const CHECKSUMS: &str = "Checksums of the files are always verified. Members don't compare hashes by themselves; `etcdctl endpoint hashkv --cluster` shows them.";
 const RAFT: &str = "Raft always uses pre-votes, and its times follow from the election timeout.";
 const PINGS: &str = "A client may ping as often as it likes.";
 const ADDRESSES: &str = "Every port has `SO_REUSEADDR`.";
@@ -79,6 +78,10 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("snapshot-count", Number, "16384", "Minimum number of entries between two snapshots of Raft."),
     honoured("snapshot-catchup-entries", Number, "10000", "Entries that stay in the log for slow members."),
     honoured("unsafe-no-fsync", Bool, "", "Never syncs the log, so a loss of power loses writes."),
+    honoured("initial-corrupt-check", Bool, "", "Compares the data with that of other members at the start."),
+    honoured("corrupt-check-time", Time, "0s", "How often the leader compares the data of all members. 0 means never."),
+    honoured("compact-hash-check-enabled", Bool, "", "Lets the leader compare it after each compaction."),
+    honoured("compact-hash-check-time", Time, "1m", "How often the leader looks for a new compaction."),
     honoured("quota-backend-bytes", Signed, "0", "The quota for keys and history. 0 means 2 GiB, and less means none."),
     honoured("auto-compaction-mode", Choice(&["periodic", "revision"]), "periodic", "Whether the retention is a time or a number of revisions."),
     honoured("auto-compaction-retention", Text, "0", "How much history stays. A time without a unit is in hours, and 0 keeps all."),
@@ -150,10 +153,6 @@ pub(super) const FLAGS: &[Flag] = &[
     needless("compaction-sleep-interval", Time, COMPACTION),
     needless("enable-lease-checkpoint", Bool, LEASES),
     needless("enable-lease-checkpoint-persist", Bool, LEASES),
-    needless("initial-corrupt-check", Bool, CHECKSUMS),
-    needless("corrupt-check-time", Time, CHECKSUMS),
-    needless("compact-hash-check-enabled", Bool, CHECKSUMS),
-    needless("compact-hash-check-time", Time, CHECKSUMS),
     needless("pre-vote", Bool, RAFT),
     needless("initial-election-tick-advance", Bool, RAFT),
     needless("raft-read-timeout", Time, RAFT),

@@ -34,7 +34,7 @@ pub use cluster::{
 };
 pub use etcd::{Backends, Etcd, VERSION};
 pub use kv::AutoCompaction;
-pub use metrics::{record_log_sync, record_state_write};
+pub use metrics::{PeerMetrics, record_log_sync, record_state_write};
 pub(crate) use rpc::{Caller, Encoded, Messages};
 pub use settings::Settings;
 pub use web::{Connection, Serves};

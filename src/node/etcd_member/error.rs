@@ -54,6 +54,17 @@ pub(crate) enum MemberError {
         Remove the flag. If the majority is lost again, start once without the flag, and then with it"
     )]
     ForcedAgain,
+    #[error(
+        "{0:x} found data inconsistency with peers. If the others are sound, run `etcdctl member remove {0:x}` and \
+        `etcdctl member add`, and start it with an empty --data-dir and --initial-cluster-state=existing"
+    )]
+    Inconsistent(u64),
+    #[error(
+        "this member was not restored from the same snapshot as the majority, which has formed the cluster without it. \
+        To take their data, start it with an empty --data-dir and --initial-cluster-state=existing. To keep its data, \
+        restore its snapshot for all members"
+    )]
+    OtherSnapshot,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
     #[error("{}: this member's log is there, which does not fit --wal-dir", .0.display())]

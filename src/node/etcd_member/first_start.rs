@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use etcd_api::{Address, Roster, Url};
 use futures::StreamExt as _;
+use futures::future::join_all;
 
 use super::error::MemberError;
 use super::folder::{Folder, MemberFile};
@@ -20,6 +21,8 @@ use crate::time;
 
 /// For how long a new member asks the others, which may not have applied its addition yet.
 const JOIN_TIME: Duration = Duration::from_secs(3);
+/// How often a founder asks whether the others have formed the cluster with other data.
+const ORIGIN_PAUSE: Duration = Duration::from_millis(500);
 /// How far a forced roster is ahead, so that it replaces every roster in the log.
 const FORCED_SERIALS: u64 = 1_000_000;
 
@@ -92,6 +95,32 @@ async fn check_founder(local: &LocalMember, seen: &[Roster]) -> Result<(), Membe
         Some(id) if id != local.id || !is_own(roster) => Err(MemberError::MustJoin(id)),
         _ => Ok(()),
     }
+}
+
+/// Fails if a majority of the founders runs the cluster with other data. Returns once this member is part of
+/// a cluster, so no answer can stop a member that has ever served.
+pub(super) async fn check_origin(
+    local: &LocalMember,
+    client: &PeerClient,
+) -> Result<(), MemberError> {
+    let own = local.roster();
+    // A cluster in which this member has run may be the old one, whose members are restored one by one.
+    let excludes = |seen: &Roster| {
+        seen.serial > 0
+            && seen.cluster.id == own.cluster.id
+            && seen.cluster.origin != own.cluster.origin
+            && seen.members.get(&local.id).is_some_and(|entry| entry.disk.is_none())
+    };
+    while local.roster().serial == 0 {
+        let others = own.list().into_iter().filter(|member| member.id != local.id);
+        let seen = join_all(others.map(|member| client.roster_of(member))).await;
+        let against = seen.into_iter().flatten().filter(excludes).count();
+        if against > own.members.len() / 2 && local.roster().serial == 0 {
+            return Err(MemberError::OtherSnapshot);
+        }
+        tokio::time::sleep(ORIGIN_PAUSE).await;
+    }
+    Ok(())
 }
 
 async fn from_flags(options: &Options, client: &PeerClient) -> Result<(u64, Roster), MemberError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use etcd_api::{ClusterIdentity, Roster, RosterEntry};
+use etcd_api::{ClusterIdentity, PeerMetrics, Roster, RosterEntry};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,12 @@ struct Greeting {
     cluster: ClusterIdentity,
     member: u64,
     disk: u64,
+}
+
+impl Greeting {
+    fn read(headers: &HeaderMap) -> Option<Self> {
+        serde_json::from_slice(headers.get(GREETING_HEADER)?.as_bytes()).ok()
+    }
 }
 
 /// Why another process may not take part in Raft.
@@ -89,12 +95,16 @@ impl LocalMember {
         text.try_into().expect("numbers can be in a header")
     }
 
+    /// The metrics about the sender of a greeting. Unknown members share the id 0, which bounds the labels.
+    pub(super) fn metrics_of(&self, headers: &HeaderMap) -> PeerMetrics {
+        let sender = Greeting::read(headers).map(|greeting| greeting.member);
+        PeerMetrics::of(sender.filter(|id| self.roster().members.contains_key(id)).unwrap_or(0))
+    }
+
     /// Checks the greeting of another process. An unknown member passes, because the roster may be old.
     pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let greeting = headers
-            .get(GREETING_HEADER)
-            .and_then(|text| serde_json::from_slice(text.as_bytes()).ok());
-        let Greeting { cluster, member, disk } = greeting.ok_or(Refusal::OtherProgram)?;
+        let Greeting { cluster, member, disk } =
+            Greeting::read(headers).ok_or(Refusal::OtherProgram)?;
         let roster = self.roster();
         if !roster.cluster.matches(cluster) {
             return Err(Refusal::OtherCluster(cluster.id));

@@ -13,14 +13,16 @@
 //! folder that the roster names (`local`).
 //!
 //! Start reading in `run.rs`. `first_start` finds the roster of a new member, and `takeover` reads a data
-//! folder of etcd.
+//! folder of etcd. `corruption` compares the members' `hashes`, and `traffic` measures their connections.
 
 mod certificates;
 mod cluster;
+mod corruption;
 mod duties;
 mod error;
 mod first_start;
 mod folder;
+mod hashes;
 mod local;
 mod options;
 mod peer_client;
@@ -28,6 +30,7 @@ mod peer_server;
 mod ports;
 mod run;
 mod takeover;
+mod traffic;
 
-pub(crate) use options::{Listen, Options, RaftOptions, Security};
+pub(crate) use options::{HashChecks, Listen, Options, RaftOptions, Security};
 pub(crate) use run::run;

@@ -30,7 +30,17 @@ pub(crate) struct Options {
     pub(crate) client_security: Security,
     pub(crate) peer_security: Security,
     pub(crate) raft: RaftOptions,
+    pub(crate) hash_checks: HashChecks,
     pub(crate) api: Settings,
+}
+
+/// When a member compares its data with that of the others.
+pub(crate) struct HashChecks {
+    pub(crate) at_start: bool,
+    /// The pause between two comparisons by the leader.
+    pub(crate) periodic: Option<Duration>,
+    /// How often the leader looks for a compaction after which it has not compared yet.
+    pub(crate) after_compaction: Option<Duration>,
 }
 
 /// The ports of a member.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd_api::{Address, Roster, Url};
+use etcd_api::{Address, Member, PeerMetrics, Roster, Url};
 use futures::future::{BoxFuture, ready, select_ok};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
@@ -19,6 +19,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
+use serde::de::DeserializeOwned;
 use socket2::{SockRef, TcpKeepalive};
 use support::tasks::blocking;
 use support::transport::{Encryption, Halves};
@@ -28,18 +29,24 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
+use super::hashes::MemberHash;
 use super::local::{GREETING_HEADER, LocalMember};
 use super::options::Security;
+use super::traffic::Metered;
 use crate::time;
 
 /// The path that answers with a member's newest roster.
 pub(super) const ROSTER_PATH: &str = "/portolan/roster";
+/// The path that answers with a member's hash, or with `null`. The query is the highest revision to cover.
+pub(super) const HASH_PATH: &str = "/portolan/hash";
 /// The path at which a connection is upgraded, and the name of the protocol after that.
 pub(super) const RAFT_PATH: &str = "/portolan/raft";
 pub(super) const RAFT_PROTOCOL: &str = "portolan-raft";
 /// How long a member waits for the roster of another, and how large that may be.
 const ROSTER_WAIT: Duration = Duration::from_millis(1500);
 const ROSTER_BYTES_MAX: usize = 1024 * 1024;
+/// How long a member waits for a hash or a probe. The other closes the connection after this time.
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// After this silence, the system asks whether the other host is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// A URL that fails is logged once in this time.
@@ -99,15 +106,49 @@ impl PeerClient {
             .boxed()
     }
 
-    async fn roster(self, url: String) -> io::Result<Roster> {
-        let read = |response: Response<Incoming>| async move {
-            if !response.status().is_success() {
-                return Err(io::Error::other(super::local::Refusal::OtherProgram));
-            }
-            let body = Limited::new(response.into_body(), ROSTER_BYTES_MAX).collect().await;
-            Ok(serde_json::from_slice(&body.map_err(io::Error::other)?.to_bytes())?)
+    /// The roster of one member, if it answers in time.
+    pub(super) async fn roster_of(&self, member: Member) -> Option<Roster> {
+        first_answer(&member, ROSTER_WAIT, |url| self.clone().roster(url).boxed()).await
+    }
+
+    /// The hash of a member up to a revision, if it has one and answers in time.
+    pub(super) async fn hash_of(&self, member: &Member, revision: i64) -> Option<MemberHash> {
+        let ask = |url: String| {
+            let request = Request::get(format!("{HASH_PATH}?{revision}"));
+            async move { self.send(&url, request, read_json::<Option<MemberHash>>).await }.boxed()
         };
-        self.send(&url, Request::get(ROSTER_PATH), read)
+        first_answer(member, ANSWER_WAIT, ask).await?.filter(|hash| hash.member == member.id)
+    }
+
+    /// The time in which a member answers a request on an open connection.
+    pub(super) async fn round_trip_to(&self, member: &Member) -> Option<Duration> {
+        first_answer(member, ANSWER_WAIT, |url| self.round_trip(url).boxed()).await
+    }
+
+    async fn round_trip(&self, url: String) -> io::Result<Duration> {
+        let url: Url = url.parse().map_err(io::Error::other)?;
+        let request = Request::get("/version").header(HOST, url.host());
+        let request = request.body(Empty::<Bytes>::new()).map_err(io::Error::other)?;
+        let stream = TokioIo::new(self.connect(&url).await?);
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(stream).await.map_err(io::Error::other)?;
+        let measure = async {
+            // The first answer also waits for the check of this member's certificate.
+            let mut body = sender.send_request(request.clone()).await?.into_body();
+            while body.frame().await.transpose()?.is_some() {}
+            sender.ready().await?;
+            let began = time::now();
+            sender.send_request(request).await?;
+            Ok::<_, hyper::Error>(began.elapsed())
+        };
+        tokio::select! {
+            took = measure => took.map_err(io::Error::other),
+            Err(error) = connection => Err(io::Error::other(error)),
+        }
+    }
+
+    async fn roster(self, url: String) -> io::Result<Roster> {
+        self.send(&url, Request::get(ROSTER_PATH), read_json::<Roster>)
             .await
             .inspect_err(|error| self.warn(url, error))
     }
@@ -118,10 +159,12 @@ impl PeerClient {
         let request = request.header(GREETING_HEADER, local.greeting());
         let read = |response: Response<Incoming>| async move {
             local.check(response.headers()).map_err(io::Error::other)?;
+            let metrics = local.metrics_of(response.headers());
             halves(
                 hyper::upgrade::on(response)
                     .await
                     .map_err(|_refused| ErrorKind::PermissionDenied)?,
+                metrics,
             )
         };
         self.send(&url, request, read).await.inspect_err(|error| self.warn(url, error))
@@ -182,6 +225,28 @@ impl PeerClient {
     }
 }
 
+/// Asks at all peer URLs of a member at once.
+async fn first_answer<'a, T>(
+    member: &Member,
+    wait: Duration,
+    ask: impl Fn(String) -> BoxFuture<'a, io::Result<T>>,
+) -> Option<T> {
+    if member.peer_urls.is_empty() {
+        return None;
+    }
+    let first = select_ok(member.peer_urls.iter().cloned().map(ask));
+    Some(timeout(wait, first).await.ok()?.ok()?.0)
+}
+
+/// Reads an answer. None is larger than a roster.
+async fn read_json<T: DeserializeOwned>(response: Response<Incoming>) -> io::Result<T> {
+    if !response.status().is_success() {
+        return Err(io::Error::other(super::local::Refusal::OtherProgram));
+    }
+    let body = Limited::new(response.into_body(), ROSTER_BYTES_MAX).collect().await;
+    Ok(serde_json::from_slice(&body.map_err(io::Error::other)?.to_bytes())?)
+}
+
 impl Inner {
     /// Each connection reads the files, so that it uses a renewed certificate.
     fn read_files(&self) -> Result<rustls::ClientConfig, tls::TlsError> {
@@ -218,12 +283,13 @@ impl Encryption for RaftTransport {
 }
 
 /// Takes a connection back from HTTP. No side sends anything before the upgrade is complete.
-pub(super) fn halves(upgraded: Upgraded) -> io::Result<Halves> {
+pub(super) fn halves(upgraded: Upgraded, metrics: PeerMetrics) -> io::Result<Halves> {
     let parts = upgraded
         .downcast::<TokioIo<Box<dyn Stream>>>()
         .ok()
         .filter(|parts| parts.read_buf.is_empty());
-    Ok(access::halves(parts.ok_or(ErrorKind::InvalidData)?.io.into_inner()))
+    let stream = parts.ok_or(ErrorKind::InvalidData)?.io.into_inner();
+    Ok(access::halves(Metered { stream, metrics }))
 }
 
 pub(super) fn set_tcp_options(stream: &TcpStream) -> io::Result<()> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_api::VERSION;
+use futures::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
 use hyper::server::conn::http1;
@@ -22,8 +23,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_rustls::TlsAcceptor;
 
 use super::certificates::names_address;
+use super::hashes::Hasher;
 use super::local::{GREETING_HEADER, LocalMember};
-use super::peer_client::{RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, Stream, halves, set_tcp_options};
+use super::peer_client::{
+    HASH_PATH, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, Stream, halves, set_tcp_options,
+};
 use crate::http::Listener;
 use crate::lifecycle::Tasks;
 
@@ -39,6 +43,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(super) struct PeerServer {
     pub(super) local: Arc<LocalMember>,
+    pub(super) hasher: Arc<Hasher>,
     pub(super) credentials: Option<Credentials>,
     pub(super) checks_address: bool,
     /// Takes the upgraded connections.
@@ -76,13 +81,18 @@ impl PeerServer {
                 credentials.log_failure(&peer, &cause);
             })?;
         }
-        let upgrade = Mutex::new(None);
-        let service = service_fn(|request| {
-            let response = self.answer(&request).expect("the headers are valid");
-            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-                *upgrade.lock() = Some(hyper::upgrade::on(request));
-            }
-            std::future::ready(Ok::<_, Infallible>(response))
+        let upgrade = Arc::new(Mutex::new(None));
+        let service = service_fn(|request: Request<Incoming>| {
+            let (server, upgrade) = (self.clone(), Arc::clone(&upgrade));
+            let respond = async move {
+                let response = server.answer(&request).await.expect("the headers are valid");
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                    let metrics = server.local.metrics_of(request.headers());
+                    *upgrade.lock() = Some((hyper::upgrade::on(request), metrics));
+                }
+                Ok::<_, Infallible>(response)
+            };
+            respond.boxed()
         });
         let mut builder = http1::Builder::new();
         builder.header_read_timeout(None).max_buf_size(REQUEST_BYTES_MAX);
@@ -91,8 +101,8 @@ impl PeerServer {
             .with_upgrades()
             .await
             .map_err(io::Error::other)?;
-        let Some(upgrade) = upgrade.into_inner() else { return Ok(()) };
-        let halves = halves(upgrade.await.map_err(io::Error::other)?)?;
+        let Some((upgrade, metrics)) = upgrade.lock().take() else { return Ok(()) };
+        let halves = halves(upgrade.await.map_err(io::Error::other)?, metrics)?;
         self.raft.send((halves, peer)).await.map_err(|_stopped| ErrorKind::BrokenPipe.into())
     }
 
@@ -118,7 +128,7 @@ impl PeerServer {
         Ok(Box::new(stream))
     }
 
-    fn answer(&self, request: &Request<Incoming>) -> hyper::http::Result<Response<String>> {
+    async fn answer(&self, request: &Request<Incoming>) -> hyper::http::Result<Response<String>> {
         let response = Response::builder();
         let page = match request.uri().path() {
             _ if request.method() != Method::GET => {
@@ -136,6 +146,13 @@ impl PeerServer {
                 return response.status(StatusCode::SWITCHING_PROTOCOLS).body(String::new());
             }
             ROSTER_PATH => json!(self.local.roster()),
+            HASH_PATH => {
+                let Ok(revision) = request.uri().query().unwrap_or_default().parse::<i64>() else {
+                    return response.status(StatusCode::BAD_REQUEST).body(String::new());
+                };
+                let hash = self.hasher.up_to(revision).await;
+                json!(hash)
+            }
             "/version" => json!({ "etcdserver": VERSION, "etcdcluster": "3.5.0" }),
             "/members" => self.local.roster().list().iter().map(member_json).collect(),
             _ => {

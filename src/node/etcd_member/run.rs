@@ -5,21 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_api::{Cluster, Serves};
+use etcd_v3::Keyspace;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::certificates::sign_own;
 use super::cluster::RosterCluster;
+use super::corruption::CorruptionChecker;
 use super::error::MemberError;
-use super::first_start::{Beginning, begin, force_new_cluster};
+use super::first_start::{Beginning, begin, check_origin, force_new_cluster};
 use super::folder::Folder;
+use super::hashes::Hasher;
 use super::local::{DATACENTER, LocalMember, versions, wanted_servers};
 use super::options::Options;
 use super::peer_client::{PeerClient, RaftTransport};
 use super::peer_server::PeerServer;
 use super::ports::{Port, Ports};
 use super::takeover::lock_out_etcd;
+use super::traffic::probe_peers;
 use crate::agent::raise_open_files_limit;
 use crate::http::GrpcListener;
 use crate::lifecycle::Tasks;
@@ -64,6 +68,7 @@ struct Process {
     folder: Folder,
     local: Arc<LocalMember>,
     client: PeerClient,
+    hasher: Arc<Hasher>,
     metrics: Metrics,
     raft_runtime: Handle,
     tasks: Tasks,
@@ -105,17 +110,24 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     };
     let (options, local) = (Arc::new(options), Arc::new(LocalMember::new(&file)));
     let (metrics, tasks) = (Metrics::new(), Tasks::new());
-    let process =
-        Process { options, folder, local, client, metrics, raft_runtime, tasks, peer_tasks };
+    let hasher = Arc::new(Hasher::new(Arc::clone(&local)));
+    let process = Process {
+        options,
+        folder,
+        local,
+        client,
+        hasher,
+        metrics,
+        raft_runtime,
+        tasks,
+        peer_tasks,
+    };
     let gate = watch::Sender::new(versions(&file.roster));
     let cluster = process.start(take(&mut ports.peers), gate.subscribe()).await?;
     process.tasks.spawn_until_shutdown(Arc::clone(&cluster).lead(rows));
-    let serving = async {
-        process.serve_clients(&cluster, &mut ports).await;
-        std::future::pending().await
-    };
     let ended = tokio::select! {
-        never = serving => never,
+        Err(error) = process.serve_clients(&cluster, &mut ports) => Err(error),
+        Err(error) = check_origin(&process.local, &process.client) => Err(error),
         ended = cluster.apply_rosters(&process.folder, file, gate) => ended,
         ended = process.wait_for_end(&cluster, &mut signals) => ended,
     };
@@ -142,11 +154,14 @@ impl Process {
         for Port { socket, credentials, .. } in peers {
             let (local, checks_address) =
                 (Arc::clone(&self.local), self.options.peer_security.checks_address);
-            let server = PeerServer { local, credentials, checks_address, raft: raft.clone() };
+            let hasher = Arc::clone(&self.hasher);
+            let server =
+                PeerServer { local, hasher, credentials, checks_address, raft: raft.clone() };
             self.peer_tasks.spawn_until_shutdown(server.run(socket, self.peer_tasks.clone()));
         }
         let server =
             ExplicitReplica::start(self.replica_options(), connections, gate, tasks).await?;
+        self.hasher.attach(Arc::new(server.replica.space::<Keyspace>()));
         if roster.serial == 0 {
             server.bootstrap(wanted_servers(&roster)).await;
         }
@@ -155,6 +170,7 @@ impl Process {
         let cluster = Arc::new(RosterCluster { local, server, servers, options });
         tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_store());
         tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_peers(self.client.clone()));
+        tasks.spawn_until_shutdown(probe_peers(Arc::clone(&self.local), self.client.clone()));
         tasks.spawn(release_after_bursts(tasks.shutdown()));
         tasks.spawn(systemd::feed_watchdog(tasks.shutdown()));
         Ok(cluster)
@@ -192,7 +208,11 @@ impl Process {
     }
 
     /// Serves the metrics at once, and the clients when this member has caught up.
-    async fn serve_clients(&self, cluster: &Arc<RosterCluster>, ports: &mut Ports) {
+    async fn serve_clients(
+        &self,
+        cluster: &Arc<RosterCluster>,
+        ports: &mut Ports,
+    ) -> Result<(), MemberError> {
         let members = Arc::clone(cluster) as Arc<dyn Cluster>;
         let api = etcd::start_api(
             &cluster.server.replica,
@@ -222,15 +242,34 @@ impl Process {
             timeout(if has_served { QUORUM_WAIT } else { Duration::MAX }, &mut publishing)
                 .await
                 .is_err();
+        if !is_late {
+            self.start_hash_checks(cluster).await?;
+        }
         for (port, serves) in take(&mut ports.clients) {
             serve(port, serves);
         }
         if is_late {
             publishing.await;
+            self.start_hash_checks(cluster).await?;
         }
         tracing::info!("published local member to cluster through raft");
         tracing::info!("ready to serve client requests");
         systemd::report_ready();
+        Ok(())
+    }
+
+    /// Compares the data with that of the other members, and starts the leader's later comparisons.
+    async fn start_hash_checks(&self, cluster: &Arc<RosterCluster>) -> Result<(), MemberError> {
+        let (client, hasher) = (self.client.clone(), Arc::clone(&self.hasher));
+        let checker = CorruptionChecker { cluster: Arc::clone(cluster), client, hasher };
+        checker.check_at_start().await?;
+        if let Some(interval) = self.options.hash_checks.periodic {
+            self.tasks.spawn_until_shutdown(checker.clone().check_periodically(interval));
+        }
+        if let Some(interval) = self.options.hash_checks.after_compaction {
+            self.tasks.spawn_until_shutdown(checker.check_after_compactions(interval));
+        }
+        Ok(())
     }
 
     /// Waits for a signal or a fault.

@@ -2,5 +2,6 @@
 
 mod members;
 mod mistakes;
+mod peers;
 mod process;
 mod start;

@@ -5,6 +5,7 @@
 mod calls;
 mod counters;
 mod disk;
+mod peers;
 mod proposals;
 mod registry;
 mod state;
@@ -12,4 +13,5 @@ mod state;
 pub(crate) use calls::{CallRecord, MethodMetrics};
 pub(crate) use counters::Metrics;
 pub use disk::{record_log_sync, record_state_write};
+pub use peers::PeerMetrics;
 pub(crate) use state::text;

@@ -23,7 +23,7 @@ pub(crate) fn text(etcd: &Etcd) -> String {
         let gauges = state.gauges(&format!("etcd_{label}"), "The label has the value.", &[label]);
         gauges.with_label_values(&[value]).set(1);
     }
-    state.text() + &etcd.metrics.registry.text() + &(etcd.metrics.process)()
+    state.text() + &super::peers::text() + &etcd.metrics.registry.text() + &(etcd.metrics.process)()
 }
 
 fn of_member(etcd: &Etcd) -> [(&'static str, &'static str, u64); 6] {
