@@ -31,9 +31,7 @@ pub(crate) async fn snapshot(
     _: SnapshotRequest,
 ) -> Result<Messages<SnapshotResponse>, Status> {
     // The last member of a lost cluster must still give its data, so a failure is no obstacle.
-    if etcd.has_leader() {
-        drop(tokio::time::timeout(etcd.settings.election_timeout, etcd.v3.barrier()).await);
-    }
+    drop(crate::kv::refresh(&etcd).await);
     auth::require_admin(&etcd, &caller).await?;
     let permit = Arc::clone(&etcd.transfers.snapshots)
         .try_acquire_owned()
