@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use super::activity::{Activity, Phase};
 use super::connection::DRAIN_MAX;
+use super::gathering::Gathering;
 use super::grpc::GrpcOptions;
 use super::http2::{Spawner, Streams, Wait};
 use super::peeked::Peeked;
@@ -129,13 +130,14 @@ pub(super) async fn serve_http2(
             Some(options.streams_max).filter(|most| (1..u32::MAX).contains(most)),
         )
         .max_header_list_size(u32::try_from(HTTP_HEAD_BYTES_MAX).unwrap_or(u32::MAX));
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let stream = Gathering::new(stream);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
     tokio::select! {
         biased; // a request that has just arrived ends the idle time
-        _ = connection.as_mut() => return,
+        () = stream.drive(connection.as_mut()) => return,
         () = poll_fn(|context| streams.poll_idle(&activity, None, context)) => {}
         () = shutdown.wait() => {}
     }
     connection.as_mut().graceful_shutdown();
-    drop(timeout(DRAIN_MAX, connection).await);
+    drop(timeout(DRAIN_MAX, stream.drive(connection)).await);
 }

@@ -20,6 +20,7 @@ mod connections;
 mod duplex;
 #[cfg(feature = "fuzz")]
 pub(super) mod fuzz;
+mod gathering;
 mod grpc;
 mod http2;
 mod https;
