@@ -51,13 +51,38 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
     // A new copy gets the latest state, and not what was deployed, although the original is gone.
     site.shell("echo last | tee certs/site.pem >site/index.html");
     wait_for_copies(&all, "/certs/site.pem /site/index.html", "last last");
+    for host in [h2, h3] {
+        wait_until(
+            "the leader names all trees",
+            seconds(20),
+            || stored(host),
+            |all| !all.contains("offered/"),
+        );
+    }
     h1.power_off();
     wait_for_copies(&[h2, h3], "/certs/site.pem /site/index.html", "last last");
     site.on(h2).shell("compose down");
     for host in [h2, h3] {
-        let files = host.file("agent/compose/delivered-trees/site");
-        wait_until("the host deletes the files", seconds(20), || files.exists(), |exists| !exists);
+        // A new leader offers the trees again. If `down` comes before it has named them, they stay for an hour.
+        wait_until(
+            "the host gives up the files",
+            seconds(20),
+            || stored(host),
+            |all| {
+                all.is_empty()
+                    || (all.contains("offered/")
+                        && !all.contains("latest/")
+                        && all.contains("kept 0"))
+            },
+        );
     }
+}
+
+/// The paths and sizes in a host's store of the project `site`, without its objects. Empty if there is no store.
+fn stored(host: &Host) -> String {
+    let store = host.file("agent/compose/delivered-trees/site");
+    let find = "-name objects -prune -o -printf '%P %s\\n'";
+    host.try_run(&format!("find {} {find}", store.display())).stdout
 }
 
 /// What each running copy of `web` reads in these files.
