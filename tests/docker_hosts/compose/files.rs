@@ -56,7 +56,7 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
             "the leader names all trees",
             seconds(20),
             || stored(host),
-            |all| !all.contains("offered/"),
+            |all| all.contains("latest/") && !all.contains("offered/"),
         );
     }
     h1.power_off();
