@@ -111,7 +111,8 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
         Request::Read(query, _) | Request::Changed(query, _) => check.query(query),
         Request::Renew(id) => check.session(*id),
         Request::Post(host, _) => allow(check.name()? == host),
-        Request::Posts(_) => Err(Denied::OfServers),
+        Request::Holder(_) if caller.is_server() => Ok(()),
+        Request::Posts(_) | Request::Holder(_) => Err(Denied::OfServers),
         // A token leads to no reserved key, whichever host sends it. The crate `acl` decides about the rest.
         Request::As(_, action) => {
             let check = Check { caller: Caller::Guest, facts, has_token: true };
@@ -130,7 +131,9 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
         | Request::RemoveServer(_)
         | Request::Transfer(_)
         | Request::Health
-        | Request::Digest => Ok(()),
+        | Request::Digest
+        | Request::Forward(_)
+        | Request::Datacenters => Ok(()),
     }
 }
 

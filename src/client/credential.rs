@@ -60,7 +60,10 @@ impl Request {
             | Self::Enrol(_)
             | Self::Post(..)
             | Self::Posts(_)
-            | Self::As(..) => return self,
+            | Self::As(..)
+            | Self::Forward(_)
+            | Self::Datacenters
+            | Self::Holder(_) => return self,
         };
         Self::As(credential.clone(), action)
     }

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 
 use super::backend::Backend;
 use super::credential::{Action, Credential};
+use super::datacenters::{Datacenter, Forwarded, LinkCall};
 use super::enrolment::{Enrolled, Enrolment, Secret};
 use super::remote::Remote;
 use super::requests::{ClusterStatus, Digest, Posts, Request, Response};
@@ -27,6 +28,7 @@ pub struct Client {
     backend: Arc<dyn Backend>,
     has_identity: Arc<AtomicBool>,
     acting: Option<Arc<Acting>>,
+    datacenter: Option<Arc<str>>,
 }
 
 /// The state of a client that acts on behalf of a token.
@@ -38,12 +40,22 @@ struct Acting {
 impl Client {
     /// Creates a client of the replica in this process.
     pub fn local(replica: impl Backend) -> Self {
-        Self { backend: Arc::new(replica), has_identity: Arc::default(), acting: None }
+        Self {
+            backend: Arc::new(replica),
+            has_identity: Arc::default(),
+            acting: None,
+            datacenter: None,
+        }
     }
 
     /// Creates a client of the servers, for an agent without a replica.
     pub fn remote(remote: Remote<impl Transport>) -> Self {
-        Self { backend: Arc::new(remote), has_identity: Arc::default(), acting: None }
+        Self {
+            backend: Arc::new(remote),
+            has_identity: Arc::default(),
+            acting: None,
+            datacenter: None,
+        }
     }
 
     /// The same client for a host that may get an identity. The owner of `flag` sets it then.
@@ -61,7 +73,60 @@ impl Client {
             backend: Arc::clone(&self.backend),
             has_identity: Arc::clone(&self.has_identity),
             acting,
+            datacenter: self.datacenter.clone(),
         }
+    }
+
+    /// The same client for another datacenter than this one. It acts there with its token, or else as the
+    /// anonymous token. Its requests fail with [`Unavailable::NoPath`] if the name is unknown.
+    #[must_use]
+    pub fn in_datacenter(&self, name: &str) -> Self {
+        Self { datacenter: Some(name.into()), ..self.clone() }
+    }
+
+    /// The name that [`Client::in_datacenter`] has set.
+    pub fn datacenter(&self) -> Option<&str> {
+        self.datacenter.as_deref()
+    }
+
+    /// All datacenters but the one of this process, the nearest first. Uses no link.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::status`].
+    pub async fn datacenters(&self) -> Result<Vec<Datacenter>, Unavailable> {
+        if !self.supports(Feature::Datacenters) {
+            return Ok(Vec::new());
+        }
+        match self.backend.send(Request::Datacenters).await? {
+            Response::Encoded(json) => serde_json::from_slice(&json)
+                .map_err(|error| Unavailable::NotApplied(error.to_string())),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Sends a [`LinkCall::Gossip`] to another datacenter.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::write`].
+    pub async fn call_gossip(&self, datacenter: &str, work: Secret) -> Result<Bytes, Unavailable> {
+        let acting = self.acting.as_ref();
+        let credential = acting.map_or(Credential::Anonymous, |acting| acting.credential.clone());
+        let call = LinkCall::Gossip(work);
+        let forwarded = Forwarded { datacenter: datacenter.to_owned(), credential, call };
+        match self.forward(datacenter, Request::Forward(Box::new(forwarded))).await? {
+            Response::Encoded(answer) => Ok(answer),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    async fn forward(&self, datacenter: &str, request: Request) -> Result<Response, Unavailable> {
+        if !self.supports(Feature::Datacenters) {
+            return Err(Unavailable::NoPath);
+        }
+        let local = || Unavailable::NotApplied("this request stays in its datacenter".to_owned());
+        self.backend.send(request.forwarded_to(datacenter).ok_or_else(local)?).await
     }
 
     /// Whether a read of this client, or of a clone, lacked something that its token may not read.
@@ -77,10 +142,14 @@ impl Client {
     }
 
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
-        self.backend.send(match &self.acting {
+        let request = match &self.acting {
             Some(acting) => request.on_behalf_of(&acting.credential),
             None => request,
-        })
+        };
+        match &self.datacenter {
+            Some(name) => Box::pin(self.forward(name, request)),
+            None => self.backend.send(request),
+        }
     }
 
     /// Sends [`Action::Ask`] or [`Action::Manage`]. The crate `acl` has the typed form.
@@ -175,6 +244,9 @@ impl Client {
     /// server. `None` on an agent without a replica, for linearizable consistency, and if the state
     /// of this server is too old.
     pub fn changed_now(&self, query: &Query, consistency: Consistency) -> Option<Index> {
+        if self.datacenter.is_some() {
+            return None;
+        }
         self.backend.changed_now(query, consistency)
     }
 

@@ -69,6 +69,9 @@ struct Inner<T> {
     writes: Semaphore,
     /// The permits for blocking reads.
     waits: Semaphore,
+    /// The permits for requests to other datacenters. They are separate, so that a slow link takes none
+    /// from local requests.
+    forwards: Semaphore,
 }
 
 impl<T> fmt::Debug for Remote<T> {
@@ -102,6 +105,7 @@ impl<T: Transport> Remote<T> {
             choice: Mutex::default(),
             writes: Semaphore::new(limits::WRITES_IN_FLIGHT_MAX),
             waits: Semaphore::new(limits::AGENT_WAITS_MAX),
+            forwards: Semaphore::new(limits::AGENT_WAITS_MAX),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -161,6 +165,10 @@ impl<T: Transport> Remote<T> {
             let answer = inner.servers.send(target.raft, &target.address, &attempt, limit).await;
             let (failure, why) = match answer {
                 Ok(Response::Stopping) => (Failure::NotApplied, "it is stopping".to_owned()),
+                // The other datacenter has failed, and another server here would do no better.
+                Ok(Response::Unavailable(why)) if matches!(request, Request::Forward(_)) => {
+                    return Err(why);
+                }
                 Err(SendError::NotSent(why)) => (Failure::NotApplied, why),
                 Err(SendError::Unknown(why))
                 | Ok(Response::Unavailable(Unavailable::Unknown(why))) => (Failure::Unknown, why),
@@ -199,6 +207,7 @@ impl<T: Transport> Remote<T> {
             Request::Write(_) | Request::As(_, Action::Write(_)) => {
                 (&self.inner.writes, "writes in flight")
             }
+            Request::Forward(_) => (&self.inner.forwards, "requests to other datacenters"),
             request if request.blocks() => (&self.inner.waits, "blocking reads"),
             _ => return Ok(None),
         };
@@ -270,8 +279,13 @@ impl<T: Transport> Backend for Remote<T> {
 /// waits on that server only until `deadline`.
 fn attempt(request: &Request, deadline: Instant) -> (Request, Duration) {
     let (mut attempt, mut limit) = (request.clone(), limits::AGENT_CALL_MAX);
-    if let Request::Read(_, options)
-    | Request::As(_, Action::Read(_, options) | Action::Ask(_, options)) = &mut attempt
+    let options = match &mut attempt {
+        Request::Read(_, options)
+        | Request::As(_, Action::Read(_, options) | Action::Ask(_, options)) => Some(options),
+        Request::Forward(forwarded) => forwarded.call.read_options_mut(),
+        _ => None,
+    };
+    if let Some(options) = options
         && request.blocks()
     {
         let left = deadline.saturating_duration_since(time::now());

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::credential::{Action, Credential};
+use super::datacenters::Forwarded;
 use super::enrolment::{Enrolled, Enrolment, Secret};
 
 /// A request that every server answers, even if the server does not lead.
@@ -52,6 +53,13 @@ pub enum Request {
     Posts(u64),
     /// Acts with the rights of a token. Needs [`Feature::Tokens`](base::model::Feature::Tokens).
     As(Credential, Action),
+    /// A request for another datacenter. This and the next two need
+    /// [`Feature::Datacenters`](base::model::Feature::Datacenters).
+    Forward(Box<Forwarded>),
+    /// Asks for the other datacenters. Answer: [`Response::Encoded`].
+    Datacenters,
+    /// What a server asks of another one that may hold links. The crate `datacenters` encodes it.
+    Holder(Bytes),
 }
 
 impl Request {
@@ -65,6 +73,7 @@ impl Request {
         match self {
             Self::Read(_, options)
             | Self::As(_, Action::Read(_, options) | Action::Ask(_, options)) => Some(options),
+            Self::Forward(forwarded) => forwarded.call.read_options(),
             _ => None,
         }
     }
@@ -73,7 +82,9 @@ impl Request {
     /// again after a failure, even if a server has possibly carried it out.
     pub fn is_repeatable(&self) -> bool {
         match self {
+            Self::Forward(forwarded) => forwarded.call.is_repeatable(),
             Self::Write(_)
+            | Self::Holder(_)
             | Self::RemoveServer(_)
             | Self::Transfer(_)
             | Self::As(
@@ -93,6 +104,7 @@ impl Request {
             | Self::Enrol(_)
             | Self::Post(..)
             | Self::Posts(_)
+            | Self::Datacenters
             | Self::As(_, Action::Read(..) | Action::Renew(_) | Action::Health | Action::Ask(..)) => {
                 true
             }
@@ -131,6 +143,8 @@ pub enum Response {
     Filtered(Read),
     /// An answer about tokens. The crate `acl` encodes it.
     Acl(Secret),
+    /// An answer about datacenters, in the encoding that belongs to its request.
+    Encoded(Bytes),
 }
 
 impl Response {
@@ -224,6 +238,9 @@ mod tests {
             Request::Post(String::new(), Bytes::new()),
             Request::Posts(0),
             Request::As(Credential::Host, Action::Health),
+            Request::Status.forwarded_to("dc2").unwrap(),
+            Request::Datacenters,
+            Request::Holder(Bytes::new()),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

@@ -122,6 +122,7 @@ impl From<Unavailable> for Failure {
         match unavailable {
             Unavailable::NoLeader => Self::internal("No cluster leader"),
             Unavailable::NoServers => Self::internal("No known Consul servers"),
+            Unavailable::NoPath => Self::no_path(),
             Unavailable::NotApplied(_) | Unavailable::Unknown(_) => Self::internal(text),
             Unavailable::Denied(_) => Self::new(StatusCode::FORBIDDEN, text),
             Unavailable::TooMany(_) => Self {

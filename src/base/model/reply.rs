@@ -163,4 +163,7 @@ pub enum Unavailable {
     /// credential gets this.
     #[error("{0}")]
     Denied(String),
+    /// The request is for a datacenter that is not known here, and was not applied. The text is Consul's.
+    #[error("No path to datacenter")]
+    NoPath,
 }

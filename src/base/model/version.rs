@@ -8,7 +8,7 @@ use super::command::Command;
 use super::member::{Member, MemberStatus};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 7;
+pub const SERVER_VERSION: u32 = 8;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -35,6 +35,8 @@ pub enum Feature {
     Hardening,
     /// [`Command::Space`], with the machines for etcd.
     Spaces,
+    /// Links to other datacenters, and the requests for these.
+    Datacenters,
 }
 
 impl Feature {
@@ -48,6 +50,7 @@ impl Feature {
             Self::Backups => 5,
             Self::Hardening => 6,
             Self::Spaces => 7,
+            Self::Datacenters => 8,
         }
     }
 

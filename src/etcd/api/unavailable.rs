@@ -11,9 +11,10 @@ use tonic::Status;
 pub(crate) fn write_failed(error: Unavailable) -> Status {
     tracing::debug!(%error, "a request to etcd's API has failed");
     match error {
-        Unavailable::Unknown(_) | Unavailable::NoLeader | Unavailable::NoServers => {
-            Error::Timeout.into()
-        }
+        Unavailable::Unknown(_)
+        | Unavailable::NoLeader
+        | Unavailable::NoServers
+        | Unavailable::NoPath => Error::Timeout.into(),
         Unavailable::TooMany(_) => Error::TooManyRequests.into(),
         Unavailable::Denied(_) => Error::PermissionDenied.into(),
         Unavailable::NotApplied(why) => {

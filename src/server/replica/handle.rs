@@ -62,6 +62,7 @@ pub(super) struct Inner {
     pub(super) space_writes: SpaceWrites,
     pub(super) shared: SharedReads,
     pub(super) agents: AgentBounds,
+    pub(super) links: Mutex<Option<Arc<dyn client::Links>>>,
     /// The cluster members, as gossip reports them.
     pub(super) members: watch::Receiver<MemberList>,
     pub(super) health: Mutex<Health>,
@@ -97,6 +98,7 @@ impl Replica {
             space_writes: SpaceWrites::default(),
             shared,
             agents: AgentBounds::default(),
+            links: Mutex::default(),
             members,
             health: Mutex::default(),
             leavers: Leavers::default(),

@@ -29,6 +29,7 @@ mod handle;
 mod inbound;
 mod leader;
 mod leader_requests;
+mod links;
 mod machine;
 mod outages;
 mod quorum;

@@ -53,6 +53,9 @@ impl Replica {
             Request::As(credential, action) => {
                 Box::pin(self.act(Sender::new(Origin::Server, credential), action)).await?
             }
+            Request::Forward(request) => self.links()?.forward(*request).await?,
+            Request::Datacenters => self.datacenters(),
+            Request::Holder(message) => self.links()?.answer_server(message).await?,
             Request::Posts(cursor) => {
                 Box::pin(self.ask_board(LeaderRequest::Posts(cursor))).await?
             }
