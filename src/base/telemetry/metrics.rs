@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{
-    Encoder as _, Gauge as PlainGauge, Histogram, HistogramOpts, HistogramVec, IntCounterVec, Opts,
-    Registry, TextEncoder,
+    Encoder as _, Gauge as PlainGauge, GaugeVec, Histogram, HistogramOpts, HistogramVec,
+    IntCounterVec, Opts, Registry, TextEncoder,
 };
 
+use super::datacenters::{self, DatacenterFigures};
 use super::table::{
     APPLY_SECONDS, COMMIT_SECONDS, DNS_CACHE, DNS_QUERIES, DNS_SECONDS, ENCODINGS, EVALUATIONS,
     GAUGES, Gauge, HTTP_REFUSED, HTTP_REQUESTS, HTTP_SECONDS, MetricDescription, READS, WAKES,
@@ -56,6 +57,8 @@ pub enum Amount {
 type Source = Box<dyn Fn(&Metrics) + Send + Sync>;
 /// A callback that adds what services and hosts use.
 type UseSource = Box<dyn Fn(&mut UseSeries) + Send + Sync>;
+/// A callback that lists the other datacenters.
+type DatacenterSource = Box<dyn Fn() -> Vec<DatacenterFigures> + Send + Sync>;
 
 /// The metrics of the process. Cheap to clone; all clones share the numbers.
 #[derive(Clone)]
@@ -80,6 +83,7 @@ struct Inner {
     gauges: Vec<PlainGauge>,
     sources: Mutex<Vec<Arc<Source>>>,
     use_source: Mutex<Option<UseSource>>,
+    datacenter_source: Mutex<Option<DatacenterSource>>,
 }
 
 /// Counts a connection as open until this value is dropped.
@@ -130,6 +134,7 @@ impl Metrics {
             gauges: GAUGES.iter().map(|(_, text)| gauge(&registry, text)).collect(),
             sources: Mutex::new(Vec::new()),
             use_source: Mutex::new(None),
+            datacenter_source: Mutex::new(None),
             registry,
         };
         Self(Arc::new(inner))
@@ -236,6 +241,15 @@ impl Metrics {
         *self.0.use_source.lock() = Some(Box::new(add));
     }
 
+    /// Sets the callback that lists the other datacenters, each time the metrics are read. The rules of
+    /// [`Self::before_reading`] apply.
+    pub fn report_datacenters(
+        &self,
+        list: impl Fn() -> Vec<DatacenterFigures> + Send + Sync + 'static,
+    ) {
+        *self.0.datacenter_source.lock() = Some(Box::new(list));
+    }
+
     fn gather(&self) -> Vec<MetricFamily> {
         self.update_gauges();
         let mut families = self.0.registry.gather();
@@ -243,6 +257,9 @@ impl Metrics {
             let mut series = UseSeries::new();
             add(&mut series);
             families.extend(series.gather());
+        }
+        if let Some(list) = &*self.0.datacenter_source.lock() {
+            families.extend(datacenters::gather(&list()));
         }
         families
     }
@@ -361,7 +378,14 @@ fn register(registry: &Registry, collector: impl Collector + 'static) {
     registry.register(Box::new(collector)).expect("the names in the table are unique");
 }
 
-fn counter(registry: &Registry, text: &MetricDescription) -> IntCounterVec {
+pub(super) fn labelled_gauge(registry: &Registry, text: &MetricDescription) -> GaugeVec {
+    let made = GaugeVec::new(Opts::new(text.name, help(text)), text.labels);
+    let made = made.expect("the names in the table are valid");
+    register(registry, made.clone());
+    made
+}
+
+pub(super) fn counter(registry: &Registry, text: &MetricDescription) -> IntCounterVec {
     let made = IntCounterVec::new(Opts::new(text.name, help(text)), text.labels);
     let made = made.expect("the names in the table are valid");
     register(registry, made.clone());

@@ -1,7 +1,8 @@
 //! Metrics and logs, and what Linux reports about this process and its host.
 //!
 //! - `table` lists all metrics, `metrics` counts them, and `consul` repeats some under the names
-//!   that Consul uses. `usage` has those of services and hosts. Start reading at [`Metrics`].
+//!   that Consul uses. `usage` has those of services and hosts, and `datacenters` those of links.
+//!   Start reading at [`Metrics`].
 //! - `logs` writes log lines to a file or to standard error, `rotate` starts new files, and
 //!   `monitor` sends lines to clients of the HTTP API.
 //! - `process` and `host` read `/proc`.
@@ -10,6 +11,7 @@
 //! [`Metrics`].
 
 mod consul;
+mod datacenters;
 mod host;
 mod last_problem;
 mod logs;
@@ -20,6 +22,7 @@ mod rotate;
 mod table;
 mod usage;
 
+pub use datacenters::DatacenterFigures;
 pub use host::{Cpu, Disk, Host, Memory, host};
 pub use last_problem::LastProblem;
 pub use logs::{LogError, LogHandle, LogOptions, init_logs};

@@ -1,5 +1,6 @@
 //! The table of all metrics: names, labels, unit and meaning.
 
+use super::datacenters::DATACENTER_METRICS;
 use super::usage::USE_GAUGES;
 
 /// The description of a metric.
@@ -428,7 +429,8 @@ const LABELLED: [MetricDescription; 14] = [
 /// The descriptions of all metrics.
 pub fn metric_descriptions() -> impl Iterator<Item = MetricDescription> {
     let of_use = USE_GAUGES.into_iter().map(|(_, text)| text);
-    LABELLED.into_iter().chain(GAUGES.into_iter().map(|(_, text)| text)).chain(of_use)
+    let gauges = GAUGES.into_iter().map(|(_, text)| text);
+    LABELLED.into_iter().chain(gauges).chain(DATACENTER_METRICS).chain(of_use)
 }
 
 #[cfg(test)]
