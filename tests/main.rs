@@ -27,6 +27,8 @@ mod containers;
 #[cfg(test)]
 mod crash;
 #[cfg(test)]
+mod datacenters;
+#[cfg(test)]
 mod differential;
 #[cfg(test)]
 mod docker;

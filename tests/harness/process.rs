@@ -45,7 +45,11 @@ pub(crate) fn is_consul() -> bool {
 /// Runs the command line with these environment variables. Returns its exit code and all that it
 /// has printed.
 pub(crate) async fn command(args: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
-    let mut command = tokio::process::Command::new(program());
+    command_of(&program(), args, variables).await
+}
+
+async fn command_of(program: &Path, args: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
+    let mut command = tokio::process::Command::new(program);
     let out = command.args(args).env_clear().envs(variables.iter().copied()).output().await;
     let out = out.expect("the program starts");
     let text = String::from_utf8([out.stdout, out.stderr].concat()).expect("the output is UTF-8");
@@ -73,6 +77,8 @@ pub(crate) struct Agent {
     /// The agent's network namespace, if it is different from this process's.
     namespace: Option<PathBuf>,
     arguments: Vec<String>,
+    /// The token that the test sends to it.
+    token: Option<&'static str>,
     failpoints: bool,
     /// Environment variables by name.
     variables: Vec<(&'static str, String)>,
@@ -133,6 +139,7 @@ impl Agent {
             address: at,
             namespace: None,
             arguments,
+            token: None,
             failpoints: false,
             variables: Vec::new(),
             folder,
@@ -264,9 +271,31 @@ impl Agent {
 
     /// A client for its HTTP API.
     pub(crate) fn http(&self) -> Http {
+        Http::new(SocketAddr::from((self.address, 8500))).with_token(self.token())
+    }
+
+    /// Runs the command line of its own program against it. See [`command`].
+    pub(crate) async fn command(&self, args: &[&str]) -> (i32, String) {
+        let address = format!("{}:8500", self.address);
+        let mut variables = vec![("CONSUL_HTTP_ADDR", address.as_str())];
+        variables.extend(self.token().map(|token| ("CONSUL_HTTP_TOKEN", token)));
+        command_of(&self.program, args, &variables).await
+    }
+
+    /// Sets the token that [`Agent::http`] and [`Agent::command`] send.
+    pub(crate) fn with_token(mut self, token: Option<&'static str>) -> Self {
+        self.token = token;
+        self
+    }
+
+    /// Whether a flag or a fragment of its configuration contains `text`.
+    pub(crate) fn is_configured_with(&self, text: &str) -> bool {
+        self.arguments.iter().any(|argument| argument.contains(text))
+    }
+
+    fn token(&self) -> Option<&'static str> {
         let has_acls = self.arguments.iter().any(|argument| argument == DENY_BY_DEFAULT);
-        let http = Http::new(SocketAddr::from((self.address, 8500)));
-        http.with_token(has_acls.then_some(MANAGEMENT_TOKEN))
+        self.token.or(has_acls.then_some(MANAGEMENT_TOKEN))
     }
 
     /// Whether the child is running.

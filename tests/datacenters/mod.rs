@@ -1,0 +1,4 @@
+//! Several datacenters of real processes. `sites` is their harness, and `differential::datacenters`
+//! compares them with Consul's.
+
+pub(crate) mod sites;
