@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Agent, Cluster, Http, MANAGEMENT_TOKEN, Role, free_address, until};
+use crate::harness::{Agent, Cluster, Http, MANAGEMENT_TOKEN, Role, command, free_address, until};
 
 /// How long a test waits for anything that it doesn't measure.
 pub(crate) const LIMIT: Duration = Duration::from_mins(1);
@@ -92,7 +92,12 @@ impl Site {
     }
 
     /// Runs the command line against [`Site::server`]. Returns its exit code and all that it has printed.
+    /// The commands below `datacenter` use the admin socket, and the others the HTTP port.
     pub(crate) async fn command(&self, words: &[&str]) -> (i32, String) {
+        if words.first() == Some(&"datacenter") {
+            let socket = format!("unix://{}/admin.sock", self.server().data_dir().display());
+            return command(words, &[("CONSUL_HTTP_ADDR", &socket)]).await;
+        }
         self.server().command(words).await
     }
 
