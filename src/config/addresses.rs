@@ -106,7 +106,7 @@ pub(super) fn read_recursors(layer: &Layer) -> Result<Vec<String>, ConfigError> 
 }
 
 /// Reads the address under `key`; `None` if it is empty.
-fn read_address(layer: &Layer, key: &str) -> Result<Option<IpAddr>, ConfigError> {
+pub(super) fn read_address(layer: &Layer, key: &str) -> Result<Option<IpAddr>, ConfigError> {
     match read_addresses(layer, key)?.as_slice() {
         [] => Ok(None),
         [one] => Ok(Some(*one)),

@@ -28,6 +28,7 @@ use super::unsupported::check_unsupported;
 use super::values::{
     Config, LimitOptions, LogRotationOptions, PerformanceOptions, Ports, TelemetryOptions,
 };
+use super::wan::{read_datacenter, read_wan};
 use super::watches::read_watches;
 use crate::limits::CHECK_OUTPUT_BYTES_MAX;
 
@@ -78,9 +79,10 @@ pub(super) fn build(
         None => default,
     };
     let node_name = parse_node_name(layer.text("node_name"), &mut warnings)?;
-    let datacenter = parse_datacenter(layer.text("datacenter"))?;
+    let datacenter = read_datacenter(&layer, "datacenter")?;
     Ok(Config {
         acl: read_acl(&layer, &node_name, &datacenter)?,
+        wan: Box::new(read_wan(&layer, &datacenter, &mut warnings)?),
         node_name,
         node_id: parse_node_id(layer.text("node_id"))?,
         node_meta: layer.map("node_meta"),
@@ -240,19 +242,6 @@ fn parse_node_id(text: &str) -> Result<Option<Uuid>, ConfigError> {
     let id = Uuid::parse_str(text)
         .map_err(|why| ConfigError::new(format!("specified NodeID is invalid: {text:?}: {why}")))?;
     Ok(Some(id))
-}
-
-fn parse_datacenter(text: &str) -> Result<String, ConfigError> {
-    let name = text.to_lowercase();
-    if name.is_empty() {
-        return Err(ConfigError::new("datacenter cannot be empty"));
-    }
-    if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_') {
-        return Err(ConfigError::new(format!(
-            "datacenter cannot be {name:?}. Please use only [a-z0-9-_]"
-        )));
-    }
-    Ok(name)
 }
 
 /// Reads a domain name, with or without dots at its ends; `None` for an empty one.

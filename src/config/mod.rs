@@ -38,6 +38,7 @@ mod template_syntax;
 mod tls;
 mod unsupported;
 mod values;
+mod wan;
 mod watch_view;
 mod watches;
 
@@ -57,6 +58,7 @@ pub use own_address::{address_towards, own_address};
 pub use secure::SecureOptions;
 pub use values::{Config, LimitOptions, LogRotationOptions};
 pub use values::{PerformanceOptions, Ports, TelemetryOptions};
+pub use wan::WanOptions;
 pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};
 

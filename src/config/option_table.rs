@@ -146,7 +146,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the port for gossip between agents, UDP and TCP."),
     used("ports.serf_wan", PORT, "8302")
         .flag(&["serf-wan-port"])
-        .help("Sets a port that only the API shows. There is no gossip between datacenters yet."),
+        .help("Sets the TCP port of a server for links from other datacenters. -1 switches it off."),
     used("ports.https", PORT, "-1")
         .flag(&["https-port"])
         .help("Sets the port of the HTTP API over TLS, usually 8501. -1 switches it off."),
@@ -189,16 +189,34 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets how long a failed member is kept before its node is removed."),
     warned("advertise_reconnect_timeout", Duration),
     warned("server_rejoin_age_max", Duration),
-    warned("retry_join_wan", List).flag(&["retry-join-wan"]),
-    warned("start_join_wan", List).flag(&["join-wan"]),
-    warned("retry_interval_wan", Duration).flag(&["retry-interval-wan"]),
-    warned("reconnect_timeout_wan", Duration),
-    warned("retry_max_wan", COUNT).flag(&["retry-max-wan"]),
     warned("serf_lan", Text).flag(&["serf-lan-bind"]),
-    warned("serf_wan", Text).flag(&["serf-wan-bind"]),
+    // Other datacenters.
+    used("retry_join_wan", List, "")
+        .flag(&["retry-join-wan"])
+        .help("Lists servers of other datacenters to join. They are tried until they answer."),
+    used("start_join_wan", List, "")
+        .flag(&["join-wan"])
+        .help("Lists servers of other datacenters, tried once. This server stops if none answers."),
+    used("retry_interval_wan", Duration, "5s")
+        .flag(&["retry-interval-wan"])
+        .help("Sets the pause between two attempts of retry_join_wan. Consul's default is 30s."),
+    used("retry_max_wan", ANY_COUNT, "0")
+        .flag(&["retry-max-wan"])
+        .help("Stops this server if retry_join_wan has failed this often. 0 means no limit."),
+    used("reconnect_timeout_wan", Duration, "0s")
+        .help("Forgets a joined datacenter that is down this long. 0s means never; Consul has 72h."),
+    used("serf_wan", Text, "")
+        .flag(&["serf-wan-bind"])
+        .help("Sets the address at which a server listens for links. Default: bind_addr."),
+    used("serf_wan_allowed_cidrs", List, "")
+        .flag(&["serf-wan-allowed-cidrs"])
+        .help("Allows links only with servers in these networks. Default: all networks."),
+    used("primary_datacenter", Text, "")
+        .help("Names the datacenter that has the global tokens and policies. Default: this one."),
+    used("translate_wan_addrs", Switch, "false")
+        .help("Shows nodes and services of other datacenters with their address of the tag wan."),
     warned("primary_gateways", List).flag(&["primary-gateway"]),
     warned("primary_gateways_interval", Duration),
-    warned("primary_datacenter", Text),
     // Logs.
     used("log_level", Text, "INFO")
         .flag(&["log-level"])
@@ -256,7 +274,6 @@ pub const OPTIONS: &[Setting] = &[
         .help("Lists what to watch, and the handler to call after each change."),
     used("tagged_addresses", Map, "")
         .help("Adds addresses with tags to this node. The agent itself sets the tags lan and wan."),
-    warned("translate_wan_addrs", Switch),
     // DNS.
     used("dns_config.node_ttl", Duration, "0s")
         .reload()
@@ -584,7 +601,7 @@ pub const OPTIONS: &[Setting] = &[
     ignored("acl.role_ttl", Duration),
     ignored("acl.disabled_ttl", Duration),
     warned("acl.msp_disable_bootstrap", Switch),
-    used("acl_datacenter", Text, "").help("Makes tokens count if it is not empty, unless acl.enabled is set."),
+    used("acl_datacenter", Text, "").help("Is the old name of primary_datacenter. Makes tokens count unless acl.enabled is set."),
     ignored("acl_enforce_version_8", Switch),
     used("acl_default_policy", Text, "").help("Is the older name of acl.default_policy."),
     used("acl_down_policy", Text, "").help("Is the older name of acl.down_policy."),
@@ -614,7 +631,6 @@ pub const OPTIONS: &[Setting] = &[
     warned("http_config.read_timeout", Text),
     warned("http_config.write_timeout", Text),
     refused("serf_lan_allowed_cidrs", List).flag(&["serf-lan-allowed-cidrs"]),
-    refused("serf_wan_allowed_cidrs", List).flag(&["serf-wan-allowed-cidrs"]),
     refused("audit", Any),
     // The service mesh, and sections of later versions of Consul.
     warned("connect", Any),

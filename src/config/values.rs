@@ -21,6 +21,7 @@ use super::http::HttpOptions;
 use super::listen::ListenAddresses;
 use super::secure::SecureOptions;
 use super::tls::TlsOptions;
+use super::wan::WanOptions;
 use super::watches::WatchOptions;
 
 /// The validated configuration of an agent. The option table says what each option does.
@@ -73,6 +74,8 @@ pub struct Config {
     pub retry_interval: Duration,
     /// Number of attempts to join; 0 is unlimited.
     pub retry_max: u64,
+    /// The options for other datacenters.
+    pub wan: Box<WanOptions>,
     /// True if this agent sends no network coordinates to the catalog.
     pub disable_coordinates: bool,
     /// True if this agent joins again after a restart although it had left the cluster.
@@ -190,7 +193,7 @@ pub struct Ports {
     pub server: u16,
     /// Gossip within the datacenter, UDP and TCP.
     pub serf_lan: u16,
-    /// Gossip between datacenters, which is not supported yet. The API only shows this port.
+    /// Links from other datacenters to a server, TCP.
     pub serf_wan: Option<u16>,
 }
 

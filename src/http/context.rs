@@ -123,6 +123,8 @@ pub struct Guards {
     pub mirror: Option<controller::overview::Mirror>,
     /// The web interface, if this agent serves it.
     pub ui: Option<ui::Ui>,
+    /// Whether nodes and services of other datacenters are shown with their address of the tag `wan`.
+    pub translates_addresses: bool,
 }
 
 /// The modules that do the work of the handlers. Cheap to clone.

@@ -1,7 +1,7 @@
 //! `DebugConfig` of the endpoint `/v1/agent/self`: the configuration under the names that Consul's
 //! clients read.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
@@ -14,6 +14,7 @@ pub(super) fn debug_config(config: &Config) -> Value {
     for part in [
         node(config),
         wan(config),
+        wan_address(config),
         http(config),
         tls(config),
         dns(config),
@@ -35,7 +36,6 @@ fn node(config: &Config) -> Value {
         "BootstrapExpect": config.bootstrap_expect,
         "DataDir": data_dir.unwrap_or_default(),
         "Datacenter": config.datacenter,
-        "PrimaryDatacenter": config.datacenter,
         "DevMode": config.dev,
         "NodeMeta": config.node_meta,
         "NodeName": config.node_name,
@@ -60,9 +60,27 @@ fn node(config: &Config) -> Value {
     })
 }
 
+fn wan(config: &Config) -> Value {
+    let wan = &config.wan;
+    let address = wan.bind_addr.unwrap_or(config.bind_addr);
+    let bound =
+        config.ports.serf_wan.map(|port| format!("tcp://{}", SocketAddr::new(address, port)));
+    json!({
+        "PrimaryDatacenter": wan.primary_datacenter,
+        "ReconnectTimeoutWAN": format_duration(wan.reconnect_timeout.unwrap_or_default()),
+        "RetryJoinWAN": wan.retry_join,
+        "RetryJoinIntervalWAN": format_duration(wan.retry_interval),
+        "RetryJoinMaxAttemptsWAN": wan.retry_max,
+        "SerfAllowedCIDRsWAN": wan.allowed_networks,
+        "SerfBindAddrWAN": bound.unwrap_or_default(),
+        "StartJoinAddrsWAN": wan.start_join,
+        "TranslateWANAddrs": wan.translates_addresses,
+    })
+}
+
 /// The fields with the address for other datacenters. If no such address is configured, there are
 /// no fields here, and the HTTP API derives them from the address for this datacenter.
-fn wan(config: &Config) -> Value {
+fn wan_address(config: &Config) -> Value {
     let Some(address) = config.advertise.wan.map(|address| address.to_string()) else {
         return json!({});
     };
@@ -217,7 +235,6 @@ fn unsupported() -> Value {
         "EnableUI": false,
         "EncryptVerifyIncoming": false,
         "EncryptVerifyOutgoing": false,
-        "TranslateWANAddrs": false,
         "DisableRemoteExec": true,
         "SegmentName": "",
     })

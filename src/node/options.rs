@@ -395,6 +395,7 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         etcd: Arc::default(),
         certificates: local.certificates.all(),
         is_dev: local.config.dev,
+        translates_addresses: local.config.wan.translates_addresses,
         scheduler: None,
         backups: None,
         engines: None,
