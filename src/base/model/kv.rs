@@ -19,6 +19,9 @@ pub const SCHEDULER_PREFIX: &str = "\0sched/";
 /// The reserved keys with tokens, policies and roles. They leave the servers only in the backup of an
 /// administrator, or of a token that may manage them.
 pub const ACL_PREFIX: &str = "\0acl/";
+/// The reserved keys with the links to other datacenters, and the key for them. They never leave the servers,
+/// except in the backup of an administrator.
+pub const DATACENTERS_PREFIX: &str = "\0datacenters/";
 
 /// The key that says how far the traffic of containers is encrypted.
 pub const TRAFFIC_KEY: &str = "\0traffic/stage";

@@ -47,8 +47,8 @@ pub use go_regex::compile_go_regex;
 pub use go_regex::go_regex;
 pub use ids::{ClusterTime, Index, SessionId};
 pub use kv::{
-    ACCESS_PREFIX, ACL_PREFIX, AUTHORITY_KEY, KvEntry, RESERVED_PREFIX, SCHEDULER_PREFIX,
-    TRAFFIC_KEY,
+    ACCESS_PREFIX, ACL_PREFIX, AUTHORITY_KEY, DATACENTERS_PREFIX, KvEntry, RESERVED_PREFIX,
+    SCHEDULER_PREFIX, TRAFFIC_KEY,
 };
 pub use member::{
     AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
