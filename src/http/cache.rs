@@ -10,6 +10,9 @@
 //! the data is read again, even if a background task keeps the cached answer up to date. In that
 //! case, Consul answers from the cache.
 //!
+//! Another datacenter applies the rights of a token itself. So its answers have one entry for each token, and
+//! limits of their own. Such an entry is removed when that datacenter refuses the token, or is unlinked.
+//!
 //! Source: Consul HTTP API, "Agent Caching".
 
 use std::collections::HashMap;
@@ -22,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::response;
-use crate::client::Client;
+use crate::client::{Client, Credential};
 use crate::lifecycle::{Shutdown, Tasks};
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_IDLE_MAX};
 use crate::model::{Answer, Consistency, Index, Query, Read, ReadOptions, Unavailable};
@@ -63,9 +66,28 @@ pub(super) enum Cached {
     Miss,
 }
 
+/// What identifies an entry.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    pub query: Query,
+    /// The other datacenter that answers, and the credential for it.
+    pub remote: Option<(String, Credential)>,
+}
+
+/// An answer of the servers.
+#[derive(Clone)]
+pub(super) struct Fetched {
+    pub read: Read,
+    /// Whether it lacks something that the credential may not read.
+    pub is_filtered: bool,
+}
+
 /// The cached answers. Clones are cheap, and share the same answers.
 #[derive(Clone)]
-pub struct Cache(Arc<Inner>);
+pub struct Cache {
+    local: Arc<Inner>,
+    remote: Arc<Inner>,
+}
 
 struct Inner {
     client: Client,
@@ -75,7 +97,7 @@ struct Inner {
 
 #[derive(Default)]
 struct Entries {
-    by_query: HashMap<Query, Arc<Entry>>,
+    by_query: HashMap<Key, Arc<Entry>>,
     bytes: usize,
     /// When a request for the list of data centers last counted as a cache miss.
     datacenters: Option<Instant>,
@@ -83,11 +105,13 @@ struct Entries {
 
 /// The cached answer of one query.
 struct Entry {
-    query: Query,
+    key: Key,
     refresh: Refresh,
     current: watch::Sender<CachedRead>,
     /// When a request last used the entry.
     used: Mutex<Instant>,
+    /// Since when the background task has failed to read.
+    failing_since: Mutex<Option<Instant>>,
     /// Becomes true when the entry is removed from the cache.
     removed: watch::Sender<bool>,
 }
@@ -95,7 +119,7 @@ struct Entry {
 /// An answer, the time at which it was read, and the size of its entry in bytes.
 #[derive(Clone)]
 struct CachedRead {
-    read: Read,
+    fetched: Fetched,
     at: Instant,
     bytes: usize,
 }
@@ -109,8 +133,9 @@ impl fmt::Debug for Cache {
 impl Cache {
     /// Creates an empty cache. Its background tasks run in `tasks`.
     pub fn new(client: Client, tasks: &Tasks) -> Self {
-        let entries = Mutex::default();
-        Self(Arc::new(Inner { client, tasks: tasks.clone(), entries }))
+        let new =
+            |client| Arc::new(Inner { client, tasks: tasks.clone(), entries: Mutex::default() });
+        Self { local: new(client.clone()), remote: new(client) }
     }
 
     /// Answers a query. With `waits`, returns when the index of the answer is above the given
@@ -121,42 +146,46 @@ impl Cache {
     /// [`Unavailable`] if the answer has to be read, and the read fails.
     pub(super) async fn read(
         &self,
-        query: Query,
+        key: Key,
         refresh: Refresh,
         wish: CacheControl,
         waits: Option<(Index, Duration)>,
-    ) -> Result<(Read, Cached), Unavailable> {
-        let Some(entry) = self.0.find(&query) else {
-            let read = self.0.read_now(&query).await?;
-            self.0.keep(query, refresh, read.clone());
-            return Ok((read, Cached::Miss));
+    ) -> Result<(Fetched, Cached), Unavailable> {
+        let cache = if key.remote.is_some() { &self.remote } else { &self.local };
+        let Some(entry) = cache.find(&key) else {
+            let fetched = cache.fetch(&key, ReadOptions::default()).await?;
+            cache.keep(key, refresh, fetched.clone());
+            return Ok((fetched, Cached::Miss));
         };
         let cached = entry.current.borrow().clone();
-        let age = self.0.age(&entry, &cached);
+        let age = cache.age(&entry, &cached);
         if wish.revalidate || wish.max_age.is_some_and(|most| age > most) {
-            return match self.0.read_now(&query).await {
-                Ok(read) => {
-                    self.0.renew(&entry, read.clone());
-                    Ok((read, Cached::Miss))
+            return match cache.fetch(&key, ReadOptions::default()).await {
+                Ok(fetched) => {
+                    cache.renew(&entry, fetched.clone());
+                    Ok((fetched, Cached::Miss))
                 }
-                Err(_) if wish.stale_if_error.is_some_and(|most| age <= most) => {
-                    Ok((cached.read, Cached::Hit(age)))
+                Err(_)
+                    if wish.stale_if_error.is_some_and(|most| age <= most)
+                        && !*entry.removed.borrow() =>
+                {
+                    Ok((cached.fetched, Cached::Hit(age)))
                 }
                 Err(error) => Err(error),
             };
         }
         match waits {
-            Some((after, wait)) if cached.read.index <= after => {
-                Ok((self.0.wait(&entry, after, wait).await, Cached::Miss))
+            Some((after, wait)) if cached.fetched.read.index <= after => {
+                Ok((cache.wait(&entry, after, wait).await?, Cached::Miss))
             }
-            _ => Ok((cached.read, Cached::Hit(age))),
+            _ => Ok((cached.fetched, Cached::Hit(age))),
         }
     }
 
-    /// Whether the list of data centers is cached. The list never changes, so only the time of a
+    /// Whether the list of data centers is cached. Every server has the list in memory, so only the time of a
     /// request is stored.
     pub(super) fn datacenters(&self, wish: CacheControl) -> Cached {
-        let mut entries = self.0.entries.lock();
+        let mut entries = self.local.entries.lock();
         let now = time::now();
         match entries.datacenters.map(|at| now - at) {
             Some(age) if !wish.revalidate && wish.max_age.is_none_or(|most| age <= most) => {
@@ -172,24 +201,37 @@ impl Cache {
 
 impl Inner {
     /// Finds the entry of a query, and stores that a request has used the entry.
-    fn find(&self, query: &Query) -> Option<Arc<Entry>> {
+    fn find(&self, key: &Key) -> Option<Arc<Entry>> {
         let entries = self.entries.lock();
-        let entry = entries.by_query.get(query)?;
+        let entry = entries.by_query.get(key)?;
         *entry.used.lock() = time::now();
         Some(Arc::clone(entry))
     }
 
     /// Reads the data without using the cache.
-    async fn read_now(&self, query: &Query) -> Result<Read, Unavailable> {
-        self.client.read(query.clone(), ReadOptions::default()).await
+    async fn fetch(&self, key: &Key, options: ReadOptions) -> Result<Fetched, Unavailable> {
+        let Some((datacenter, credential)) = &key.remote else {
+            let read = self.client.read(key.query.clone(), options).await?;
+            return Ok(Fetched { read, is_filtered: false });
+        };
+        let client = self.client.on_behalf_of(credential.clone()).in_datacenter(datacenter);
+        let read = client.read(key.query.clone(), options).await;
+        if matches!(read, Err(Unavailable::Denied(_) | Unavailable::NoPath)) {
+            self.entries.lock().remove(key);
+        }
+        Ok(Fetched { read: read?, is_filtered: client.was_filtered() })
     }
 
     /// Returns the maximum age of a cached answer. Without a background task, this is the time
     /// since the answer was read. With a background task, the answer is at most as old as the last
-    /// contact of this server with the leader, or of this agent with its server.
+    /// contact of this server with the leader, or of this agent with its server. An answer of another
+    /// datacenter ages while the task fails.
     fn age(&self, entry: &Entry, cached: &CachedRead) -> Duration {
         let since = cached.at.elapsed();
         match entry.refresh {
+            Refresh::Background if entry.key.remote.is_some() => {
+                entry.failing_since.lock().map_or(Duration::ZERO, |at| at.elapsed()).min(since)
+            }
             Refresh::Background => self.client.last_contact().min(since),
             Refresh::Never => since,
         }
@@ -197,36 +239,48 @@ impl Inner {
 
     /// Waits until the index of the entry's answer is above `after`, but at most for the time
     /// `wait`.
-    async fn wait(&self, entry: &Entry, after: Index, wait: Duration) -> Read {
-        let mut cached = entry.current.subscribe();
-        let newer = cached.wait_for(|cached| cached.read.index > after);
+    async fn wait(
+        &self,
+        entry: &Entry,
+        after: Index,
+        wait: Duration,
+    ) -> Result<Fetched, Unavailable> {
+        let (mut cached, mut removed) = (entry.current.subscribe(), entry.removed.subscribe());
+        let newer = cached.wait_for(|cached| cached.fetched.read.index > after);
         // If there is no newer answer within this time, the current answer is returned.
-        drop(tokio::time::timeout(wait, newer).await);
-        entry.current.borrow().read.clone()
+        let is_removed = tokio::select! {
+            _ = tokio::time::timeout(wait, newer) => false,
+            _ = removed.wait_for(|removed| *removed), if entry.key.remote.is_some() => true,
+        };
+        if is_removed {
+            return self.fetch(&entry.key, ReadOptions::default()).await;
+        }
+        Ok(entry.current.borrow().fetched.clone())
     }
 
     /// Adds an answer, and starts the task that keeps it up to date. An answer that is too large is
     /// not added.
-    fn keep(self: &Arc<Self>, query: Query, refresh: Refresh, read: Read) {
+    fn keep(self: &Arc<Self>, key: Key, refresh: Refresh, fetched: Fetched) {
         let now = time::now();
-        let bytes = entry_bytes(&query, &read.answer);
-        let index = read.index;
+        let bytes = entry_bytes(&key.query, &fetched.read.answer);
+        let index = fetched.read.index;
         let entry = Arc::new(Entry {
-            query: query.clone(),
+            key: key.clone(),
+            failing_since: Mutex::new(None),
             refresh,
-            current: watch::Sender::new(CachedRead { read, at: now, bytes }),
+            current: watch::Sender::new(CachedRead { fetched, at: now, bytes }),
             used: Mutex::new(now),
             removed: watch::Sender::new(false),
         });
         {
             let mut entries = self.entries.lock();
-            if bytes > CACHE_BYTES_MAX || entries.by_query.contains_key(&query) {
+            if bytes > CACHE_BYTES_MAX || entries.by_query.contains_key(&key) {
                 return; // the query has an entry already, or the answer is too large
             }
             entries.drop_idle(now);
             entries.make_room(bytes);
             entries.bytes += bytes;
-            entries.by_query.insert(query, Arc::clone(&entry));
+            entries.by_query.insert(key, Arc::clone(&entry));
         }
         if refresh == Refresh::Background {
             let shutdown = self.tasks.shutdown();
@@ -235,29 +289,29 @@ impl Inner {
     }
 
     /// Replaces the answer of an entry. If the cache is then too large, entries are removed.
-    fn renew(&self, entry: &Arc<Entry>, read: Read) {
-        let bytes = entry_bytes(&entry.query, &read.answer);
+    fn renew(&self, entry: &Arc<Entry>, fetched: Fetched) {
+        let bytes = entry_bytes(&entry.key.query, &fetched.read.answer);
         let mut entries = self.entries.lock();
-        if !entries.by_query.get(&entry.query).is_some_and(|it| Arc::ptr_eq(it, entry)) {
+        if !entries.by_query.get(&entry.key).is_some_and(|it| Arc::ptr_eq(it, entry)) {
             return;
         }
         let old = entry.current.borrow().bytes;
         entries.bytes = (entries.bytes + bytes).saturating_sub(old);
-        entry.current.send_replace(CachedRead { read, at: time::now(), bytes });
+        entry.current.send_replace(CachedRead { fetched, at: time::now(), bytes });
         entries.make_room(0);
     }
 }
 
 impl Entries {
     fn drop_idle(&mut self, now: Instant) {
-        let idle: Vec<Query> = self
+        let idle: Vec<Key> = self
             .by_query
             .iter()
             .filter(|(_, entry)| now - *entry.used.lock() > CACHE_IDLE_MAX)
-            .map(|(query, _)| query.clone())
+            .map(|(key, _)| key.clone())
             .collect();
-        for query in idle {
-            self.remove(&query);
+        for key in idle {
+            self.remove(&key);
         }
     }
 
@@ -269,13 +323,13 @@ impl Entries {
         while self.by_query.len() + more > CACHE_ENTRIES_MAX || self.bytes + bytes > CACHE_BYTES_MAX
         {
             let oldest = self.by_query.values().min_by_key(|entry| *entry.used.lock());
-            let Some(query) = oldest.map(|entry| entry.query.clone()) else { return };
-            self.remove(&query);
+            let Some(key) = oldest.map(|entry| entry.key.clone()) else { return };
+            self.remove(&key);
         }
     }
 
-    fn remove(&mut self, query: &Query) {
-        if let Some(entry) = self.by_query.remove(query) {
+    fn remove(&mut self, key: &Key) {
+        if let Some(entry) = self.by_query.remove(key) {
             self.bytes = self.bytes.saturating_sub(entry.current.borrow().bytes);
             entry.removed.send_replace(true);
         }
@@ -291,20 +345,23 @@ async fn keep_fresh(
 ) {
     let mut removed = entry.removed.subscribe();
     loop {
-        let options =
-            ReadOptions { consistency: Consistency::Stale, after: Some(after), wait: None };
+        // After a failure, a read that doesn't wait shows that the answer is current again.
+        let waits_for = entry.failing_since.lock().is_none().then_some(after);
+        let options = ReadOptions { consistency: Consistency::Stale, after: waits_for, wait: None };
         // All three futures may be dropped: the next read finds a change that was missed.
         let read = tokio::select! {
-            read = cache.client.read(entry.query.clone(), options) => read,
+            read = cache.fetch(&entry.key, options) => read,
             _ = removed.wait_for(|removed| *removed) => return,
             () = shutdown.wait() => return,
         };
         match read {
-            Ok(read) => {
-                after = Index(read.index.shown());
-                cache.renew(&entry, read);
+            Ok(fetched) => {
+                after = Index(fetched.read.index.shown());
+                *entry.failing_since.lock() = None;
+                cache.renew(&entry, fetched);
             }
             Err(error) => {
+                entry.failing_since.lock().get_or_insert_with(time::now);
                 tracing::debug!(%error, "cannot update a cached answer; trying again");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -334,9 +391,14 @@ mod tests {
             last_contact: Duration::ZERO,
         };
         Arc::new(Entry {
-            query: Query::HealthService(name.to_owned()),
+            key: Key { query: Query::HealthService(name.to_owned()), remote: None },
+            failing_since: Mutex::new(None),
             refresh: Refresh::Never,
-            current: watch::Sender::new(CachedRead { read, at: used, bytes }),
+            current: watch::Sender::new(CachedRead {
+                fetched: Fetched { read, is_filtered: false },
+                at: used,
+                bytes,
+            }),
             used: Mutex::new(used),
             removed: watch::Sender::new(false),
         })
@@ -346,7 +408,7 @@ mod tests {
         let bytes = entry.current.borrow().bytes;
         entries.make_room(bytes);
         entries.bytes += bytes;
-        entries.by_query.insert(entry.query.clone(), Arc::clone(entry));
+        entries.by_query.insert(entry.key.clone(), Arc::clone(entry));
     }
 
     #[tokio::test(start_paused = true)]
@@ -377,7 +439,7 @@ mod tests {
         put(&mut entries, &entry("old", 1, start));
         put(&mut entries, &entry("new", 1, start + CACHE_IDLE_MAX));
         entries.drop_idle(start + CACHE_IDLE_MAX + Duration::from_secs(1));
-        let left: Vec<_> = entries.by_query.keys().cloned().collect();
+        let left: Vec<_> = entries.by_query.keys().map(|key| key.query.clone()).collect();
         assert_eq!((left, entries.bytes), (vec![Query::HealthService("new".to_owned())], 1));
     }
 }

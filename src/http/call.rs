@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::cache::{Cached, Refresh};
+use super::cache::{Cached, Fetched, Key, Refresh};
 use super::context::{Backends, ListenerState, Options};
 use super::error::Failure;
 use super::json;
@@ -55,6 +55,8 @@ pub(super) struct Call {
     pub peer: Peer,
     /// The client with the request's token; `None` if the servers need none.
     pub acting: Option<Client>,
+    /// The client for the other datacenter that carries out the request. It replaces `acting`.
+    pub remote: Option<Box<Client>>,
     /// The rights of the token, on routes that this agent decides about; `None` if nothing limits the caller.
     pub rights: Option<Arc<acl::Rights>>,
     /// The permit that counts this request against the limit of requests in progress. It is `None`
@@ -74,9 +76,9 @@ pub(super) struct Call {
 pub(super) type Outcome = Result<Output, Failure>;
 
 impl Call {
-    /// Reads and writes the cluster's data, with the rights of the caller.
+    /// Reads and writes the data of the request's datacenter, with the rights of the caller.
     pub(super) fn client(&self) -> &Client {
-        self.acting.as_ref().unwrap_or(&self.backends.client)
+        self.remote.as_deref().or(self.acting.as_ref()).unwrap_or(&self.backends.client)
     }
 
     /// The rest of the path. Fails with 400 and the text `missing` if the rest is empty.
@@ -117,7 +119,10 @@ impl Call {
         // The answer for a single key is not dropped while the request waits for memory, because
         // all readers share its value in memory anyway.
         let again = (!matches!(query, Query::Kv(_))).then(|| query.clone());
-        let remembered = again.as_ref().map(|query| self.common.large_queries.of(query));
+        let remembered = again
+            .as_ref()
+            .filter(|_| !self.is_remote())
+            .map(|query| self.common.large_queries.of(query));
         if remembered.as_ref().is_some_and(Remembered::is_large) {
             offload::costly().await;
         }
@@ -162,7 +167,9 @@ impl Call {
     /// Returns a permit that counts this request against the limit of requests in progress, never
     /// `Ok(None)`. Fails if the limit is reached.
     pub(super) fn find_permit(&self) -> Result<Option<OwnedSemaphorePermit>, Failure> {
-        Arc::clone(&self.common.requests).try_acquire_owned().map(Some).map_err(|_full| {
+        let common = &self.common;
+        let permits = if self.is_remote() { &common.remote_requests } else { &common.requests };
+        Arc::clone(permits).try_acquire_owned().map(Some).map_err(|_full| {
             self.backends.metrics.http_refused("requests");
             Unavailable::TooMany("requests".to_owned()).into()
         })
@@ -188,8 +195,15 @@ impl Call {
         } else {
             self.client().read(query, options).await
         };
-        self.backends.metrics.read(kind, if read.is_ok() { "ok" } else { "unavailable" });
+        self.count_read(kind, read.is_ok());
         read
+    }
+
+    /// The metrics of reads and writes describe this datacenter. Links count their requests themselves.
+    fn count_read(&self, kind: &'static str, is_ok: bool) {
+        if !self.is_remote() {
+            self.backends.metrics.read(kind, if is_ok { "ok" } else { "unavailable" });
+        }
     }
 
     /// Whether the client accepts a cached answer and the configuration allows it.
@@ -205,7 +219,17 @@ impl Call {
         refresh: Refresh,
         plan: &ReadPlan,
     ) -> Result<(Read, Cached), Unavailable> {
+        // Only a background read notices that another datacenter has revoked a token.
+        if self.is_remote() && refresh == Refresh::Never {
+            return Ok((Box::pin(self.read(query, plan)).await?, Cached::Miss));
+        }
         let kind = query_kind(&query);
+        let key = || Key {
+            query: query.clone(),
+            remote: self
+                .is_remote()
+                .then(|| (self.datacenter().to_owned(), self.remote_credential())),
+        };
         let waits = plan.options.after.zip(plan.options.wait);
         let cache = &self.backends.cache;
         let mut stopping = self.backends.stopping.clone();
@@ -219,12 +243,15 @@ impl Call {
         let read = tokio::select! {
             biased;
             denied = revoked => Err(denied),
-            read = cache.read(query.clone(), refresh, plan.wish, waits) => read,
-            () = stopping.wait() => cache.read(query.clone(), refresh, plan.wish, None).await,
+            read = cache.read(key(), refresh, plan.wish, waits) => read,
+            () = stopping.wait() => cache.read(key(), refresh, plan.wish, None).await,
         };
-        self.backends.metrics.read(kind, if read.is_ok() { "ok" } else { "unavailable" });
-        let (mut read, cached) = read?;
-        // The cache has what this host may read, which is the whole catalog.
+        self.count_read(kind, read.is_ok());
+        let (Fetched { mut read, is_filtered }, cached) = read?;
+        if is_filtered {
+            self.client().note_filtered();
+        }
+        // Of this datacenter, the cache has what this host may read, which is the whole catalog.
         if let Some(bearer) = bearer
             && let Some(rights) = bearer.rights().await?
             && let Some(answer) = acl::filter(&rights, &query, &read.answer)?
@@ -251,7 +278,9 @@ impl Call {
             Err(Unavailable::Unknown(_)) => "unknown",
             Err(_) => "not_applied",
         };
-        self.backends.metrics.write(kind, outcome, time::now().duration_since(began));
+        if !self.is_remote() {
+            self.backends.metrics.write(kind, outcome, time::now().duration_since(began));
+        }
         match written? {
             Written { reply: Reply::Refused(refusal), .. } => Err(refusal.into()),
             written => Ok(written),
@@ -281,7 +310,9 @@ impl Call {
     /// answer and these parameters: identical blocking reads share the encoded bytes, and only the
     /// first read calls `value`.
     pub(super) fn read_json<T: Serialize>(&self, read: &Read, value: impl FnOnce() -> T) -> Output {
-        let Some(form) = response::form(self.route, &self.rest, &self.params) else {
+        // Each remote request gets an answer of its own, which would only displace the shared ones.
+        let form = response::form(self.route, &self.rest, &self.params);
+        let Some(form) = form.filter(|_| !self.is_remote()) else {
             return self.json(&value()).about(read);
         };
         let encoded = self.common.encodings.of(&read.answer, &form);

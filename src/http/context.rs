@@ -26,7 +26,7 @@ use crate::telemetry::{LogMonitor, Metrics};
 /// The settings of the HTTP API, and the facts about its node that it shows.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The data center of this node. A request that names another data center is refused.
+    /// The data center of this node.
     pub datacenter: String,
     /// This node's name.
     pub node_name: String,
@@ -174,6 +174,10 @@ pub(super) struct ListenerState {
     /// One permit for each request in progress. A request that waits for a change or for the rest
     /// of its body holds no permit.
     pub requests: Arc<Semaphore>,
+    /// The same for requests that another datacenter carries out.
+    pub remote_requests: Arc<Semaphore>,
+    /// One permit for the archive of another datacenter.
+    pub remote_archives: Arc<Semaphore>,
     /// One permit for each archive that is packed or unpacked.
     pub archives: Arc<Semaphore>,
     /// The encoded answers that identical blocking reads share.
@@ -190,6 +194,8 @@ impl ListenerState {
     pub(super) fn new(guards: Guards) -> Self {
         Self {
             requests: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
+            remote_requests: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
+            remote_archives: Arc::new(Semaphore::new(1)),
             archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
             encodings: Encodings::default(),
             large_queries: LargeQueries::default(),

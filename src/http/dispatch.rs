@@ -115,7 +115,7 @@ pub(super) fn answer_for(
 /// Answers a request, and counts it in the metrics and in the log.
 fn answer(
     request: Request<Body>,
-    client: Arc<Quota>,
+    mut client: Arc<Quota>,
     peer: Peer,
     context: Context,
 ) -> impl Future<Output = Response<Body>> + Send + 'static {
@@ -123,7 +123,7 @@ fn answer(
     let metrics = context.backends.metrics.clone();
     let method = method_label(request.method());
     let log = RequestLog::of(&request, client.address);
-    let dispatched = dispatch(request, &client, peer, context);
+    let dispatched = dispatch(request, &mut client, peer, context);
     async move {
         let (route, response) = match dispatched {
             Dispatched::Response(route, response) => (route, response),
@@ -167,10 +167,10 @@ enum Dispatched {
     Running(&'static str, Extras, HandlerFuture),
 }
 
-/// Checks a request, and starts the handler of its route.
+/// Checks a request, and starts the handler of its route. A remote request gets another quota in `client`.
 fn dispatch(
     request: Request<Body>,
-    client: &Arc<Quota>,
+    client: &mut Arc<Quota>,
     peer: Peer,
     context: Context,
 ) -> Dispatched {
@@ -207,7 +207,7 @@ fn dispatch(
         return answered(Err(failure));
     }
     path.drain(..route.len()); // the path begins with its route
-    let call = Call {
+    let mut call = Call {
         options,
         backends,
         common: shared,
@@ -219,11 +219,18 @@ fn dispatch(
         peer,
         permit: None,
         acting: None,
+        remote: None,
         rights: None,
         body_memory: None,
         answer_memory: Mutex::new(None),
         body: Mutex::new(body),
     };
+    if let Err(failure) = call.choose_datacenter() {
+        return answered(Err(failure));
+    }
+    if call.is_remote() {
+        client.clone_from(&call.quota);
+    }
     if needs_operator(&call, right, &head.method) {
         let running = run_for_operator((handler, right), call, head.method);
         return Dispatched::Running(route, extras, Box::pin(running));
@@ -326,7 +333,7 @@ fn start(
     let admitted = admit(&mut call, right, method).and_then(|admitted| {
         let runs_later =
             matches!((handler, &admitted), (Handler::Async(_), _) | (_, Admitted::Through(_)));
-        if runs_later && !waits(method, &call.params) {
+        if (runs_later || call.is_remote()) && !waits(method, &call.params) {
             call.permit = call.find_permit()?;
         }
         Ok(admitted)
@@ -342,6 +349,13 @@ fn start(
             Box::pin(bearer.run(handler, call, method == Method::GET)),
         ),
         (_, Handler::Infallible(run)) => Dispatched::Outcome(route, extras, Ok(run(&call))),
+        (_, Handler::Immediate(run)) if call.is_remote() => {
+            let running = async move {
+                call.reach_datacenter().await.map_err(Failure::indexed)?;
+                run(&call)
+            };
+            Dispatched::Running(route, extras, Box::pin(running))
+        }
         (_, Handler::Immediate(run)) => Dispatched::Outcome(route, extras, run(&call)),
         (_, Handler::Async(run)) => Dispatched::Running(route, extras, run(call)),
     }

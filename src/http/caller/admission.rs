@@ -52,6 +52,10 @@ pub(in crate::http) fn admit(
         Right::Records => may_reach_records(call).map(|()| None)?,
         Right::Store | Right::Handler => None,
     };
+    if call.is_remote() {
+        let is_too_long = call.token().is_some_and(|token| token.len() > TOKEN_BYTES_MAX);
+        return if is_too_long { Err(forbidden("ACL not found")) } else { Ok(Admitted::Now) };
+    }
     let Some(acl) = &call.common.guards.acl else { return Ok(Admitted::Now) };
     let mode = acl.mode();
     if call.token().is_some_and(|token| token.len() > TOKEN_BYTES_MAX) {
@@ -115,7 +119,7 @@ fn may_reach_records(call: &Call) -> Result<(), Failure> {
     if guards.fleet().is_ok() && call.is_admin() {
         return Ok(());
     }
-    if guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
+    if !call.is_remote() && guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
         return Err(Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
     }
     let is_harmless =

@@ -6,6 +6,7 @@
 //! accepted from the same users. The kernel names the user at the other end of a connection
 //! (`owner`), and the permissions of the socket decide (`permission`). Start reading at `guard`.
 //! A cluster that limits its local users treats changes of hosts and networks alike (`operator`).
+//! A request for another datacenter gets its rights there (`target`).
 
 mod admission;
 mod guard;
@@ -13,6 +14,7 @@ mod operator;
 mod owner;
 mod permission;
 mod rights;
+mod target;
 mod token;
 
 pub(super) use admission::{Admitted, admit};

@@ -117,17 +117,21 @@ impl Call {
     pub(in crate::http) fn is_admin(&self) -> bool {
         let guards = &self.common.guards;
         let ignores_token = || guards.replica.is_some() && !self.headers.contains_key(ONLY_TOKEN);
-        guards.is_admin_socket && (self.token().is_none() || ignores_token())
+        guards.is_admin_socket && !self.is_remote() && (self.token().is_none() || ignores_token())
     }
 
-    /// The caller, unless it has all rights at this agent.
+    /// The caller, unless it has all rights at this agent, or another datacenter decides about it.
     pub(in crate::http) fn bearer(&self, need: Option<(Resource, Level)>) -> Option<Bearer> {
-        let acl = self.common.guards.acl.clone().filter(|_| !self.is_admin())?;
+        let acl =
+            self.common.guards.acl.clone().filter(|_| !self.is_admin() && !self.is_remote())?;
         Some(Bearer { acl, token: self.token().map(str::to_owned), need, admitted: None })
     }
 
     /// The credential for the servers; `None` if they need none.
     pub(in crate::http) fn credential(&self) -> Option<Credential> {
+        if self.is_remote() {
+            return Some(self.remote_credential());
+        }
         let guards = &self.common.guards;
         // The servers may begin to count tokens before an agent without a replica hears of it.
         let acl = guards.acl.as_ref().filter(|acl| {
@@ -144,6 +148,9 @@ impl Call {
 
     /// A client with the credential of this request.
     pub(in crate::http) fn acting_client(&self) -> Option<Client> {
+        if self.is_remote() {
+            return Some(self.client().clone());
+        }
         Some(self.backends.client.on_behalf_of(self.credential()?))
     }
 

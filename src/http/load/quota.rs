@@ -8,7 +8,7 @@
 //! other and delay other clients as little as possible.
 
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use axum::body::Bytes;
 use tokio::sync::Semaphore;
@@ -112,12 +112,28 @@ pub(in crate::http) struct Quota {
     amounts: Amounts,
     own: Share,
     all: Arc<Share>,
+    /// The quota of the same address for requests to other datacenters. That quota has `None` here.
+    remote: Option<OnceLock<Arc<Self>>>,
 }
 
 impl Quota {
     /// Creates a quota of which nothing is reserved yet.
     pub(in crate::http) fn new(address: IpAddr, amounts: Amounts, all: Arc<Share>) -> Self {
-        Self { address, amounts, own: Share::new(&amounts), all }
+        Self { address, amounts, own: Share::new(&amounts), all, remote: Some(OnceLock::new()) }
+    }
+
+    /// The quota for requests to other datacenters. These may keep a reservation for as long as a link is slow, so
+    /// they share nothing with local requests.
+    pub(in crate::http) fn for_remote(self: &Arc<Self>) -> Arc<Self> {
+        static SHARE: LazyLock<Arc<Share>> = LazyLock::new(|| {
+            let mut amounts = Amounts::of_all();
+            amounts.0[Resource::Turns as usize] = 1;
+            Arc::new(Share::new(&amounts))
+        });
+        let Some(remote) = &self.remote else { return Arc::clone(self) };
+        let new =
+            || Self { remote: None, ..Self::new(self.address, self.amounts, Arc::clone(&SHARE)) };
+        Arc::clone(remote.get_or_init(|| Arc::new(new())))
     }
 
     /// Waits for a thread for costly work. The order is fair: all addresses share one queue, and no
@@ -212,6 +228,15 @@ pub(in crate::http) struct Reserved {
 }
 
 impl Reserved {
+    /// Counts the memory of a body against another quota instead. Fails if that has not enough left.
+    pub(in crate::http) fn moved_to(self, quota: &Arc<Quota>) -> Result<Self, Unavailable> {
+        let (what, amount) = (self.what, usize::try_from(self.amount).unwrap_or(usize::MAX));
+        drop(self);
+        quota
+            .reserve_now(what, amount)
+            .ok_or_else(|| Unavailable::TooMany("large bodies".to_owned()))
+    }
+
     /// Reduces a reservation of memory to `bytes`.
     fn shrink(&mut self, bytes: usize) {
         let amount = self.quota.amount(self.what, bytes.div_ceil(UNIT));
