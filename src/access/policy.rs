@@ -123,6 +123,7 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
                 Action::RemoveServer(_)
                 | Action::Transfer(_)
                 | Action::Health
+                | Action::Execute(_)
                 | Action::Ask(..)
                 | Action::Manage(_) => Ok(()),
             }

@@ -47,8 +47,8 @@ pub fn check(rights: &Rights, action: &Action, facts: Facts<'_>) -> Result<Vec<T
             rights.require(Resource::Operator, "", Write)?;
         }
         Action::Health => rights.require(Resource::Operator, "", Read)?,
-        // `look_up` and `plan` decide about these.
-        Action::Ask(..) | Action::Manage(_) => {}
+        // `look_up` and `plan` decide about the first two. A prepared query is checked as the read that it makes.
+        Action::Ask(..) | Action::Manage(_) | Action::Execute(_) => {}
     }
     Ok(Vec::new())
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::enrolment::Secret;
+use super::failover::Execute;
 use super::requests::Request;
 
 /// Whose rights a request has.
@@ -41,6 +42,9 @@ pub enum Action {
     Ask(Secret, ReadOptions),
     /// A change of tokens, with the same encoding and answer.
     Manage(Secret),
+    /// Runs a prepared query with its failover. Needs [`Feature::Datacenters`](base::model::Feature::Datacenters).
+    /// Answer: [`Response::Executed`](super::Response::Executed).
+    Execute(Execute),
 }
 
 impl Request {

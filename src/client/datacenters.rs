@@ -61,7 +61,10 @@ impl LinkCall {
     /// See [`Request::is_repeatable`].
     pub fn is_repeatable(&self) -> bool {
         self.read_options().is_some()
-            || matches!(self, Self::Status | Self::Act(Action::Renew(_) | Action::Health))
+            || matches!(
+                self,
+                Self::Status | Self::Act(Action::Renew(_) | Action::Health | Action::Execute(_))
+            )
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::codec;
 use base::model::{
-    Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerHealth, Session,
+    Answer, Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerHealth, Session,
     SessionId, Unavailable, Written,
 };
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use super::backend::Backend;
 use super::credential::{Action, Credential};
 use super::datacenters::{Datacenter, Forwarded, LinkCall};
 use super::enrolment::{Enrolled, Enrolment, Secret};
+use super::failover::{Execute, Executed};
 use super::remote::Remote;
 use super::requests::{ClusterStatus, Digest, Posts, Request, Response};
 use super::transport::Transport;
@@ -218,6 +219,37 @@ impl Client {
             Response::Filtered(read) => {
                 self.note_filtered();
                 Ok(read)
+            }
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Runs a prepared query like [`Query::Execute`], and then its failover if it has found no instance.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::read`]. A datacenter that fails during the failover is skipped.
+    pub async fn execute(
+        &self,
+        name: String,
+        connect: bool,
+        consistency: Consistency,
+    ) -> Result<Executed, Unavailable> {
+        if !self.supports(Feature::Datacenters) {
+            let options = ReadOptions { consistency, ..ReadOptions::default() };
+            let read = self.read(Query::Execute { name, connect }, options).await?;
+            return Ok(Executed::without_failover(read));
+        }
+        let acting = self.acting.as_ref();
+        let credential = acting.map_or(Credential::Anonymous, |acting| acting.credential.clone());
+        let is_from_outside = self.datacenter.is_some();
+        let execute = Execute { name, connect, consistency, is_from_outside };
+        match self.send(Request::As(credential, Action::Execute(execute))).await? {
+            Response::Executed(result) if matches!(*result.read.answer, Answer::Executed(_)) => {
+                if result.is_filtered {
+                    self.note_filtered();
+                }
+                Ok(*result)
             }
             other => Err(other.unexpected()),
         }

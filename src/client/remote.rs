@@ -207,7 +207,9 @@ impl<T: Transport> Remote<T> {
             Request::Write(_) | Request::As(_, Action::Write(_)) => {
                 (&self.inner.writes, "writes in flight")
             }
-            Request::Forward(_) => (&self.inner.forwards, "requests to other datacenters"),
+            Request::Forward(_) | Request::As(_, Action::Execute(_)) => {
+                (&self.inner.forwards, "requests to other datacenters")
+            }
             request if request.blocks() => (&self.inner.waits, "blocking reads"),
             _ => return Ok(None),
         };

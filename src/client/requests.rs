@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::credential::{Action, Credential};
 use super::datacenters::Forwarded;
 use super::enrolment::{Enrolled, Enrolment, Secret};
+use super::failover::Executed;
 
 /// A request that every server answers, even if the server does not lead.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -105,9 +106,14 @@ impl Request {
             | Self::Post(..)
             | Self::Posts(_)
             | Self::Datacenters
-            | Self::As(_, Action::Read(..) | Action::Renew(_) | Action::Health | Action::Ask(..)) => {
-                true
-            }
+            | Self::As(
+                _,
+                Action::Read(..)
+                | Action::Renew(_)
+                | Action::Health
+                | Action::Ask(..)
+                | Action::Execute(_),
+            ) => true,
         }
     }
 }
@@ -145,6 +151,8 @@ pub enum Response {
     Acl(Secret),
     /// An answer about datacenters, in the encoding that belongs to its request.
     Encoded(Bytes),
+    /// The result of a prepared query with its failover.
+    Executed(Box<Executed>),
 }
 
 impl Response {

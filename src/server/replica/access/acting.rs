@@ -30,7 +30,7 @@ pub(in crate::replica) enum Origin {
 /// A credential, and the host that sends it.
 pub(in crate::replica) struct Sender {
     origin: Origin,
-    credential: Credential,
+    pub(super) credential: Credential,
 }
 
 impl Sender {
@@ -68,10 +68,11 @@ impl Replica {
         let inner = &self.inner;
         let consistency = match &action {
             Action::Read(_, options) | Action::Ask(_, options) => options.consistency,
+            Action::Execute(execute) => execute.consistency,
             _ => Consistency::StaleWithin(WRITE_AGE_MAX),
         };
         // A server that has just started or joined may not know yet that tokens count.
-        let enough = if matches!(action, Action::Read(..) | Action::Ask(..)) {
+        let enough = if matches!(action, Action::Read(..) | Action::Ask(..) | Action::Execute(_)) {
             Consistency::Stale
         } else {
             consistency
@@ -86,6 +87,7 @@ impl Replica {
                 Box::pin(inner.ask_as(&sender, &question, options)).await
             }
             Action::Manage(change) => Box::pin(inner.manage_as(&sender, &change)).await,
+            Action::Execute(execute) => Box::pin(self.execute_as(&sender, execute)).await,
             other => Box::pin(self.write_as(&sender, other)).await,
         }
     }
@@ -112,13 +114,17 @@ impl Replica {
                 self.transfer_leader(to.as_deref()).await.map(|()| Response::Flag(true))?
             }
             Action::Health => Response::Health(self.health().await?),
-            Action::Read(..) | Action::Ask(..) | Action::Manage(_) => {
+            Action::Read(..) | Action::Ask(..) | Action::Manage(_) | Action::Execute(_) => {
                 unreachable!("`act` takes these")
             }
         })
     }
 
-    async fn read_as(&self, sender: &Sender, action: &Action) -> Result<Response, Unavailable> {
+    pub(super) async fn read_as(
+        &self,
+        sender: &Sender,
+        action: &Action,
+    ) -> Result<Response, Unavailable> {
         let Action::Read(query, options) = action else { unreachable!("`act` takes the others") };
         let inner = &self.inner;
         let modes = inner.access.tokens.mode.subscribe();

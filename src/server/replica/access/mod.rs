@@ -8,12 +8,14 @@
 //! - `duties` is what the leader does by itself.
 //! - `tokens` keeps the decoded tokens equal to the store, and changes them.
 //! - `acting` runs a request with the rights of a token.
+//! - `failover` tries other datacenters for a prepared query, with the right token.
 
 mod acting;
 mod callbacks;
 mod callers;
 mod duties;
 mod enrol;
+mod failover;
 mod manage;
 mod records;
 mod tokens;
