@@ -9,7 +9,7 @@ use super::api::Api;
 use super::console::{Console, DONE};
 use super::membership::usage;
 use super::path::ApiPath;
-use super::target::Target;
+use super::target::Servers;
 use crate::model::compile_go_regex;
 
 /// Maximum size of a compiled pattern, in bytes.
@@ -19,7 +19,7 @@ const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 #[derive(Debug, clap::Args)]
 pub(super) struct Event {
     #[command(flatten)]
-    target: Target,
+    target: Servers,
     /// Name of the event, which must be given.
     #[arg(long, value_name = "string", default_value = "")]
     name: String,

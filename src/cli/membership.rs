@@ -50,6 +50,9 @@ pub(super) struct ForceLeave {
     /// Also remove the member from the list of members.
     #[arg(long)]
     prune: bool,
+    /// Take NAME only as NODE.DATACENTER, a server of "members -wan".
+    #[arg(long)]
+    wan: bool,
     #[arg(value_name = "NAME")]
     args: Vec<String>,
 }
@@ -112,15 +115,18 @@ impl ForceLeave {
             console.print_error("A single node name must be specified to force leave.\n")?;
             return usage(console, "force-leave");
         };
-        let query = [("prune", "1")];
-        let query = if self.prune { &query[..] } else { &[] };
+        let flags = [self.prune.then_some(("prune", "1")), self.wan.then_some(("wan", "1"))];
+        let query: Vec<_> = flags.into_iter().flatten().collect();
         let api = self.target.open()?;
-        let is_alive = is_alive(&api, name).await;
+        let is_alive = is_alive(&api, name, self.wan).await;
         let path = ApiPath::named("agent/force-leave/", name);
-        let left = api.send(Method::PUT, path, query, Vec::new()).await;
+        let left = api.send(Method::PUT, path, &query, Vec::new()).await;
         let left = left.context("Error force leaving")?;
         let is_unknown = String::from_utf8_lossy(&left.body).contains(NO_MEMBER);
-        if is_unknown && remove_node(&api, name).await.context("Error removing the node")? {
+        if is_unknown
+            && !self.wan
+            && remove_node(&api, name).await.context("Error removing the node")?
+        {
             console.print(format_args!(
                 "{name} is no member. Removed its node from the catalog, with all its services."
             ))?;
@@ -139,8 +145,10 @@ impl ForceLeave {
 }
 
 /// Whether the agent lists a living member with this name. The next request reports errors.
-async fn is_alive(api: &Api, name: &str) -> bool {
-    let members: Vec<Value> = api.get_json("agent/members", &[]).await.unwrap_or_default();
+async fn is_alive(api: &Api, name: &str, is_wan: bool) -> bool {
+    let query = is_wan.then_some(("wan", "1"));
+    let members: Vec<Value> =
+        api.get_json("agent/members", query.as_slice()).await.unwrap_or_default();
     members
         .iter()
         .any(|member| member["Name"] == name && member["Status"] == MemberStatus::Alive as u8)

@@ -96,7 +96,7 @@ impl Register {
             (Some(_), []) => vec![Definition { fields: self.request_body()?, file: String::new() }],
             (None, files) => read_all(files, console)?,
         };
-        let api = self.target.open()?;
+        let api = self.target.open_in_own_datacenter().await?;
         for Definition { fields: service, file } in services {
             let name = text_of(&service, "Name");
             let body = serde_json::to_vec(&service)?;
@@ -158,7 +158,7 @@ impl Deregister {
                 read_all(files, console)?.iter().map(|one| id_of(&one.fields)).collect()
             }
         };
-        let api = self.target.open()?;
+        let api = self.target.open_in_own_datacenter().await?;
         for id in ids {
             let path = ApiPath::named("agent/service/deregister/", &id);
             let put = api.send(Method::PUT, path, &[], Vec::new()).await;

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use base::environment::context_environment;
 
 use super::api::{Api, Login};
+use super::event::agent_self;
 use super::remote::chosen_addresses;
 use crate::config::{Environment, decode_text, environment};
 use crate::node::find_admin_socket;
@@ -151,6 +152,26 @@ impl Servers {
     /// See [`Target::finds_admin_socket`].
     pub(super) fn finds_admin_socket(&self) -> Result<bool> {
         self.target.finds_admin_socket()
+    }
+
+    /// Creates a client for a change of the agent itself. The agent would ignore another datacenter, so this fails.
+    pub(super) async fn open_in_own_datacenter(&self) -> Result<Api> {
+        let api = self.open()?;
+        if let Some(named) = self.datacenter.as_ref().filter(|name| !name.is_empty()) {
+            // This list needs no token. An agent without a server has only its configuration.
+            let own = match api.get_json::<Vec<String>>("catalog/datacenters", &[]).await {
+                Ok(names) => names.into_iter().next(),
+                Err(_) => {
+                    agent_self(&api).await?["Config"]["Datacenter"].as_str().map(str::to_owned)
+                }
+            };
+            if let Some(own) = own.filter(|own| own != named) {
+                anyhow::bail!(
+                    "This works only in the agent's own datacenter, {own}. Ask an agent of {named}"
+                );
+            }
+        }
+        Ok(api)
     }
 
     /// Creates a client that adds these flags to every request.

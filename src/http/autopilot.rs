@@ -54,7 +54,6 @@ impl<'a> SettingsJson<'a> {
 /// `GET /v1/operator/autopilot/configuration`.
 pub(super) async fn configuration(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let settings = stored_settings(&call, &plan).await?;
     Ok(call.json(&SettingsJson::of(&settings)))
 }
@@ -83,7 +82,6 @@ pub(super) async fn configure(mut call: Call) -> Outcome {
                 .map_err(|why| bad(format!("Error parsing cas value: {why}")))?,
         )),
     };
-    call.check_datacenter()?;
     let written = call.write(Command::Autopilot { settings: Box::new(settings), index }).await?;
     let Reply::Flag(done) = written.reply else { wrong_answer() };
     Ok(call.flag(done).written(written.index))
@@ -161,7 +159,6 @@ struct ClusterHealth {
 }
 
 async fn cluster_health(call: &Call) -> Result<ClusterHealth, Failure> {
-    call.check_datacenter()?;
     call.read_plan(Discovery::No)?;
     let servers = call.client().health().await?;
     let (healthy, failure_tolerance) = ServerHealth::cluster_health(&servers);

@@ -231,7 +231,6 @@ pub(super) async fn change_alerts(mut call: Call) -> Outcome {
 }
 
 pub(super) fn admin(call: &Call) -> Result<&Admin, Failure> {
-    call.check_datacenter()?;
     let guards = &call.common.guards;
     let may_deploy =
         guards.replica.as_ref().is_some_and(crate::replica::Replica::is_secure) || guards.is_dev;

@@ -11,6 +11,7 @@ use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::json::{self, Fields};
 use super::wire::{DatacenterCoordinatesJson, NodeCoordinateJson};
+use crate::client::Datacenter;
 use crate::limits::NAME_BYTES_MAX;
 use crate::model::{
     Answer, Command, Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate, Query, Read,
@@ -28,11 +29,13 @@ const INITIAL_HEIGHT: f64 = 1e-5;
 /// `PUT /v1/coordinate/update`. Answers when the update is stored. As in Consul, an update of an
 /// unknown node succeeds without effect.
 pub(super) async fn update(mut call: Call) -> Outcome {
-    call.check_datacenter()?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
     let value = json::parse(&body).map_err(Failure::decode)?;
     let (update, datacenter) = decode_update(&value)?;
-    call.own_datacenter(&datacenter)?;
+    // Unlike for the catalog, Consul prefers the parameter to the body.
+    if call.params.get("dc").is_none_or(str::is_empty) {
+        call.move_to(&datacenter)?;
+    }
     let written = call.write(Command::CoordinateUpdate(vec![update])).await?;
     Ok(Output::empty().written(written.index))
 }
@@ -98,7 +101,6 @@ pub(super) async fn node(call: Call) -> Outcome {
 
 async fn read(call: &Call, query: Query) -> Result<Read, Failure> {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())
 }
 
@@ -110,11 +112,10 @@ fn of_segment<'a>(call: &Call, read: &'a Read) -> Vec<NodeCoordinateJson<'a>> {
     found.map(|one| NodeCoordinateJson::of(one)).collect()
 }
 
-/// `GET /v1/coordinate/datacenters`: the servers of this data center. For a server without a stored
+/// `GET /v1/coordinate/datacenters`: the servers of all datacenters. For a local server without a stored
 /// coordinate, shows the coordinate of a node that has not measured anything yet.
 pub(super) async fn datacenters(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let servers = call.client().status().await?.servers;
     let names: Vec<String> = servers.into_iter().map(|server| server.name).collect();
     let known = call.read(Query::CoordinatesOf(names.clone()), &plan).await?;
@@ -125,7 +126,36 @@ pub(super) async fn datacenters(call: Call) -> Outcome {
         NodeCoordinate { node: name, segment: String::new(), coordinate }
     };
     let servers: Vec<NodeCoordinate> = names.into_iter().map(with_coordinate).collect();
-    Ok(call.json(&[DatacenterCoordinatesJson::of(&call.options.datacenter, &servers)]))
+    let own = servers.iter().find(|server| server.node == call.options.node_name);
+    let origin =
+        own.or(servers.first()).map_or_else(initial_coordinate, |server| server.coordinate);
+    let others = call.client().datacenters().await?;
+    let servers_of = |other: &Datacenter| {
+        let Some(coordinate) = place(other, &others, &origin) else { return Vec::new() };
+        let names = other.servers.iter().map(|server| server.name.clone());
+        names.map(|node| NodeCoordinate { node, segment: String::new(), coordinate }).collect()
+    };
+    let placed: Vec<_> = others.iter().map(servers_of).collect();
+    let mut shown = vec![DatacenterCoordinatesJson::of(&call.options.datacenter, &servers)];
+    let pairs = others.iter().zip(&placed);
+    shown.extend(pairs.map(|(other, servers)| DatacenterCoordinatesJson::of(&other.name, servers)));
+    Ok(call.json(&shown))
+}
+
+/// Places the servers of another datacenter at the distance of its round trip from `origin`. Without a round trip,
+/// they have no coordinates.
+///
+/// The distance between two other datacenters is not measured. So each link gets an axis of its own, and a relayed
+/// datacenter lies behind its relay.
+fn place(other: &Datacenter, all: &[Datacenter], origin: &Coordinate) -> Option<Coordinate> {
+    let round_trip = other.round_trip?;
+    let link = other.via.as_ref().unwrap_or(&other.name);
+    let axis = all.iter().filter(|datacenter| datacenter.name < *link).count() % DIMENSIONS;
+    let added = origin.height.get() + origin.adjustment.get() + INITIAL_HEIGHT;
+    let position = origin.vec[axis].get() + (round_trip.as_secs_f64() - added).max(0.0);
+    let mut coordinate = Coordinate { vec: origin.vec, ..initial_coordinate() };
+    coordinate.vec[axis] = FiniteF64::of(position).unwrap_or_default();
+    Some(coordinate)
 }
 
 /// The coordinate of a node that has not measured anything yet.
@@ -144,6 +174,27 @@ mod tests {
         decode_update(value)
             .map(|(update, _)| update)
             .map_err(|failure| (failure.status.as_u16(), failure.text.into_owned()))
+    }
+
+    #[test]
+    fn another_datacenter_is_as_far_away_as_its_round_trip() {
+        let real = |number| FiniteF64::of(number).unwrap();
+        let origin = Coordinate {
+            vec: [real(0.3); DIMENSIONS],
+            height: real(0.002),
+            adjustment: real(0.001),
+            ..Coordinate::default()
+        };
+        let site = |name: &str, millis, via: Option<&str>| Datacenter {
+            name: name.to_owned(),
+            via: via.map(str::to_owned),
+            round_trip: Some(std::time::Duration::from_millis(millis)),
+            ..Datacenter::default()
+        };
+        let all = [site("b", 30, None), site("c", 80, Some("b"))];
+        let [near, far] = all.each_ref().map(|other| place(other, &all, &origin).unwrap());
+        let nanos = [origin.nanos_to(&near), origin.nanos_to(&far), near.nanos_to(&far)];
+        assert_eq!(nanos.map(|nanos| (nanos + 500_000) / 1_000_000), [30, 80, 50]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::call::{Call, Outcome, Output};
-use super::caller::{Admitted, Right, admit, needs_operator, require_operator};
+use super::caller::{Admitted, Right, admit, needs_operator, require_operator, run_remote};
 use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
 use super::head::{self, Browsers, RequestLog, path};
@@ -181,7 +181,8 @@ fn dispatch(
         Target::Response(label, response) => return Dispatched::Response(label, response),
     };
     let denies = shared.guards.acl.as_ref().is_some_and(|acl| acl.mode().denies);
-    let extras = Extras::of_route(&head.headers, &options.response_headers, denies);
+    let mut extras = Extras::of_route(&head.headers, &options.response_headers, denies);
+    extras.translates = shared.guards.translates_addresses;
     let answered = |outcome| Dispatched::Outcome(route, extras.clone(), outcome);
     // These options limit the clients of Consul's API, and must not lock out an administrator.
     let access = Some(&options.access).filter(|_| !shared.guards.is_admin_socket);
@@ -348,14 +349,10 @@ fn start(
             extras,
             Box::pin(bearer.run(handler, call, method == Method::GET)),
         ),
-        (_, Handler::Infallible(run)) => Dispatched::Outcome(route, extras, Ok(run(&call))),
-        (_, Handler::Immediate(run)) if call.is_remote() => {
-            let running = async move {
-                call.reach_datacenter().await.map_err(Failure::indexed)?;
-                run(&call)
-            };
-            Dispatched::Running(route, extras, Box::pin(running))
+        _ if call.is_remote() => {
+            Dispatched::Running(route, extras, Box::pin(run_remote(handler, call)))
         }
+        (_, Handler::Infallible(run)) => Dispatched::Outcome(route, extras, Ok(run(&call))),
         (_, Handler::Immediate(run)) => Dispatched::Outcome(route, extras, run(&call)),
         (_, Handler::Async(run)) => Dispatched::Running(route, extras, run(call)),
     }

@@ -37,6 +37,8 @@ pub(super) enum Advice {
     /// Open a new connection. The current connection is closed, because the body was not read to
     /// its end.
     Close,
+    /// Find out whether the write has happened. Only the text says so.
+    CheckOutcome,
     /// Try again after this many seconds.
     RetryAfter(u32),
 }
@@ -74,7 +76,7 @@ impl Failure {
         Self::bad(format!("Request decode failed: {text}"))
     }
 
-    /// The request names another data center than this node's.
+    /// The request names an unknown datacenter.
     pub(super) fn no_path() -> Self {
         Self::internal("No path to datacenter")
     }
@@ -123,7 +125,10 @@ impl From<Unavailable> for Failure {
             Unavailable::NoLeader => Self::internal("No cluster leader"),
             Unavailable::NoServers => Self::internal("No known Consul servers"),
             Unavailable::NoPath => Self::no_path(),
-            Unavailable::NotApplied(_) | Unavailable::Unknown(_) => Self::internal(text),
+            Unavailable::NotApplied(_) => Self::internal(text),
+            Unavailable::Unknown(_) => {
+                Self { advice: Advice::CheckOutcome, ..Self::internal(text) }
+            }
             Unavailable::Denied(_) => Self::new(StatusCode::FORBIDDEN, text),
             Unavailable::TooMany(_) => Self {
                 advice: Advice::RetryAfter(1),

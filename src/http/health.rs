@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
+use discovery::translation::translate_instance;
+
 use super::call::{Call, Outcome, wrong_answer};
-use super::catalog::{read_discovery, read_discovery_or_cached, selected_nodes};
+use super::catalog::{read_discovery, read_discovery_or_cached, selected_nodes, translated};
 use super::filter::{self, Filter};
 use super::near;
 use super::params::{ReadPlan, Selection};
@@ -70,6 +72,8 @@ async fn instances(
     let chosen = instances.iter().filter(|one| selection.instance(one) && filter.keeps(one));
     let mut chosen: Vec<_> = chosen.collect();
     near::sort(call, &mut chosen, |one| &one.node.name).await?;
+    let copies = translated(call, &chosen, translate_instance);
+    let chosen = copies.as_ref().map_or(chosen, |copies| copies.iter().collect());
     let shown = || chosen.into_iter().map(InstanceJson::of).collect::<Vec<_>>();
     Ok(call.read_json(&read, shown).consistency(&plan).backend())
 }

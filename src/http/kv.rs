@@ -19,7 +19,6 @@ use crate::model::{
 /// later.
 pub(super) async fn get(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     if call.params.has("keys") {
         return keys(call).await;
     }
@@ -71,7 +70,6 @@ fn raw(value: Bytes, read: &Read) -> Output {
 /// `PUT /v1/kv/<key>`: sets a value, optionally with `cas`, `acquire` or `release`.
 pub(super) async fn put(mut call: Call) -> Outcome {
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     call.required("Missing key name")?;
     check_key(&call.rest)?;
     call.params.conflict(&["cas", "acquire", "release"])?;
@@ -83,7 +81,9 @@ pub(super) async fn put(mut call: Call) -> Outcome {
         Condition::Cas(index) => KvVerb::Cas { value, flags, index },
         Condition::Acquire(session) => KvVerb::Lock { value, flags, session },
         Condition::Release(session) => KvVerb::Unlock { value, flags, session },
-        Condition::ReleaseInvalid => return Ok(call.flag(false)),
+        Condition::ReleaseInvalid => {
+            return call.reach_datacenter().await.map(|()| call.flag(false));
+        }
     };
     run(call, verb).await
 }
@@ -92,7 +92,6 @@ pub(super) async fn put(mut call: Call) -> Outcome {
 /// the key is deleted only if it is unchanged.
 pub(super) async fn delete(call: Call) -> Outcome {
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let tree = call.params.has("recurse");
     if !tree {
         call.required("Missing key name")?;

@@ -105,7 +105,6 @@ pub(super) async fn join_line(call: Call, rotate: bool) -> Outcome {
 }
 
 fn replica(call: &Call) -> Result<&Replica, Failure> {
-    call.check_datacenter()?;
     call.common.guards.fleet()
 }
 

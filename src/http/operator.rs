@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::call::{Call, Discovery, Outcome, Output};
 use super::error::Failure;
-use crate::model::{Consistency, Server, ServerHealth};
+use crate::model::{Consistency, Query, Server, ServerHealth};
 
 /// Consul's version of the Raft protocol, which old clients print.
 const RAFT_PROTOCOL: &str = "3";
@@ -49,12 +49,17 @@ struct ConfigurationJson<'a> {
 /// removed.
 pub(super) async fn configuration(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let servers = match plan.options.consistency {
         Consistency::Linearizable => {
             call.client().health().await?.into_iter().map(server).collect()
         }
-        Consistency::Stale | Consistency::StaleWithin(_) => call.client().status().await?.servers,
+        Consistency::Stale | Consistency::StaleWithin(_) => {
+            if call.is_remote() {
+                // The status needs no token. This read needs the same right there as the route does here.
+                call.client().read(Query::Autopilot, plan.options.without_wait()).await?;
+            }
+            call.client().status().await?.servers
+        }
     };
     let servers = servers.iter().map(ServerJson::of).collect();
     let shown = ConfigurationJson { servers, index: 0 };
@@ -82,14 +87,12 @@ pub(super) async fn remove_peer(call: Call) -> Outcome {
              IP:port of peer to remove")),
         (Some(_), Some(_)) => Err(bad("Must specify only one of ?id or ?address")),
         (Some(id), None) => {
-            call.check_datacenter()?;
             if call.client().remove_server(id).await? {
                 return Ok(Output::empty());
             }
             Err(unknown("id", id))
         }
         (None, Some(address)) => {
-            call.check_datacenter()?;
             let servers = call.client().health().await?;
             // A server that restarted with a new id can have two entries with the same address. The
             // old entry is unhealthy, so an unhealthy entry is removed first.
@@ -106,7 +109,6 @@ pub(super) async fn remove_peer(call: Call) -> Outcome {
 
 /// `PUT` or `POST /v1/operator/raft/transfer-leader`, optionally `?id=…`.
 pub(super) async fn transfer_leader(call: Call) -> Outcome {
-    call.check_datacenter()?;
     let to = call.params.get("id").filter(|id| !id.is_empty());
     if let Some(id) = to
         && !call.client().status().await?.servers.iter().any(|server| server.id == id)

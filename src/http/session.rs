@@ -26,7 +26,6 @@ const NANOS_A_SECOND: i64 = 1_000_000_000;
 
 /// `PUT /v1/session/create`.
 pub(super) async fn create(mut call: Call) -> Outcome {
-    call.check_datacenter()?;
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
     let value =
         if body.is_empty() { json!({}) } else { json::parse(&body).map_err(Failure::decode)? };
@@ -164,7 +163,6 @@ fn ttl_ms(text: &str, least: Duration) -> Result<Option<u64>, String> {
 /// `PUT /v1/session/destroy/<id>`: answers `true` even if there is no such session.
 pub(super) async fn destroy(call: Call) -> Outcome {
     let text = call.required("Missing session")?;
-    call.check_datacenter()?;
     let id = parse_id(text).map_err(Failure::internal)?;
     let written = call.write(Command::SessionDestroy(id)).await?;
     Ok(call.flag(true).written(written.index))
@@ -174,7 +172,6 @@ pub(super) async fn destroy(call: Call) -> Outcome {
 pub(super) async fn renew(call: Call) -> Outcome {
     let text = call.required("Missing session")?;
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let id = parse_id(text).map_err(Failure::internal)?;
     match call.client().renew(id).await? {
         Some(session) => Ok(call.json(&[SessionJson::of(&session)])),
@@ -189,7 +186,6 @@ pub(super) async fn renew(call: Call) -> Outcome {
 pub(super) async fn info(call: Call) -> Outcome {
     let text = call.required("Missing session")?;
     call.read_plan(Discovery::No)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let id = parse_id(text).map_err(|text| Failure::internal(text).indexed())?;
     sessions(call, Query::Session(id)).await
 }
@@ -207,7 +203,6 @@ pub(super) async fn list(call: Call) -> Outcome {
 
 async fn sessions(call: Call, query: Query) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())?;
     let Answer::Sessions(found) = &*read.answer else { wrong_answer() };
     let shown = || found.iter().map(|session| SessionJson::of(session)).collect::<Vec<_>>();

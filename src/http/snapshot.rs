@@ -36,6 +36,15 @@ const WITH_TOKENS: &str = "This covers only Consul's data and the tokens, withou
 const WITHOUT_TOKENS: &str = "The tokens, policies and roles were left out. To take them too, run the \
     command with sudo on a server";
 
+/// The warning for a snapshot of another datacenter.
+const OVER_A_LINK: &str = "In another datacenter this covers only Consul's data, without tokens, projects, \
+    networks and the data of etcd's API. For all data, run the command with sudo on a server there";
+
+/// The permits for the archive of this request.
+fn archives(call: &Call) -> &Arc<Semaphore> {
+    if call.is_remote() { &call.common.remote_archives } else { &call.common.archives }
+}
+
 /// Waits until this request may hold an archive in memory. The number of archives is limited, and
 /// after [`ARCHIVE_WAIT_MAX`] the client gets a 429.
 async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Unavailable> {
@@ -47,8 +56,7 @@ async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermi
 /// `GET /v1/snapshot`: the current state as an archive.
 pub(super) async fn save(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
-    let _permit = archive_permit(&call.common.archives).await?;
+    let _permit = archive_permit(archives(&call)).await?;
     let options = plan.options.without_wait();
     offload::costly().await; // copies and compresses the whole state
     let plan = ReadPlan { options, ..plan };
@@ -64,6 +72,9 @@ pub(super) async fn save(call: Call) -> Outcome {
             && let Answer::Backup(backup) = Arc::make_mut(&mut read.answer)
         {
             backup.remove_tokens();
+            if call.is_remote() {
+                backup.remove_reserved();
+            }
             if let Some(replica) = keeper_of_tokens(&call) {
                 let all = replica.full_backup().0.kv.into_iter();
                 // Reserved keys come first in the order of keys.
@@ -82,6 +93,7 @@ pub(super) async fn save(call: Call) -> Outcome {
     let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
     let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
     let lacks_etcd = spaces.is_none()
+        && !call.is_remote()
         && call
             .common
             .guards
@@ -112,6 +124,9 @@ fn keeper_of_tokens(call: &Call) -> Option<&Replica> {
 
 /// The warning for a caller that is no administrator. Consul's clients don't show it, so the log has it too.
 fn limits_of(call: &Call) -> &'static str {
+    if call.is_remote() {
+        return OVER_A_LINK;
+    }
     if keeper_of_tokens(call).is_some() {
         return WITH_TOKENS;
     }
@@ -143,8 +158,11 @@ fn lone_tokens(backup: &mut Backup) -> Vec<KvEntry> {
     backup.kv.extract_if(.., |entry| entry.key.starts_with(ACL_PREFIX)).collect()
 }
 
-/// Whether the cluster is secure, and the caller is no administrator of it.
+/// Whether the cluster is another datacenter, or is secure and the caller is no administrator of it.
 fn is_limited(call: &Call) -> bool {
+    if call.is_remote() {
+        return true;
+    }
     let guards = &call.common.guards;
     admin(call).is_none() && guards.identity.as_ref().is_some_and(|it| it.stage() != Stage::Open)
 }
@@ -155,10 +173,9 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     if call.params.has("stale") {
         return Err(Failure::internal("stale not allowed for restore"));
     }
-    call.check_datacenter()?;
     let more_max = admin(&call).map_or(0, |_| SPACE_BYTES_MAX);
     let body = call.body(ARCHIVE_BYTES_MAX.max(more_max), "limits").await?;
-    let _permit = archive_permit(&call.common.archives).await?;
+    let _permit = archive_permit(archives(&call)).await?;
     let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
     let (keeper, limits) = (keeper_of_tokens(&call).cloned(), limits_of(&call));
     let (may_move_tokens, has_keeper) = (may_move_tokens(&call), keeper.is_some());
@@ -197,7 +214,8 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let (parts, spaces, tokens, left_out, is_all, warning) = read.await??;
     // The keyspaces come first, because the rest may replace the identity of this server.
     let spaces = RestoredSpaces::restore(spaces, admin(&call)).await?;
-    let sync_agents = SyncAgentsOnDrop(&call.backends.gossip);
+    // Another datacenter notifies its agents itself.
+    let sync_agents = (!call.is_remote()).then(|| SyncAgentsOnDrop(&call.backends.gossip));
     let client = call.client();
     let written =
         if is_all { client.restore_all(parts).await } else { client.restore(parts).await };

@@ -8,7 +8,6 @@ use super::call::{Call, Discovery, Outcome};
 /// `GET /v1/status/leader`: the leader's address, or an empty text if there is no leader.
 pub(super) async fn leader(call: Call) -> Outcome {
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let leader = call.client().status().await?.leader.unwrap_or_default();
     Ok(call.json(&leader))
 }
@@ -16,7 +15,6 @@ pub(super) async fn leader(call: Call) -> Outcome {
 /// `GET /v1/status/peers`: the addresses of all servers.
 pub(super) async fn peers(call: Call) -> Outcome {
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     let servers = call.client().status().await?.servers;
     let mut addresses: Vec<_> = servers.into_iter().map(|server| server.address).collect();
     addresses.sort();

@@ -48,14 +48,12 @@ fn no_mesh() -> Failure {
 /// Answers with an empty list.
 pub(super) fn empty_list(call: &Call) -> Outcome {
     call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     Ok(call.json(&json!([])).with_constant_index())
 }
 
 /// Answers a request to the catalog or health endpoints with `shown`, which is empty.
 fn empty_discovery(call: &Call, shown: &Value) -> Outcome {
     let plan = call.read_plan(Discovery::Yes)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     Ok(call.json(shown).with_constant_index().consistency(&plan))
 }
 
@@ -71,7 +69,6 @@ pub(super) fn config(call: &Call) -> Outcome {
     if name.is_empty() {
         return empty_list(call);
     }
-    call.check_datacenter()?;
     let text = format!("Config entry not found for {} / {}", quoted(kind), quoted(name));
     Err(Failure::new(StatusCode::NOT_FOUND, text).indexed())
 }

@@ -120,7 +120,7 @@ fn may_reach_records(call: &Call) -> Result<(), Failure> {
         return Ok(());
     }
     if !call.is_remote() && guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
-        return Err(Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled"));
+        return Err(tokens_disabled());
     }
     let is_harmless =
         matches!(call.route, "/v1/acl/token/self" | "/v1/acl/bootstrap" | "/v1/acl/replication")
@@ -129,6 +129,11 @@ fn may_reach_records(call: &Call) -> Result<(), Failure> {
         return Err(forbidden(NEEDS_SECRET));
     }
     Ok(())
+}
+
+/// The answer of the routes for tokens while these don't count.
+pub(super) fn tokens_disabled() -> Failure {
+    Failure::new(StatusCode::UNAUTHORIZED, "ACL support disabled")
 }
 
 impl Bearer {

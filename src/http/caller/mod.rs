@@ -21,3 +21,4 @@ pub(super) use admission::{Admitted, admit};
 pub(super) use guard::require_docker_user;
 pub(super) use operator::{needs_operator, require_operator};
 pub(super) use rights::Right;
+pub(super) use target::run_remote;

@@ -4,10 +4,13 @@
 //! Such a remote request has no rights at this agent: its token travels with it, and the servers there decide. It
 //! also has its own limits, so that a slow datacenter delays no local request.
 
+use axum::http::StatusCode;
 use client::{Credential, Secret};
 
-use crate::http::call::Call;
-use crate::http::error::Failure;
+use super::admission::tokens_disabled;
+use crate::http::call::{Call, Outcome};
+use crate::http::error::{Advice, Failure};
+use crate::http::routes::Handler;
 use crate::limits::NAME_BYTES_MAX;
 
 /// What a route does if `dc` names another datacenter.
@@ -48,6 +51,36 @@ const REACH: [(&str, Reach); 24] = [
     ("/metrics", Reach::Ignored),
     ("/ui/", Reach::Ignored),
 ];
+
+/// Runs the handler of a remote request.
+///
+/// Consul's servers find most errors with the status 500, so there an unknown datacenter is reported before them.
+/// Here the name is looked up only after a failure, because a request that succeeds shall not wait for that.
+pub(in crate::http) async fn run_remote(handler: Handler, call: Call) -> Outcome {
+    let client = call.client().clone();
+    let lacks_route = call.route.contains("/acl/")
+        && call.common.guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on);
+    let outcome = match handler {
+        Handler::Infallible(run) => Ok(run(&call)),
+        Handler::Immediate(run) => {
+            call.reach_datacenter().await.map_err(Failure::indexed).and_then(|()| run(&call))
+        }
+        Handler::Async(run) => run(call).await,
+    };
+    let Err(failure) = outcome else { return outcome };
+    let is_of_servers = failure.status == StatusCode::INTERNAL_SERVER_ERROR || lacks_route;
+    if !is_of_servers || failure.advice != Advice::None {
+        return Err(failure);
+    }
+    let Ok(known) = client.datacenters().await else { return Err(failure) };
+    Err(if known.iter().any(|other| Some(other.name.as_str()) == client.datacenter()) {
+        failure
+    } else if lacks_route {
+        tokens_disabled()
+    } else {
+        Failure { with_index: failure.with_index, ..Failure::no_path() }
+    })
+}
 
 impl Call {
     /// The name of the datacenter that carries out this request.

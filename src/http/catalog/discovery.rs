@@ -48,9 +48,27 @@ async fn read_parameters<T: 'static>(
     fields: filter::Fields<T>,
 ) -> Result<(ReadPlan, Filter<T>), Failure> {
     let plan = call.read_plan(Discovery::Yes)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let filter = Filter::of(call, fields).await.map_err(Failure::indexed)?;
     Ok((plan, filter))
+}
+
+/// Whether the client gets the WAN addresses of nodes and services.
+pub(super) fn translates(call: &Call) -> bool {
+    call.is_remote() && call.common.guards.translates_addresses
+}
+
+/// Copies of `items` with their WAN addresses; `None` if the client gets them as they are. Call this after the
+/// filter, which sees the addresses as they are stored.
+pub(in crate::http) fn translated<T: Clone>(
+    call: &Call,
+    items: &[&T],
+    translate: fn(&mut T),
+) -> Option<Vec<T>> {
+    translates(call).then(|| {
+        let mut copies: Vec<T> = items.iter().copied().cloned().collect();
+        copies.iter_mut().for_each(translate);
+        copies
+    })
 }
 
 /// Returns the names of the nodes that match `?node-meta=`, in lower case.

@@ -10,7 +10,9 @@ mod read;
 mod record;
 mod write;
 
-pub(super) use discovery::{read_discovery, read_discovery_or_cached, read_now, selected_nodes};
+pub(super) use discovery::{
+    read_discovery, read_discovery_or_cached, read_now, selected_nodes, translated,
+};
 pub(super) use read::{connect, datacenters, node, node_services, nodes, service, services};
 pub(super) use record::{validate_metadata, validate_node_id};
 pub(super) use write::{deregister, register};

@@ -4,7 +4,12 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::discovery::{read_discovery, read_discovery_or_cached, read_now, selected_nodes};
+use discovery::translation::{translate_instance, translate_node, translate_service};
+use futures::future::try_join_all;
+
+use super::discovery::{
+    read_discovery, read_discovery_or_cached, read_now, selected_nodes, translated, translates,
+};
 use crate::http::call::{Call, Discovery, Outcome, wrong_answer};
 use crate::http::error::Failure;
 use crate::http::filter::{self, Filter};
@@ -14,12 +19,18 @@ use crate::http::params::{ReadPlan, Selection};
 use crate::http::wire::{CatalogServiceJson, NodeJson, NodeServiceListJson, NodeServiceMapJson};
 use crate::model::{Answer, Instance, NodeServices, Query, Read, Service};
 
-/// `GET /v1/catalog/datacenters`.
+/// Maximum number of additional reads that one request sends to another datacenter at a time.
+const REMOTE_READS_MAX: usize = 32;
+
+/// `GET /v1/catalog/datacenters`: this datacenter, and then the others, the nearest first.
 pub(in crate::http) async fn datacenters(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
     call.client().status().await?; // fails when this agent reaches no server
     let cached = call.wants_cached().then(|| call.backends.cache.datacenters(plan.wish));
-    Ok(call.json(&[&call.options.datacenter]).cached(cached))
+    let others = call.client().datacenters().await?;
+    let mut names = vec![&call.options.datacenter];
+    names.extend(others.iter().map(|other| &other.name));
+    Ok(call.json(&names).cached(cached))
 }
 
 /// `GET /v1/catalog/nodes`.
@@ -30,6 +41,8 @@ pub(in crate::http) async fn nodes(call: Call) -> Outcome {
     let chosen = nodes.iter().filter(|node| selection.node(node) && filter.keeps(node));
     let mut chosen: Vec<_> = chosen.collect();
     near::sort(&call, &mut chosen, |node| &node.name).await?;
+    let copies = translated(&call, &chosen, translate_node);
+    let chosen = copies.as_ref().map_or(chosen, |copies| copies.iter().collect());
     let shown = || chosen.into_iter().map(|node| NodeJson::of(node)).collect::<Vec<_>>();
     Ok(call.read_json(&read, shown).consistency(&plan))
 }
@@ -46,6 +59,7 @@ pub(in crate::http) async fn services(mut call: Call) -> Outcome {
     }
     offload::costly().await; // reads all nodes or all services, one after the other
     // As in Consul, this needs no right to nodes. `tags` has the services that the caller may see.
+    // Another datacenter gives this agent no rights of its own, so there the token still counts.
     let acting = call.acting.take();
     let mut narrowed = if filter.keeps_all() {
         services_of_nodes(&call, &selection).await?
@@ -65,15 +79,15 @@ type ServiceTags = BTreeMap<String, BTreeSet<String>>;
 
 async fn services_of_nodes(call: &Call, selection: &Selection) -> Result<ServiceTags, Failure> {
     let mut narrowed = ServiceTags::new();
-    for node in selected_nodes(call, selection).await? {
-        let query = Query::NodeServices(node);
-        let found = read_now(call, query).await;
-        let found = found.map_err(|why| Failure::from(why).indexed())?;
-        let Answer::NodeServices(found) = &*found.answer else { wrong_answer() };
+    let queries =
+        selected_nodes(call, selection).await?.into_iter().map(Query::NodeServices).collect();
+    let add = |answer: &Answer| {
+        let Answer::NodeServices(found) = answer else { wrong_answer() };
         for service in found.iter().flat_map(|found| &found.services) {
             narrowed.entry(service.name.clone()).or_default().extend(service.tags.iter().cloned());
         }
-    }
+    };
+    read_each(call, queries, add).await?;
     Ok(narrowed)
 }
 
@@ -83,17 +97,31 @@ async fn services_of_instances(
     chosen: &(dyn Fn(&Instance) -> bool + Sync),
 ) -> Result<ServiceTags, Failure> {
     let mut narrowed = ServiceTags::new();
-    for name in names {
-        let query = Query::CatalogService(name.clone());
-        let found = read_now(call, query).await;
-        let found = found.map_err(|why| Failure::from(why).indexed())?;
-        let Answer::Instances(found) = &*found.answer else { wrong_answer() };
+    let queries = names.cloned().map(Query::CatalogService).collect();
+    let add = |answer: &Answer| {
+        let Answer::Instances(found) = answer else { wrong_answer() };
         for one in found.iter().filter(|one| chosen(one)) {
             let tags = narrowed.entry(one.service.name.clone()).or_default();
             tags.extend(one.service.tags.iter().cloned());
         }
-    }
+    };
+    read_each(call, queries, add).await?;
     Ok(narrowed)
+}
+
+/// Passes the answer of each query to `take`. Several reads share one round trip to another datacenter.
+async fn read_each(
+    call: &Call,
+    queries: Vec<Query>,
+    mut take: impl FnMut(&Answer),
+) -> Result<(), Failure> {
+    for batch in queries.chunks(if call.is_remote() { REMOTE_READS_MAX } else { 1 }) {
+        let reads: Vec<_> = batch.iter().map(|query| read_now(call, query.clone())).collect();
+        for read in try_join_all(reads).await.map_err(|why| Failure::from(why).indexed())? {
+            take(&read.answer);
+        }
+    }
+    Ok(())
 }
 
 /// `GET /v1/catalog/service/<name>`.
@@ -125,6 +153,8 @@ async fn instances(
     });
     let mut chosen: Vec<_> = chosen.collect();
     near::sort(call, &mut chosen, |one| &one.node.name).await?;
+    let copies = translated(call, &chosen, translate_instance);
+    let chosen = copies.as_ref().map_or(chosen, |copies| copies.iter().collect());
     let shown = || chosen.into_iter().map(CatalogServiceJson::of).collect::<Vec<_>>();
     Ok(call.read_json(&read, shown).consistency(&plan))
 }
@@ -135,7 +165,7 @@ pub(in crate::http) async fn node(call: Call) -> Outcome {
     let (read, plan, filter) =
         read_discovery(&call, Query::NodeServices(name), filter::service).await?;
     let Answer::NodeServices(found) = &*read.answer else { wrong_answer() };
-    let found = found.as_ref().map(|found| matching_services(found, &filter));
+    let found = found.as_ref().map(|found| matching_services(&call, found, &filter));
     let shown = || found.as_deref().map(NodeServiceMapJson::of);
     Ok(call.read_json(&read, shown).consistency(&plan))
 }
@@ -146,19 +176,25 @@ pub(in crate::http) async fn node_services(call: Call) -> Outcome {
     let (read, plan, filter) =
         read_discovery(&call, Query::NodeServices(name), filter::service).await?;
     let Answer::NodeServices(found) = &*read.answer else { wrong_answer() };
-    let found = found.as_ref().map(|found| matching_services(found, &filter));
+    let found = found.as_ref().map(|found| matching_services(&call, found, &filter));
     let shown = || NodeServiceListJson::of(found.as_deref());
     Ok(call.read_json(&read, shown).consistency(&plan))
 }
 
-/// Returns the node with only those service instances that match the filter.
+/// Returns the node with only those service instances that match the filter, as the client gets them.
 fn matching_services<'a>(
+    call: &Call,
     found: &'a NodeServices,
     filter: &Filter<Service>,
 ) -> Cow<'a, NodeServices> {
-    if filter.keeps_all() {
+    if filter.keeps_all() && !translates(call) {
         return Cow::Borrowed(found);
     }
     let kept = found.services.iter().filter(|one| filter.keeps(one)).map(Arc::clone);
-    Cow::Owned(NodeServices { node: Arc::clone(&found.node), services: kept.collect() })
+    let mut shown = NodeServices { node: Arc::clone(&found.node), services: kept.collect() };
+    if translates(call) {
+        translate_node(&mut shown.node);
+        shown.services.iter_mut().for_each(translate_service);
+    }
+    Cow::Owned(shown)
 }

@@ -15,12 +15,12 @@ use crate::model::{
     AGENT_CHECK, Answer, Check, Command, Deregistration, Node, Query, Registration,
 };
 
-/// `PUT /v1/catalog/register`.
+/// `PUT /v1/catalog/register`. A datacenter in the body takes precedence over `?dc=`.
 pub(in crate::http) async fn register(mut call: Call) -> Outcome {
     let value = call.json_body().await?;
-    let (registration, datacenter) = registration(&value, &call.options.datacenter)?;
-    call.own_datacenter(&datacenter)?;
-    call.check_datacenter()?;
+    let (mut registration, datacenter) = registration(&value, call.datacenter())?;
+    call.move_to(&datacenter)?;
+    call.datacenter().clone_into(&mut registration.node.datacenter);
     let has_records = registration.service.is_some() || !registration.checks.is_empty();
     let node = registration.node.name.clone();
     let owned = has_records && has_agent(&call, &node).await?;
@@ -33,8 +33,7 @@ pub(in crate::http) async fn register(mut call: Call) -> Outcome {
 pub(in crate::http) async fn deregister(mut call: Call) -> Outcome {
     let value = call.json_body().await?;
     let (removal, datacenter) = deregistration(&value)?;
-    call.own_datacenter(&datacenter)?;
-    call.check_datacenter()?;
+    call.move_to(&datacenter)?;
     if removal.node.is_empty() {
         return Err(Failure::internal("Must provide node"));
     }
@@ -48,6 +47,9 @@ pub(in crate::http) async fn deregister(mut call: Call) -> Outcome {
 /// Whether a node has an agent. An agent changes its node's records in the catalog until they are
 /// equal to its local registrations, so it undoes what other clients write.
 async fn has_agent(call: &Call, node: &str) -> Result<bool, Failure> {
+    if call.is_remote() {
+        return Ok(false); // a warning is not worth a second round trip
+    }
     let found = read_now(call, Query::NodeChecks(node.to_owned())).await?;
     let Answer::Checks(checks) = &*found.answer else { wrong_answer() };
     Ok(checks.iter().any(|check| check.id == AGENT_CHECK))
@@ -61,7 +63,7 @@ fn with_warning(output: Output, node: &str) -> Output {
 }
 
 /// Decodes and validates the body of a registration. Also returns the data center in the body,
-/// which may be empty. `own` is the data center of this agent.
+/// which may be empty. `own` is the data center of the request.
 pub(in crate::http) fn registration(
     value: &Value,
     own: &str,

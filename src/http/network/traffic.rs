@@ -16,7 +16,6 @@ pub(in crate::http) async fn is_encrypted(call: Call) -> Outcome {
 
 /// `PUT /v1/internal/secure-traffic` goes one stage towards the encryption, and `DELETE` one away from it.
 pub(in crate::http) async fn switch_traffic(call: Call, to_on: bool) -> Outcome {
-    call.check_datacenter()?;
     if to_on {
         // Otherwise any member could replace the keys of the others.
         if call.common.guards.fleet()?.nodes().await.stage != Stage::Secure {

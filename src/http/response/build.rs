@@ -21,6 +21,7 @@ use crate::limits::HTTP_LARGE_BYTES;
 const COMMON_HEADERS: usize = 3;
 const TEXT: ContentType = ContentType::Other("text/plain; charset=utf-8");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
 const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
 
 /// What is added to a response and does not come from the handler's outcome.
@@ -28,6 +29,8 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 pub(in crate::http) struct Extras {
     /// The client that reads for a token. It knows whether the answer lacks something.
     pub(in crate::http) acting: Option<Client>,
+    /// Whether this agent shows the WAN addresses of what runs in other datacenters.
+    pub(in crate::http) translates: bool,
     /// Whether a request that no rule covers is refused.
     denies: bool,
     /// Whether the body may be compressed.
@@ -53,6 +56,7 @@ impl Extras {
         });
         Self {
             acting: None,
+            translates: false,
             denies,
             gzip: accepts_gzip(request),
             vary: true,
@@ -147,8 +151,11 @@ pub(in crate::http) fn response(outcome: Outcome, extras: &Extras) -> Response<B
     if extras.acting.as_ref().is_some_and(Client::was_filtered) {
         all.insert(FILTERED, HeaderValue::from_static("true"));
     }
+    if extras.translates {
+        all.insert(TRANSLATES, HeaderValue::from_static("true"));
+    }
     match advice {
-        Advice::None => {}
+        Advice::None | Advice::CheckOutcome => {}
         Advice::Close => {
             all.insert(CONNECTION, HeaderValue::from_static("close"));
         }

@@ -18,11 +18,11 @@ pub(in crate::http) async fn put(mut call: Call) -> Outcome {
     let body = call.body(max, "txn_max_req_len").await;
     let body = body.map_err(|failure| failure.or_decode_failure(parse_failure))?;
     let value = json::parse(&body).map_err(|text| parse_failure(&text))?;
-    let (value_max, datacenter) = (call.options.value_bytes_max, &call.options.datacenter);
+    let (value_max, datacenter) = (call.options.value_bytes_max, call.datacenter());
     let Operations { ops, errors, only_reads } = operations(&value, value_max, datacenter)?;
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter()?;
     if !errors.is_empty() {
+        call.reach_datacenter().await?;
         let meta = only_reads.then_some((0, true));
         return Ok(answer(&call, Err(errors), meta));
     }

@@ -106,7 +106,6 @@ fn known_differences(
         ("POST", "/v1/query") if body == "null" => &[&QUERY_PANICS],
         ("PUT", "/v1/coordinate/update") if ["null", "{}"].contains(&body) => &[&PANICS],
         ("PUT", "/v1/catalog/register" | "/v1/catalog/deregister")
-        | ("GET", "/v1/coordinate/datacenters")
         | (_, "/v1/operator/keyring")
             if query == "dc=nowhere" =>
         {

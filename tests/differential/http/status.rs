@@ -2,8 +2,7 @@
 
 use super::ask::{Request, get, put};
 use super::intended::{
-    ACL_POLICY, JSON_ERROR_TEXT, OTHER_DATACENTER, PANICS, REGISTERED_NAME, UNKNOWN_PATH,
-    WRITE_INDEX,
+    ACL_POLICY, JSON_ERROR_TEXT, PANICS, REGISTERED_NAME, UNKNOWN_PATH, WRITE_INDEX,
 };
 use super::run::compare;
 
@@ -28,9 +27,7 @@ async fn status() {
 
 const COORDINATES: &[Request] = &[
     get("/v1/coordinate/datacenters").masking(&["Coordinates"]),
-    get("/v1/coordinate/datacenters?dc=nowhere")
-        .masking(&["Coordinates"])
-        .differs(&[&OTHER_DATACENTER]),
+    get("/v1/coordinate/datacenters?dc=nowhere").masking(&["Coordinates"]),
     get("/v1/coordinate/nodes?segment=nope"),
     get("/v1/coordinate/nodes?dc=nowhere"),
     get("/v1/coordinate/nodes?stale&consistent"),
