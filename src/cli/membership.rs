@@ -117,7 +117,7 @@ impl ForceLeave {
         };
         let flags = [self.prune.then_some(("prune", "1")), self.wan.then_some(("wan", "1"))];
         let query: Vec<_> = flags.into_iter().flatten().collect();
-        let api = self.target.open()?;
+        let api = self.target.open_in_own_datacenter().await?;
         let is_alive = is_alive(&api, name, self.wan).await;
         let path = ApiPath::named("agent/force-leave/", name);
         let left = api.send(Method::PUT, path, &query, Vec::new()).await;

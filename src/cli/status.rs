@@ -50,7 +50,7 @@ impl Status {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
-        let api = self.target.open()?;
+        let api = self.target.open_in_own_datacenter().await?;
         let report = match Report::read(&api).await {
             Ok(report) => report,
             Err(error) => {
@@ -97,7 +97,7 @@ impl Leader {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
-        let report = Report::read(&self.target.open()?).await?;
+        let report = Report::read(&self.target.open_in_own_datacenter().await?).await?;
         let Some(address) = report.leader() else {
             return console.fail("There is no leader. \"status\" says what is wrong.");
         };

@@ -64,6 +64,12 @@ impl Target {
         self.open_with(&environment(), &Servers::default(), &self.chosen()?)
     }
 
+    /// Creates a client for a command that combines the agent's data with that of its servers. Fails if the
+    /// environment names another datacenter.
+    pub(super) async fn open_in_own_datacenter(&self) -> Result<Api> {
+        in_own_datacenter(self.open()?, environment().datacenter).await
+    }
+
     /// Creates a client for the agent of this machine, whatever cluster the user works on.
     pub(super) fn open_local(&self) -> Result<Api> {
         self.open_with(&environment(), &Servers::default(), &[])
@@ -156,26 +162,30 @@ impl Servers {
 
     /// Creates a client for a change of the agent itself. The agent would ignore another datacenter, so this fails.
     pub(super) async fn open_in_own_datacenter(&self) -> Result<Api> {
-        let api = self.open()?;
-        if let Some(named) = self.datacenter.as_ref().filter(|name| !name.is_empty()) {
-            // This list needs no token. An agent without a server has only its configuration.
-            let own = match api.get_json::<Vec<String>>("catalog/datacenters", &[]).await {
-                Ok(names) => names.into_iter().next(),
-                Err(_) => {
-                    agent_self(&api).await?["Config"]["Datacenter"].as_str().map(str::to_owned)
-                }
-            };
-            if let Some(own) = own.filter(|own| own != named) {
-                anyhow::bail!(
-                    "This works only in the agent's own datacenter, {own}. Ask an agent of {named}"
-                );
-            }
-        }
-        Ok(api)
+        in_own_datacenter(self.open()?, self.datacenter.clone()).await
     }
 
     /// Creates a client that adds these flags to every request.
     pub(super) fn open(&self) -> Result<Api> {
         self.target.open_with(&environment(), self, &self.target.chosen()?)
     }
+}
+
+/// Returns `api`, unless `named` is another datacenter than that of its agent.
+async fn in_own_datacenter(api: Api, named: Option<String>) -> Result<Api> {
+    let Some(named) = named.filter(|name| !name.is_empty()) else { return Ok(api) };
+    // This list needs no token, but a server. If the agent is away, the command itself reports that.
+    let own = if let Ok(names) = api.get_json::<Vec<String>>("catalog/datacenters", &[]).await {
+        names.into_iter().next()
+    } else {
+        agent_self(&api).await.unwrap_or_default()["Config"]["Datacenter"]
+            .as_str()
+            .map(str::to_owned)
+    };
+    if let Some(own) = own.filter(|own| *own != named) {
+        anyhow::bail!(
+            "This works only in the agent's own datacenter, {own}. Ask an agent of {named}"
+        );
+    }
+    Ok(api)
 }

@@ -67,7 +67,7 @@ impl Web {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
-        let api = self.target.open()?;
+        let api = self.target.open_in_own_datacenter().await?;
         api.send(Method::GET, "agent/version", &[], Vec::new())
             .await
             .context("Error asking the agent")?;

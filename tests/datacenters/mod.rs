@@ -1,4 +1,5 @@
 //! Several datacenters of real processes. `sites` is their harness, and `differential::datacenters`
 //! compares them with Consul's.
 
+mod api;
 pub(crate) mod sites;
