@@ -13,6 +13,7 @@
 //! | | `configured` | TLS with the certificates of Consul's options, until a host has an identity |
 //! | servers | `registry` | the records, and the caller of a connection |
 //! | | `policy`, `scheduled` | [`decide`]: whether a caller may send a request |
+//! | | `link` | [`LinkPolicy`]: what another datacenter may ask |
 //! | | `enrol`, `manage` | plans: the answer to a new host, and what an administrator changes |
 //!
 //! Start reading at [`Registry`], then [`decide`].
@@ -33,6 +34,7 @@ mod enrol;
 mod follow;
 mod identity;
 mod keys;
+mod link;
 pub mod manage;
 mod policy;
 mod registry;
@@ -49,6 +51,7 @@ pub use enrol::{Step, enrol};
 pub use follow::Follower;
 pub use identity::{Identity, IdentityError, Options};
 pub use keys::{PrivateKey, fingerprint, random_secret};
+pub use link::{InputLimits, LinkDenied, LinkPolicy};
 pub use policy::{Denied, Facts, decide};
 pub use registry::{Caller, ClusterRecord, Edit, HostRecord, Presented, Registry, Stage, State};
 pub use report::{Problem, Report};

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use base::codec;
 use base::model::{
-    ACCESS_PREFIX, ACL_PREFIX, Backup, Command, Index, KvEntry, KvOp, KvVerb, Query,
-    RESERVED_PREFIX, SCHEDULER_PREFIX, SessionId, TxnOp,
+    ACCESS_PREFIX, ACL_PREFIX, Backup, Command, DATACENTERS_PREFIX, Index, KvEntry, KvOp, KvVerb,
+    Query, RESERVED_PREFIX, SCHEDULER_PREFIX, SessionId, TxnOp,
 };
 use client::{Action, Request};
 use serde::Deserialize;
@@ -243,7 +243,10 @@ impl Check<'_> {
     fn reserved<'k>(&self, key: &'k str) -> Result<Option<(Writers, &'k str)>, Denied> {
         let Some(rest) = key.strip_prefix(RESERVED_PREFIX) else { return Ok(None) };
         let overlaps = |prefix: &str| key.starts_with(prefix) || prefix.starts_with(key);
-        if [ACCESS_PREFIX, ACL_PREFIX, SCHEDULER_PREFIX].into_iter().any(overlaps) {
+        if [ACCESS_PREFIX, ACL_PREFIX, DATACENTERS_PREFIX, SCHEDULER_PREFIX]
+            .into_iter()
+            .any(overlaps)
+        {
             return Err(Denied::OfServers);
         }
         if self.caller == Caller::Trusted {
@@ -346,7 +349,9 @@ impl Check<'_> {
 /// The store of a secure cluster ignores all reserved keys in such a restore. Another one would take an
 /// authority, a deployment or a token from it.
 fn restore(records: &Backup, has_token: bool) -> Decision {
-    let has_rights = [ACCESS_PREFIX, SCHEDULER_PREFIX].iter().any(|it| records.has_keys_under(it));
+    let has_rights = [ACCESS_PREFIX, DATACENTERS_PREFIX, SCHEDULER_PREFIX]
+        .iter()
+        .any(|prefix| records.has_keys_under(prefix));
     if has_rights || (!has_token && records.has_keys_under(ACL_PREFIX)) {
         Err(Denied::OfServers)
     } else {

@@ -15,6 +15,7 @@ mod cluster;
 mod duplicate_id;
 mod events;
 mod exchange;
+mod foreign;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod handle;
@@ -40,5 +41,6 @@ mod timers;
 mod vivaldi;
 
 pub use admission::wait_for_node_id;
+pub(crate) use foreign::{DatacenterKeys, ForeignRequest, KeyExchange, PoolKeys};
 pub use handle::{ClusterState, Gossip, Options, Sockets};
 pub use keyring::{KeyringOperation, KeyringReport};

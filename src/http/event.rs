@@ -7,11 +7,13 @@ use std::sync::Arc;
 use acl::{Level, Resource};
 use axum::http::HeaderValue;
 use bytes::Bytes;
+use client::Secret;
 use uuid::Uuid;
 
 use super::call::{Call, Discovery, INDEX, Outcome};
 use super::error::Failure;
 use super::wire::EventJson;
+use crate::gossip::ForeignRequest;
 use crate::limits::{BODY_BYTES_MAX, EVENT_BYTES_MAX, WAIT_JITTER_PART};
 use crate::model::Event;
 use crate::time;
@@ -24,7 +26,6 @@ const ENCODING_BYTES: usize = 30;
 /// because the event gets its logical time only when it is sent.
 pub(super) async fn fire(mut call: Call) -> Outcome {
     let name = call.required("Missing name")?.to_owned();
-    call.check_datacenter()?;
     call.require(Resource::Event, &name, Level::Write)?;
     let text = |name| call.params.get(name).unwrap_or_default().to_owned();
     let event = Event {
@@ -44,7 +45,12 @@ pub(super) async fn fire(mut call: Call) -> Outcome {
         return Err(Failure::internal(too_long(event)));
     }
     let output = call.json(&EventJson::of(&event));
-    call.backends.gossip.fire(event);
+    if call.is_remote() {
+        let request = Secret(ForeignRequest::Fire(event).encode());
+        call.client().call_gossip(call.datacenter(), request).await?;
+    } else {
+        call.backends.gossip.fire(event);
+    }
     Ok(output)
 }
 

@@ -1,7 +1,7 @@
 //! `/v1/operator/keyring`: the gossip encryption keys of all members.
 //!
-//! Consul has a LAN and a WAN pool and reports on each of them. Portolan has only one pool. It
-//! shows all members as the LAN pool, and the servers also as the WAN pool.
+//! Consul has a LAN and a WAN pool and reports on each of them. Portolan has only one pool in each
+//! datacenter. It shows their members as LAN pools, and the servers of all also as the WAN pool.
 //! Source: Consul HTTP API, "Keyring".
 
 use base::go_format::{self, quoted};
@@ -11,7 +11,8 @@ use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::go_base64;
 use super::json::{self, Fields};
-use crate::gossip::{KeyringOperation, KeyringReport};
+use super::keyring_links;
+use crate::gossip::{DatacenterKeys, KeyringOperation, PoolKeys};
 
 /// Maximum length of a request body with a key, in bytes.
 const BODY_BYTES_MAX: usize = 4 * 1024;
@@ -27,25 +28,19 @@ fn bad(text: &str) -> Failure {
 pub(super) async fn list(call: Call) -> Outcome {
     check_relay_factor(&call)?;
     let local = local_only(&call)?;
-    call.check_datacenter()?;
     require_server(&call)?;
-    let report = call.backends.gossip.keyring(KeyringOperation::List).await;
-    require_success(&call, &report, local)?;
-    let row = |wan: bool, report: &KeyringReport| {
-        let (keys, primary) = report.keys();
+    let pools = carry_out(&call, KeyringOperation::List, local).await?;
+    let row = |pool: &Pool| {
         json!({
-            "WAN": wan,
-            "Datacenter": call.options.datacenter,
+            "WAN": pool.is_wan,
+            "Datacenter": pool.datacenter,
             "Segment": "",
-            "Keys": keys,
-            "PrimaryKeys": primary,
-            "NumNodes": report.members.len(),
+            "Keys": pool.outcome.keys,
+            "PrimaryKeys": pool.outcome.primary,
+            "NumNodes": pool.outcome.asked,
         })
     };
-    let mut rows = vec![row(false, &report)];
-    if !local {
-        rows.insert(0, row(true, &servers(&report)));
-    }
+    let rows: Vec<_> = pools.iter().map(row).collect();
     Ok(call.json(&rows))
 }
 
@@ -61,7 +56,6 @@ pub(super) async fn change(mut call: Call, verb: fn(String) -> KeyringOperation)
     if local_only(&call)? {
         return Err(bad("Invalid use of local-only: local-only can only be set for list requests"));
     }
-    call.check_datacenter()?;
     require_server(&call)?;
     if let Err(why) = go_base64::decode(&key) {
         let datacenter = &call.options.datacenter;
@@ -70,37 +64,56 @@ pub(super) async fn change(mut call: Call, verb: fn(String) -> KeyringOperation)
             format!("{datacenter} (LAN) error: {why}"),
         ])));
     }
-    let report = call.backends.gossip.keyring(verb(key)).await;
-    require_success(&call, &report, false)?;
+    carry_out(&call, verb(key), false).await?;
     Ok(Output::empty())
 }
 
-/// Returns the part of the report that is about servers.
-fn servers(report: &KeyringReport) -> KeyringReport {
-    report.of(|member| member.server_port > 0)
+/// The members of one datacenter, or the servers of all.
+struct Pool {
+    is_wan: bool,
+    datacenter: String,
+    outcome: PoolKeys,
 }
 
-/// Fails if a member reported an error or did not answer.
-fn require_success(call: &Call, report: &KeyringReport, local: bool) -> Result<(), Failure> {
-    let datacenter = &call.options.datacenter;
-    let mut lines = Vec::new();
-    if !local {
-        let wan_name = |name: &str| format!("{name}.{datacenter}");
-        lines.extend(error_lines("WAN", &servers(report), wan_name));
+/// Applies an operation here, and unless `local` is set in all datacenters that share a key. Fails if a member or
+/// a datacenter reported an error or did not answer. The others have applied it then.
+async fn carry_out(
+    call: &Call,
+    operation: KeyringOperation,
+    local: bool,
+) -> Result<Vec<Pool>, Failure> {
+    // The operation may remove the only key that is shared.
+    let keys = if local { Vec::new() } else { keyring_links::shared_keys(call) };
+    let (report, others) = tokio::join!(
+        call.backends.gossip.keyring(operation.clone()),
+        keyring_links::ask_all(call, &keys, &operation)
+    );
+    let own = call.options.datacenter.clone();
+    let (mut servers, mut pools, mut failures) = (PoolKeys::default(), Vec::new(), Vec::new());
+    for (datacenter, outcome) in
+        std::iter::once((own.clone(), Ok(DatacenterKeys::of(&report)))).chain(others)
+    {
+        match outcome {
+            Ok(found) => {
+                servers.add_servers(&datacenter, &found.servers);
+                pools.push(Pool { is_wan: false, datacenter, outcome: found.members });
+            }
+            Err(why) => {
+                failures.push(format!("{datacenter} (LAN) error: {}", Failure::from(why).text))
+            }
+        }
     }
-    lines.extend(error_lines(&format!("{datacenter} (LAN)"), report, str::to_owned));
-    if lines.is_empty() { Ok(()) } else { Err(Failure::internal(errors(&lines))) }
+    if !local {
+        pools.insert(0, Pool { is_wan: true, datacenter: own, outcome: servers });
+    }
+    let lines: Vec<_> = pools.iter().flat_map(error_lines).chain(failures).collect();
+    if lines.is_empty() { Ok(pools) } else { Err(Failure::internal(errors(&lines))) }
 }
 
 /// The errors of one pool, with Serf's texts. The list is empty if all members succeeded.
-/// `shown_name` is the name of a member in that pool.
-fn error_lines(
-    pool: &str,
-    report: &KeyringReport,
-    shown_name: impl Fn(&str) -> String,
-) -> Vec<String> {
-    let (asked, failed) = (report.members.len(), report.failed());
-    let answered = report.answers.len();
+fn error_lines(pool: &Pool) -> Vec<String> {
+    let PoolKeys { asked, answered, failed, .. } = &pool.outcome;
+    let pool = if pool.is_wan { "WAN".to_owned() } else { format!("{} (LAN)", pool.datacenter) };
     if failed.is_empty() && answered == asked {
         return Vec::new();
     }
@@ -109,8 +122,7 @@ fn error_lines(
     } else {
         format!("{pool} error: {}/{asked} nodes reported failure", failed.len())
     };
-    let each =
-        failed.iter().map(|(name, why)| format!("{}: {}", shown_name(name), capitalized(why)));
+    let each = failed.iter().map(|(name, why)| format!("{name}: {}", capitalized(why)));
     std::iter::once(head).chain(each).collect()
 }
 
@@ -169,7 +181,8 @@ fn local_only(call: &Call) -> Result<bool, Failure> {
 
 /// Prints several errors as Consul does, with the `multierror` package of Go.
 fn errors(lines: &[String]) -> String {
-    format!("{} errors occurred:\n\t* {}\n\n", lines.len(), lines.join("\n\t* "))
+    let noun = if lines.len() == 1 { "error" } else { "errors" };
+    format!("{} {noun} occurred:\n\t* {}\n\n", lines.len(), lines.join("\n\t* "))
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod head;
 mod health;
 mod json;
 mod keyring;
+mod keyring_links;
 mod kv;
 mod load;
 mod metrics;

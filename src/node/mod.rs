@@ -32,6 +32,7 @@ mod identity;
 mod kept_ports;
 mod keyring;
 mod late_endpoints;
+mod link_calls;
 mod listen;
 mod local;
 mod lock;

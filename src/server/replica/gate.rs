@@ -5,7 +5,7 @@
 
 use access::Facts as _;
 use base::codec;
-use base::model::{AUTHORITY_KEY, Command, Feature, Member, Unavailable};
+use base::model::{AUTHORITY_KEY, Command, DATACENTERS_PREFIX, Feature, Member, Unavailable};
 use raft::NodeId;
 
 use super::handle::Inner;
@@ -20,8 +20,10 @@ impl Inner {
         let members = self.members();
         let members: Vec<&Member> = members.iter().map(|member| &**member).collect();
         let status = self.raft.now();
-        // The cluster got its authority, and its id, when all servers had the version for that.
-        let floor = if self.view.entry(AUTHORITY_KEY).is_some() {
+        // The cluster got its links, its authority and its id when all servers had the version for that.
+        let floor = if self.view.has_links() {
+            Feature::Datacenters.version()
+        } else if self.view.entry(AUTHORITY_KEY).is_some() {
             Feature::Identities.version()
         } else {
             self.view.cluster().map_or(0, |_| Feature::ClusterId.version())
@@ -30,13 +32,34 @@ impl Inner {
         is_open(feature, peers, &members, floor)
     }
 
+    /// Whether this server must not be added to Raft. An older one would give the key for links to any host, and
+    /// drop the links at a restore.
+    pub(super) fn is_too_old_for_links(&self, member: &Member) -> bool {
+        member.is_server()
+            && member.server_version() < Feature::Datacenters.version()
+            && self.view.has_links()
+            && !self.raft.now().peers.contains_key(&member.raft)
+    }
+
+    /// A restore treats the records of links in a way that older servers don't know.
+    fn needs(&self, command: &Command) -> Option<Feature> {
+        let meets_links = match command {
+            Command::Restore(records) | Command::RestorePart { records, .. } => {
+                self.view.has_links() || records.has_keys_under(DATACENTERS_PREFIX)
+            }
+            Command::RestoreParts { .. } | Command::RestoreAll { .. } => self.view.has_links(),
+            _ => false,
+        };
+        if meets_links { Some(Feature::Datacenters) } else { command.needs() }
+    }
+
     /// Refuses an encoded command that this server or another one can't read.
     pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
         let needs = match Command::space_of(command) {
             Some((space, version)) => {
                 self.view.spaces().reads(space, version).then_some(Some(Feature::Spaces))
             }
-            None => codec::decode::<Command>(command).ok().map(|command| command.needs()),
+            None => codec::decode::<Command>(command).ok().map(|command| self.needs(&command)),
         };
         let why = match needs {
             Some(None) => return Ok(()),

@@ -22,6 +22,7 @@ use super::board::Board;
 use super::clock::Clock;
 use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
+use super::links::LinkState;
 use super::machine::Replaced;
 use super::quorum::Unconfirmed;
 use super::renewals::Renewals;
@@ -62,7 +63,7 @@ pub(super) struct Inner {
     pub(super) space_writes: SpaceWrites,
     pub(super) shared: SharedReads,
     pub(super) agents: AgentBounds,
-    pub(super) links: Mutex<Option<Arc<dyn client::Links>>>,
+    pub(super) links: LinkState,
     /// The cluster members, as gossip reports them.
     pub(super) members: watch::Receiver<MemberList>,
     pub(super) health: Mutex<Health>,
@@ -98,7 +99,7 @@ impl Replica {
             space_writes: SpaceWrites::default(),
             shared,
             agents: AgentBounds::default(),
-            links: Mutex::default(),
+            links: LinkState::default(),
             members,
             health: Mutex::default(),
             leavers: Leavers::default(),
@@ -349,6 +350,10 @@ impl Inner {
         let own = all.iter().filter(|member| member.datacenter == self.options.datacenter);
         let mut own: Vec<_> = own.cloned().collect();
         self.correct(&mut own);
+        for member in own.iter_mut().filter(|member| self.is_too_old_for_links(member)) {
+            let member = Arc::make_mut(member);
+            (member.server_port, member.raft) = (0, 0);
+        }
         own
     }
 

@@ -163,13 +163,18 @@ impl Inner {
             let enrolled = Box::pin(self.enrol(presented, enrolment)).await?;
             return Ok(Response::Enrolled(Box::new(enrolled)));
         }
+        let replica = Replica { inner: Arc::clone(self) };
+        if matches!(request, Request::Forward(_) | Request::Datacenters | Request::Holder(_)) {
+            return Box::pin(replica.answer_about_links(request)).await;
+        }
         let too_many = |what: &str| Unavailable::TooMany(what.to_owned());
-        // Blocking reads need no permit, because the hub limits them.
+        // Blocking reads need no permit, because the hub limits them. The links limit failovers.
         let permit = || {
             let permit = self.agents.requests.try_acquire();
             permit.map_err(|_full| too_many("requests of agents"))
         };
-        let _request = (!request.blocks()).then(permit).transpose()?;
+        let may_wait = request.blocks() || matches!(request, Request::As(_, Action::Execute(_)));
+        let _request = (!may_wait).then(permit).transpose()?;
         // A backup holds the whole state in memory, so only a few may run at once.
         let _backup = if matches!(
             request,
@@ -182,7 +187,6 @@ impl Inner {
         } else {
             None
         };
-        let replica = Replica { inner: Arc::clone(self) };
         let has_credential = matches!(request, Request::As(..));
         let request = if self.access.tokens.is_on() {
             request.on_behalf_of(&Credential::Host)

@@ -24,6 +24,7 @@ mod board;
 mod clock;
 mod consensus;
 mod explicit;
+mod foreign_answers;
 mod gate;
 mod handle;
 mod inbound;

@@ -53,7 +53,7 @@ impl Replica {
             Request::As(credential, action) => {
                 Box::pin(self.act(Sender::new(Origin::Server, credential), action)).await?
             }
-            Request::Forward(request) => self.links()?.forward(*request).await?,
+            Request::Forward(request) => Box::pin(self.forward(*request)).await?,
             Request::Datacenters => self.datacenters(),
             Request::Holder(message) => self.links()?.answer_server(message).await?,
             Request::Posts(cursor) => {

@@ -4,13 +4,14 @@
 //! [`Staged`] until the last command restores them.
 //!
 //! In a secure cluster, only an administrator may read or replace the reserved keys ([`Scope`]), and the
-//! leases of hosts survive every restore.
+//! leases of hosts survive every restore. So do the links to other datacenters, unless the restore rebuilds
+//! another cluster: an older backup must neither cut a link nor undo an `unlink`.
 
 use std::sync::Arc;
 
 use base::model::{
-    ACCESS_PREFIX, AUTHORITY_KEY, Autopilot, Backup, Check, CheckStatus, Index, KvEntry, Node,
-    NodeCoordinate, PreparedQuery, RESERVED_PREFIX, Reply, Service, Session, Topic,
+    ACCESS_PREFIX, AUTHORITY_KEY, Autopilot, Backup, Check, CheckStatus, DATACENTERS_PREFIX, Index,
+    KvEntry, Node, NodeCoordinate, PreparedQuery, RESERVED_PREFIX, Reply, Service, Session, Topic,
 };
 
 use super::prepared;
@@ -27,6 +28,22 @@ pub(crate) enum Scope {
     /// Neither the reserved keys nor the leases of hosts.
     Consul,
     All,
+}
+
+/// A backup with this key replaces no reserved key, in any cluster. The key itself is never stored.
+const KEEP_RESERVED_KEY: &str = "\0datacenters/restore";
+
+/// Marks a backup, or one of its parts, so that its restore replaces only Consul's data.
+pub(crate) fn keep_reserved_keys(backup: &mut Backup) {
+    backup.kv.push(KvEntry {
+        key: KEEP_RESERVED_KEY.into(),
+        value: bytes::Bytes::new(),
+        flags: 0,
+        session: None,
+        lock_index: 0,
+        create: Index(1),
+        modify: Index(1),
+    });
 }
 
 pub(crate) fn is_secure(tables: &Tables) -> bool {
@@ -144,11 +161,15 @@ fn keep_keys(built: &mut Built, tables: &Tables, prefix: &str) {
 
 fn replace_all(step: &mut Step<'_>, staged: Staged, scope: Scope) {
     let (parts, mut built) = staged.into_built();
+    let is_marked = built.kv.get(KEEP_RESERVED_KEY).is_some();
     let is_secure = is_secure(step.tables);
-    if is_secure && scope == Scope::Consul {
+    if is_marked || (is_secure && scope == Scope::Consul) {
         keep_keys(&mut built, step.tables, RESERVED_PREFIX);
-    } else if is_secure && built.kv.get(AUTHORITY_KEY).is_none() {
-        keep_keys(&mut built, step.tables, ACCESS_PREFIX);
+    } else if scope == Scope::Consul || built.kv.get(AUTHORITY_KEY).is_none() {
+        keep_keys(&mut built, step.tables, DATACENTERS_PREFIX);
+        if is_secure {
+            keep_keys(&mut built, step.tables, ACCESS_PREFIX);
+        }
     }
     step.raise_index_above(built.highest);
     let index = step.index;
@@ -166,6 +187,13 @@ fn replace_all(step: &mut Step<'_>, staged: Staged, scope: Scope) {
     for session in records().flat_map(|records| &records.sessions) {
         if scope == Scope::All || !session.spec.id.is_lease() {
             put_session(step, session.clone());
+        }
+    }
+    if is_marked {
+        // Hosts without an identity hold their records with ordinary sessions.
+        let holders = replaced.kv.under(RESERVED_PREFIX).filter_map(|entry| entry.session);
+        for session in holders.filter_map(|id| replaced.sessions.get(id)) {
+            put_session(step, Session::clone(session));
         }
     }
     for lease in replaced.sessions.all().filter(|session| session.spec.id.is_lease()) {

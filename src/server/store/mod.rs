@@ -51,6 +51,7 @@ mod invariants;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use backup::keep_reserved_keys;
 pub use database::DATABASE_WRITES;
 pub use fault::Fault;
 pub use machine::{Applied, Checkpoint, Store};

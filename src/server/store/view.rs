@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::codec;
 use base::model::{
-    Answer, Backup, Check, CheckStatus, ClusterTime, Command, Execution, Index, Instance,
-    NodeServices, Query, Service, Session, SessionId, Space, Topic, Unresolved,
+    Answer, Backup, Check, CheckStatus, ClusterTime, Command, DATACENTERS_PREFIX, Execution, Index,
+    Instance, NodeServices, Query, RESERVED_PREFIX, Service, Session, SessionId, Space, Topic,
+    Unresolved,
 };
 use base::space::Progress;
 use bytes::Bytes;
@@ -157,6 +158,16 @@ impl View {
     pub(crate) fn leases_of(&self, host: &str) -> Vec<SessionId> {
         let all = self.tables.read().sessions.of_node(&fold(host));
         all.into_iter().filter(|id| id.is_lease()).collect()
+    }
+
+    /// Whether a session has locked a reserved key.
+    pub(crate) fn holds_reserved_keys(&self, id: SessionId) -> bool {
+        self.tables.read().kv.held_by(id).iter().any(|key| key.starts_with(RESERVED_PREFIX))
+    }
+
+    /// Whether the cluster has any record for links to other datacenters.
+    pub(crate) fn has_links(&self) -> bool {
+        self.tables.read().kv.under(DATACENTERS_PREFIX).next().is_some()
     }
 
     /// All records, also those that [`Query::Backup`] leaves out, and the store's index.
@@ -334,6 +345,7 @@ fn copy_all(tables: RwLockReadGuard<'_, Tables>, scope: Scope) -> (Backup, Index
         backup.remove_reserved();
     } else if scope == Scope::Consul {
         backup.remove_deployments();
+        backup.kv.retain(|entry| !entry.key.starts_with(DATACENTERS_PREFIX));
     }
     (backup, index)
 }

@@ -14,7 +14,7 @@ use client::{Action, Credential, Response, Secret};
 use crate::replica::handle::{Inner, Replica};
 
 /// How old this server's tokens may be when it passes on a write. It confirms its state each second.
-const WRITE_AGE_MAX: Duration = Duration::from_secs(3);
+pub(super) const WRITE_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// Where a request comes from.
 #[derive(Clone, Debug)]
@@ -25,6 +25,8 @@ pub(in crate::replica) enum Origin {
     Host(Option<String>),
     /// A member of a secure cluster that has no identity.
     Guest,
+    /// Another datacenter.
+    Link,
 }
 
 /// A credential, and the host that sends it.
@@ -36,7 +38,9 @@ pub(in crate::replica) struct Sender {
 impl Sender {
     pub(in crate::replica) fn new(origin: Origin, credential: Credential) -> Self {
         let credential = match (&origin, credential) {
-            (Origin::Guest, Credential::Host | Credential::Dns) => Credential::Anonymous,
+            (Origin::Guest | Origin::Link, Credential::Host | Credential::Dns) => {
+                Credential::Anonymous
+            }
             (_, credential) => credential,
         };
         Self { origin, credential }

@@ -8,6 +8,7 @@
 //! - `duties` is what the leader does by itself.
 //! - `tokens` keeps the decoded tokens equal to the store, and changes them.
 //! - `acting` runs a request with the rights of a token.
+//! - `link_calls` carries out the requests of other datacenters.
 //! - `failover` tries other datacenters for a prepared query, with the right token.
 
 mod acting;
@@ -16,6 +17,7 @@ mod callers;
 mod duties;
 mod enrol;
 mod failover;
+mod link_calls;
 mod manage;
 mod records;
 mod tokens;

@@ -44,7 +44,9 @@ impl Leavers {
 pub(in crate::replica) async fn keep_servers(inner: &Inner) {
     let began = time::now();
     let mut logged = BTreeSet::new();
+    let mut too_old = BTreeSet::new();
     loop {
+        too_old = report_old_servers(inner, &too_old);
         store_initial_settings(inner).await;
         store_cluster_id(inner).await;
         let settled = began.elapsed() >= limits::NEW_LEADER_GRACE;
@@ -64,6 +66,20 @@ pub(in crate::replica) async fn keep_servers(inner: &Inner) {
         }
         tokio::time::sleep(ROUND).await;
     }
+}
+
+/// Logs the servers that are too old to be added, but for those in `known`. Returns the names of all.
+fn report_old_servers(inner: &Inner, known: &BTreeSet<String>) -> BTreeSet<String> {
+    let members = inner.members.borrow().clone();
+    let old = members.iter().filter(|member| inner.is_too_old_for_links(member));
+    let names: BTreeSet<_> = old.map(|member| member.name.clone()).collect();
+    for server in names.difference(known) {
+        tracing::warn!(
+            server,
+            "a server is not added, because it is too old for links between datacenters; upgrade it"
+        );
+    }
+    names
 }
 
 /// Records the health of each server, also during a membership change. Never returns: the caller

@@ -1,0 +1,62 @@
+//! Has the datacenters that share a gossip key with this one carry out an operation on their keys.
+//! `gossip::foreign` explains the exchange.
+
+use access::Stage;
+use client::{Client, Secret};
+use futures::future::join_all;
+use uuid::Uuid;
+
+use super::call::Call;
+use crate::gossip::{DatacenterKeys, ForeignRequest, KeyExchange, KeyringOperation};
+use crate::model::Unavailable;
+
+/// The name of a datacenter, and its outcome.
+pub(super) type NamedOutcome = (String, Result<DatacenterKeys, Unavailable>);
+
+/// The keys that other datacenters may share. A secure cluster shares none.
+pub(super) fn shared_keys(call: &Call) -> Vec<String> {
+    let identity = call.common.guards.identity.as_ref();
+    let open = identity.filter(|identity| identity.stage() == Stage::Open);
+    open.map(|identity| identity.keyring().keys()).unwrap_or_default()
+}
+
+/// Asks the other datacenters at once. Those that turn out to have none of `keys` are left out.
+pub(super) async fn ask_all(
+    call: &Call,
+    keys: &[String],
+    operation: &KeyringOperation,
+) -> Vec<NamedOutcome> {
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let client = &call.backends.client.on_behalf_of(call.remote_credential());
+    let asked = joined(call).await.into_iter().map(|name| async move {
+        let outcome = ask(client, &name, keys, operation).await.transpose()?;
+        Some((name, outcome))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+async fn joined(call: &Call) -> Vec<String> {
+    let all = call.backends.client.datacenters().await.unwrap_or_default();
+    all.into_iter().map(|datacenter| datacenter.name).collect()
+}
+
+async fn ask(
+    client: &Client,
+    datacenter: &str,
+    keys: &[String],
+    operation: &KeyringOperation,
+) -> Result<Option<DatacenterKeys>, Unavailable> {
+    let send = |request: ForeignRequest| client.call_gossip(datacenter, Secret(request.encode()));
+    let challenge = send(ForeignRequest::Challenge).await?;
+    let Ok(challenge) = Uuid::from_slice(&challenge) else { return Ok(None) };
+    let exchange = KeyExchange { datacenter: datacenter.to_owned(), challenge, id: Uuid::new_v4() };
+    let sealed = keys.iter().filter_map(|key| exchange.seal(key, operation)).collect();
+    let answer = send(ForeignRequest::Keyring { exchange: exchange.clone(), sealed }).await?;
+    if answer.is_empty() {
+        return Ok(None);
+    }
+    let opened = keys.iter().find_map(|key| exchange.open::<DatacenterKeys>(key, &answer));
+    opened.map(Some).ok_or_else(|| Unavailable::Unknown("its answer is not valid".to_owned()))
+}
