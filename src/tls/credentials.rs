@@ -19,6 +19,7 @@ use super::client::{Expect, configure};
 use super::explain::{FailureLog, date};
 use super::files::{Stamp, TlsError, parse};
 use super::settings::Settings;
+use super::signature::Signature;
 use super::trust::{Clients, Servers, Trust, validity};
 
 /// A warning begins so long before a certificate expires, or at the last fifth of a shorter life.
@@ -224,6 +225,26 @@ impl Credentials {
     /// The configured certificate of this host.
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.loaded().pair.as_ref()?.cert.first().cloned()
+    }
+
+    /// Signs a text with the key of the configured certificate; `None` if there is none. The text must
+    /// begin with a label of its protocol, so that the signature is of no use in another.
+    pub fn sign(&self, text: &[u8]) -> Option<Signature> {
+        Signature::new(self.loaded().pair.as_ref()?, text)
+    }
+
+    /// Checks that a server with a certificate of the configured authorities has signed a text.
+    ///
+    /// # Errors
+    ///
+    /// If the certificate doesn't count, or the signature is wrong.
+    pub fn verify(
+        &self,
+        text: &[u8],
+        signature: &Signature,
+        expect: Expect,
+    ) -> Result<(), rustls::Error> {
+        signature.verify(text, &Servers { trust: Arc::clone(&self.loaded().trust), expect })
     }
 
     /// Logs why a handshake has failed. Each cause is logged at most once a minute.

@@ -8,6 +8,7 @@
 //! | `settings`, `files` | the options of one protocol; reading certificates and keys |
 //! | `credentials` | the certificates in use, their reload, and warnings before they expire |
 //! | `trust`, `admission`, `client` | whether a peer's certificate counts; the settings of a client |
+//! | `signature` | proves a certificate outside of a handshake |
 //! | `explain` | the cause of a failed handshake in plain words, and its rate-limited log |
 //! | `issue` | new authorities and certificates, for `portolan tls` |
 //!
@@ -20,6 +21,7 @@ mod explain;
 mod files;
 pub mod issue;
 mod settings;
+mod signature;
 mod trust;
 
 pub use admission::common_name;
@@ -28,4 +30,5 @@ pub use credentials::{Credentials, Prepared};
 pub use explain::{Peer, explain};
 pub use files::{TlsError, pem};
 pub use settings::{CipherSuites, Settings, Version};
+pub use signature::Signature;
 pub use trust::{has_expired, is_valid_for};
