@@ -127,3 +127,18 @@ tests:
             exp_annotations:
               summary: The agent 1 refuses requests above the limit "connections".
               description: A client opens too many connections or sends too many requests at once.
+
+  - name: a datacenter is down when no server reaches it
+    interval: 1m
+    input_series:
+      - { series: 'portolan_datacenter_up{job="a", instance="1", remote="west"}', values: 0x10 }
+      - { series: 'portolan_datacenter_up{job="a", instance="1", remote="north"}', values: 0x10 }
+      - { series: 'portolan_datacenter_up{job="a", instance="2", remote="north"}', values: 1x10 }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: PortolanDatacenterDown
+        exp_alerts:
+          - exp_labels: { job: a, remote: west, severity: critical }
+            exp_annotations:
+              summary: The cluster a does not reach the datacenter west.
+              description: Requests for it fail. `portolan datacenter ls` shows the last error.

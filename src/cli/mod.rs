@@ -20,6 +20,7 @@ mod columns;
 mod completions;
 mod compose;
 mod console;
+mod datacenter;
 mod debug;
 mod docker;
 mod etcd;

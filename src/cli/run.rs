@@ -68,6 +68,16 @@ enum Command {
     /// one command.
     #[command(subcommand)]
     Context(remote::Context),
+    /// Links this cluster to other datacenters, whose services and keys it then finds.
+    ///
+    /// All commands but "ls" need the admin socket of a server: run them there with sudo, or with a context.
+    ///
+    /// Each datacenter needs a name of its own, which "cluster create -datacenter=NAME" sets. To rename one
+    /// before its first link, stop all its agents, change "datacenter" in the configuration of each
+    /// (/etc/portolan/cluster.hcl), and start them again. Its data stays. Update the DNS names, policies
+    /// and certificates of your own that contain the old name.
+    #[command(subcommand)]
+    Datacenter(Box<super::datacenter::Datacenter>),
     Debug(debug::Debug),
     DialStdio(remote::DialStdio),
     /// Shows how the containers of this host become services.
@@ -292,6 +302,7 @@ impl Command {
             Self::Monitor(monitor) => monitor.run(console).await,
             Self::Alert(alert) => plainly(alert.run(console).await, console),
             Self::Backup(backup) => plainly(Box::pin(backup.run(console)).await, console),
+            Self::Datacenter(links) => plainly(Box::pin(links.run(console)).await, console),
             Self::Ingress(ingress) => plainly(ingress.run(console).await, console),
             Self::Network(network) => plainly(network.run(console).await, console),
             Self::Node(node) => plainly(node.run(console).await, console),

@@ -67,8 +67,9 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
+            let summaries = [report.datacenters_summary(), report.etcd_summary()];
             for note in
-                report.etcd_summary().iter().chain(&report.backups).chain(&report.local_users())
+                summaries.iter().flatten().chain(&report.backups).chain(&report.local_users())
             {
                 console.print(printable(note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
             }

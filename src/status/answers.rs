@@ -88,6 +88,7 @@ pub(crate) struct OwnProblems {
     pub(crate) tokens: Vec<String>,
     pub(crate) certificates: Vec<String>,
     pub(crate) ports: Vec<String>,
+    pub(crate) links: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]

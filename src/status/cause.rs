@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::datacenters::LinkProblem;
+
 /// What is wrong. Each `why` and `text` is what an agent has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the sentence of each variant explains its fields")]
@@ -46,6 +48,8 @@ pub enum Cause {
     Host { name: String, text: String },
     /// etcd's quota is nearly or fully used. `largest` has prefixes with their bytes, if the caller may see them.
     EtcdQuota { text: String, largest: Vec<(String, u64)> },
+    /// The way to another datacenter has a problem.
+    Link(LinkProblem),
     /// A check doesn't pass. `service` is empty for a check of the host, and `output` if there is none yet.
     Check { host: String, service: String, name: String, status: String, output: String },
 }
@@ -108,7 +112,8 @@ impl fmt::Display for Cause {
                 if *is_server { "server" } else { "host" }
             ),
             Self::Host { name, text } => write!(f, "host {name}: {text}"),
-Self::EtcdQuota { text, largest } => write!(f, "{text}{}", prefixes(largest)),
+            Self::Link(problem) => problem.fmt(f),
+            Self::EtcdQuota { text, largest } => write!(f, "{text}{}", prefixes(largest)),
             Self::Check { host, service, name, status, output } => {
                 match service.as_str() {
                     "" => write!(f, "host {host} is {status}, check \"{name}\"")?,

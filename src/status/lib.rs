@@ -6,6 +6,7 @@
 mod agent_texts;
 mod answers;
 mod cause;
+mod datacenters;
 mod etcd;
 mod facts;
 mod identity;
@@ -14,6 +15,7 @@ mod problems;
 mod report;
 
 pub use cause::Cause;
+pub use datacenters::{DatacenterState, DatacenterView, LinkProblem};
 pub use identity::{IdentityProblem, OwnIdentity};
 pub use problems::{Problem, Subject, Urgency};
 pub use report::{Report, Source};

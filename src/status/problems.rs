@@ -125,6 +125,8 @@ impl Report {
             .extend(self.unreadable.clone().map(|why| critical(Cause::ServicesUnreadable { why })));
         problems.extend(self.problems_of_members_and_checks());
         problems.extend(self.problems_of_etcd());
+        problems.extend(self.problems_of_datacenters());
+        problems.extend(reported_warnings(&self.of_links));
         problems.extend(reported_warnings(&self.of_tokens));
         for text in self.refused.clone() {
             problems.push(warning(Cause::AgentRefused { text }));

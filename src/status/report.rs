@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
 use super::cause::Cause;
+use super::datacenters::{self, DatacenterView, LinkProblem};
 use super::identity::OwnIdentity;
 use super::openness::Openness;
 
@@ -67,6 +68,10 @@ pub struct Report {
     pub backups: Vec<String>,
     /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
     pub etcd: Option<model::etcd::EtcdUsage>,
+    /// The other datacenters.
+    pub(crate) datacenters: Result<Vec<DatacenterView>, LinkProblem>,
+    /// Why these can't connect to the agent, if it is a server.
+    pub(crate) of_links: Vec<String>,
     /// The agent's identity, in a secure cluster.
     pub(crate) identity: Option<OwnIdentity>,
     /// Whether every client of the agent's HTTP port may register a check that runs a program.
@@ -113,10 +118,10 @@ impl Report {
             Peers::default()
         };
         let is_guest = agent.identity.as_ref().is_some_and(|identity| identity.role.is_none());
-        let of_networks = if leader.is_empty() || is_guest {
-            Vec::new()
+        let (of_networks, datacenters) = if leader.is_empty() || is_guest {
+            (Vec::new(), Ok(Vec::new()))
         } else {
-            problems_of_networks(api).await
+            (problems_of_networks(api).await, datacenters::read(api, &members).await)
         };
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
         let (of_projects, Summary { deployments, backups, .. }) =
@@ -132,6 +137,8 @@ impl Report {
             deployments,
             backups,
             etcd: agent.etcd,
+            datacenters,
+            of_links: agent.problems.links,
             datacenter: agent.config.datacenter,
             leader,
             members,

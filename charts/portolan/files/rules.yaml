@@ -57,6 +57,14 @@ groups:
         annotations:
           summary: "The cluster {{ $labels.job }} has failed members: {{ $value }}."
           description: A host or its agent is down. `portolan members` lists them.
+      - alert: PortolanDatacenterDown
+        expr: max by (namespace, job, remote) (portolan_datacenter_up) < 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster {{ $labels.job }} does not reach the datacenter {{ $labels.remote }}.
+          description: Requests for it fail. `portolan datacenter ls` shows the last error.
       - alert: PortolanWritesFail
         expr: |
           sum by (namespace, job) (job:portolan_writes:rate5m{outcome=~"not_applied|unknown"})

@@ -31,7 +31,7 @@ pub(in crate::cli) enum Cluster {
 pub(in crate::cli) struct Create {
     #[command(flatten)]
     place: Place,
-    /// Name of the datacenter.
+    /// Name of the datacenter. Clusters that you will link need different names.
     #[arg(long, value_name = "name", default_value = "dc1")]
     datacenter: String,
     /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.

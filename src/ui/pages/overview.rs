@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use model::overview::{Finding, FleetOverview};
 use model::{Entry, Summary};
 use serde::de::DeserializeOwned;
-use status::{Cause, Problem, Report, Source, Subject, Urgency};
+use status::{Cause, DatacenterView, Problem, Report, Source, Subject, Urgency};
 
 use super::table::Made;
 use super::{container, project};
@@ -87,6 +87,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     }));
     page.add("", Body::Notices(notices));
     page.add("", Body::Tiles(tiles(report.as_ref().ok(), fleet.as_ref().ok())));
+    if let Some(others) =
+        report.as_ref().ok().map(Report::datacenters).filter(|all| !all.is_empty())
+    {
+        page.add("Other datacenters", datacenters(others));
+    }
     if let Ok(fleet) = fleet {
         let mut projects: Vec<_> = fleet.projects.iter().collect();
         projects.sort_by_key(|(_, line)| Reverse(project::condition(line).0));
@@ -199,6 +204,24 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
         tiles.insert(0, ("Containers", tile(running, "projects").note(note)));
     }
     tiles
+}
+
+fn datacenters(others: &[DatacenterView]) -> Body {
+    let row = |other: &DatacenterView| {
+        let tone = if other.is_up() { Tone::Good } else { Tone::Bad };
+        let way =
+            other.via.as_ref().map_or_else(|| other.way(), |middle| format!("through {middle}"));
+        let holder = other.holder.as_ref().map(|server| format!("from {server}"));
+        vec![
+            Cell::new(&other.name),
+            Cell::badge(tone, other.state_word()).note(format!("for {}", other.since())),
+            Cell::new(other.round_trip()),
+            Cell::new(way).note(holder.unwrap_or_default()),
+            Cell::new(other.last_error.as_deref().unwrap_or_default()),
+        ]
+    };
+    let columns = &["Datacenter", "State", "Round trip", "Way", "Last error"];
+    Body::Table(Table::new(columns, others.iter().map(row)))
 }
 
 fn events(fleet: &FleetOverview) -> Body {

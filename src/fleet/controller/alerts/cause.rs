@@ -24,6 +24,10 @@ pub(super) enum Cause<'a> {
         host: &'a str,
         why: &'a str,
     },
+    DatacenterDown {
+        name: &'a str,
+        why: Option<&'a str>,
+    },
     DiskFull {
         host: &'a str,
         path: &'a str,
@@ -74,6 +78,10 @@ impl fmt::Display for Cause<'_> {
                 write!(f, "the agent of host {host} was stopped, and is not back")
             }
             Self::EngineFails { host, why } => write!(f, "host {host} can't run containers: {why}"),
+            Self::DatacenterDown { name, why } => {
+                write!(f, "the link to datacenter {name} is down")?;
+                why.iter().try_for_each(|why| write!(f, ": {why}"))
+            }
             Self::DiskFull { host, path, percent, free_bytes } => {
                 let left = free_bytes >> 20;
                 write!(f, "{path} on {host} is {percent} % full, and has {left} MiB left")

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::model::{MemberStatus, Node, ServerHealth};
+use client::Datacenter;
 use model::limits::ABSENCE_DELAY;
 use model::{Problem, Standing, State};
 
@@ -20,6 +21,8 @@ use crate::ingress;
 pub(super) const BRIEFLY: Duration = Duration::from_secs(2);
 /// How long a host or a server is missing before its alert. A crashed agent is back sooner.
 const HOST_HOLD: Duration = Duration::from_secs(6);
+/// How long a link is down before its alert. Another server takes a link over sooner.
+const LINK_HOLD: Duration = Duration::from_secs(6);
 /// A server that has not answered the leader for this time is missing.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// A disk's alert begins at this percentage.
@@ -41,6 +44,7 @@ pub(super) struct Facts<'a> {
     pub members: &'a BTreeMap<String, Option<MemberStatus>>,
     pub servers: &'a [ServerHealth],
     pub server_nodes: &'a [Arc<Node>],
+    pub datacenters: &'a [Datacenter],
     /// Seconds since 1970.
     pub now: u64,
 }
@@ -109,6 +113,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     let mut search = Search { open, found: Findings::new() };
     quorum(facts, &mut search);
     hosts(facts, &mut search);
+    links(facts.datacenters, &mut search);
     disks(facts.state, &mut search);
     etcd::search(facts.server_nodes, &mut search);
     services::search(facts.state, &mut search);
@@ -124,6 +129,15 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
         );
     }
     search.bounded()
+}
+
+/// A datacenter that is only reached through others is reported by those.
+fn links(datacenters: &[Datacenter], search: &mut Search<'_>) {
+    for other in datacenters.iter().filter(|other| other.is_linked && !other.is_up) {
+        let subject = Subject { name: other.name.clone(), ..Subject::of(Kind::DatacenterDown) };
+        let cause = Cause::DatacenterDown { name: &other.name, why: other.last_error.as_deref() };
+        search.add(subject, LINK_HOLD, &cause);
+    }
 }
 
 /// Whether the agent was stopped on purpose, as for an upgrade.

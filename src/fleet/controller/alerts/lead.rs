@@ -164,8 +164,15 @@ impl<'a> Term<'a> {
         let ledger = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let now = time::wall_seconds();
         let server_nodes = &super::etcd::server_nodes(&admin.client, &servers).await?;
-        let facts =
-            Facts { state: &self.state, members: &statuses, servers: &servers, server_nodes, now };
+        let datacenters = &admin.client.datacenters().await?;
+        let facts = Facts {
+            state: &self.state,
+            members: &statuses,
+            servers: &servers,
+            server_nodes,
+            datacenters,
+            now,
+        };
         let step = self.timing.advance(&ledger, &find(facts, &ledger.open), (time::now(), now));
         if step.ledger != ledger && commit(&admin.client, stored.as_ref(), &step).await? {
             self.timing.stored(step.changes.len(), time::now());

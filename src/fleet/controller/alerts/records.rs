@@ -48,6 +48,8 @@ pub enum Kind {
     QuorumAtRisk,
     /// A host or its Engine doesn't answer.
     HostDown,
+    /// Requests don't reach a linked datacenter. Links need servers that all know this kind.
+    DatacenterDown,
     /// etcd's API refuses writes.
     EtcdFull,
     /// A service lacks copies that work.
@@ -99,7 +101,7 @@ pub struct Subject {
     pub service: String,
     /// The host.
     pub host: String,
-    /// The folder of a disk, the host name of a certificate, or the number of a version.
+    /// The folder of a disk, the host name of a certificate, another datacenter, or the number of a version.
     pub name: String,
 }
 

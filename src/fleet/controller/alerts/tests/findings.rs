@@ -28,6 +28,7 @@ impl Watch {
             members: &self.members,
             servers: &self.servers,
             server_nodes: &self.nodes,
+            datacenters: &[],
             now: 0,
         };
         let found = find(facts, &self.open);

@@ -1,0 +1,201 @@
+//! The commands `datacenter invite`, `link`, `ls` and `unlink`.
+
+use anyhow::{Context as _, Result};
+use base::go_format::format_duration;
+use serde::Deserialize;
+use serde_json::json;
+use status::DatacenterView;
+
+use super::pasted;
+use crate::cli::columns::{row, shown, table};
+use crate::cli::console::{Console, DONE};
+use crate::cli::path::ApiPath;
+use crate::cli::target::Target;
+use crate::client::Secret;
+
+/// Links this cluster to other datacenters.
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::cli) enum Datacenter {
+    Invite(Invite),
+    Link(Link),
+    Ls(Ls),
+    Unlink(Unlink),
+}
+
+/// Prints the command with which one other datacenter links to this one.
+///
+/// The other datacenter connects to this one, so invite from the side that is not behind NAT.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Invite {
+    #[command(flatten)]
+    target: Target,
+    /// Where the other datacenter reaches a server of this one; may be repeated. By default, the
+    /// addresses of all servers. The default port is 8302.
+    #[arg(long, value_name = "host[:port]")]
+    address: Vec<String>,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+/// Links this datacenter to the one that has printed the line.
+///
+/// Without a line, or with "-", it is read from standard input, which keeps it out of the shell's history.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Link {
+    #[command(flatten)]
+    target: Target,
+    #[arg(value_name = "LINE")]
+    args: Vec<String>,
+}
+
+/// Lists the other datacenters, the nearest first, with their state, round trip and last error.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Ls {
+    #[command(flatten)]
+    target: Target,
+    /// Print everything as JSON.
+    #[arg(long)]
+    json: bool,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+/// Removes the link to a datacenter, which loses all its rights here. It need not be reachable.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Unlink {
+    #[command(flatten)]
+    target: Target,
+    /// The name of the other datacenter.
+    #[arg(value_name = "NAME")]
+    args: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Invitation {
+    line: Secret,
+    datacenter: String,
+    addresses: Vec<String>,
+    valid_seconds: u64,
+    requires_tokens: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Linked {
+    name: String,
+    datacenter: String,
+    requires_tokens: bool,
+}
+
+impl Datacenter {
+    pub(in crate::cli) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        match self {
+            Self::Invite(Invite { args, .. }) | Self::Ls(Ls { args, .. }) if !args.is_empty() => {
+                return console.wrong_number_of_arguments(0, args.len());
+            }
+            Self::Unlink(Unlink { args, .. }) if args.len() != 1 => {
+                return console.wrong_number_of_arguments(1, args.len());
+            }
+            Self::Invite(invite) => invite.run(console).await?,
+            Self::Link(link) => link.run(console).await?,
+            Self::Ls(ls) => ls.run(console).await?,
+            Self::Unlink(Unlink { target, args }) => {
+                let name = args.concat();
+                target.open()?.delete(ApiPath::named("internal/datacenter/", &name), &[]).await?;
+                console.print(format_args!("Unlinked {name}. It has no rights here any more."))?;
+            }
+        }
+        Ok(DONE)
+    }
+}
+
+impl Invite {
+    /// Only the command goes to standard output, so that it can be piped to `link`.
+    async fn run(&self, console: &mut Console<'_>) -> Result<()> {
+        let body = serde_json::to_vec(&json!({"Addresses": self.address}))?;
+        let Invitation { line, datacenter, addresses, valid_seconds, requires_tokens } =
+            self.target.open()?.put("internal/datacenter-invite", &[], body).await?.json()?;
+        let valid = format_duration(valid_seconds.saturating_mul(1000)).replace("h0m0s", "h");
+        console.print_error(format_args!(
+            "Run this on a server of the other datacenter. It works once, within {valid}. Keep it secret:\n"
+        ))?;
+        console.print(format_args!("portolan datacenter link {}", line.0))?;
+        console.flush()?;
+        console.print_error(format_args!(
+            "\n{} {} by TCP. -address names other addresses.",
+            pasted::NOTE,
+            addresses.join(" or ")
+        ))?;
+        if !requires_tokens {
+            console.print_error(without_tokens(&datacenter, "the other datacenter"))?;
+        }
+        Ok(())
+    }
+}
+
+impl Link {
+    async fn run(&self, console: &mut Console<'_>) -> Result<()> {
+        let api = self.target.open()?;
+        let text = if self.args.is_empty() || self.args == ["-"] {
+            pasted::read(console).context("Error reading the line")?
+        } else {
+            self.args.join(" ")
+        };
+        let line = pasted::line_in(&text).context(
+            "There is no line. \"portolan datacenter invite\" prints one in the other datacenter",
+        )?;
+        let body = serde_json::to_vec(&json!({"Line": line}))?;
+        let answer = api.put("internal/datacenter-link", &[], body).await;
+        let Linked { name, datacenter, requires_tokens } =
+            answer.context("Error linking")?.json()?;
+        let name = shown(&name);
+        console.print(format_args!(
+            "Linked {datacenter} and {name}. Try \"portolan catalog services -datacenter={name}\"."
+        ))?;
+        if !requires_tokens {
+            console.flush()?;
+            console.print_error(without_tokens(&datacenter, &name))?;
+        }
+        Ok(())
+    }
+}
+
+/// What a link allows while the datacenter `own` requires no token.
+fn without_tokens(own: &str, other: &str) -> String {
+    format!(
+        "{own} requires no token, so every client in {other}, and in those linked to it, can read and change\n\
+         the keys, services and sessions of {own}, and fire events here. None can deploy or join.\n\
+         \"portolan secure -acl\" requires tokens."
+    )
+}
+
+impl Ls {
+    async fn run(&self, console: &mut Console<'_>) -> Result<()> {
+        let all: Vec<DatacenterView> =
+            self.target.open()?.get_json("internal/datacenters", &[]).await?;
+        if self.json {
+            return console.print(serde_json::to_string_pretty(&all)?);
+        } else if all.is_empty() {
+            return console
+                .print("No datacenter is linked. \"portolan datacenter invite\" begins a link.");
+        }
+        let mut rows =
+            vec![row(["Datacenter", "State", "For", "Round-Trip", "Way", "Server", "Last-Error"])];
+        for other in &all {
+            let [holder, error] =
+                [&other.holder, &other.last_error].map(|cell| cell.as_deref().unwrap_or("-"));
+            let (since, round_trip, way) = (other.since(), other.round_trip(), other.way());
+            rows.push(row([
+                &other.name,
+                other.state_word(),
+                &since,
+                &round_trip,
+                &way,
+                holder,
+                error,
+            ]));
+        }
+        console.print(table(&rows))
+    }
+}

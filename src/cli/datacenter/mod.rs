@@ -1,0 +1,6 @@
+//! `datacenter`: makes, lists and removes the links to other datacenters.
+
+mod commands;
+mod pasted;
+
+pub(super) use commands::Datacenter;
