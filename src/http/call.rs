@@ -148,7 +148,7 @@ impl Call {
 
     /// Stores the reserved `memory` of a large answer in this call. If `memory` is `None`, waits
     /// until `bytes` can be reserved. Afterwards the handler runs on a thread for costly work.
-    async fn begin_large_answer(
+    pub(super) async fn begin_large_answer(
         &self,
         memory: Option<Reserved>,
         bytes: usize,

@@ -1,8 +1,12 @@
 //! `/v1/query`: defines and runs prepared queries. Source: Consul HTTP API, "Prepared Queries".
 
+use std::sync::Arc;
+
 use axum::http::header::ALLOW;
 use axum::http::{HeaderValue, StatusCode};
 use base::go_format;
+use client::Executed;
+use discovery::translation::translate_instance;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -10,13 +14,13 @@ use super::cache::{Cached, Refresh};
 use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::params::ReadPlan;
-use super::response::plain_text;
+use super::response::{estimate, plain_text};
 use super::session::parse_id as session_id;
 use super::wire::{ExecutionJson, ExplainedJson, PreparedJson, ReadInfoJson};
 use super::{json as body, near, prepared_definition};
-use crate::limits::PREPARED_BYTES_MAX;
+use crate::limits::{HTTP_LARGE_BYTES, PREPARED_BYTES_MAX};
 use crate::model::{
-    Answer, Arrangement, Command, Index, PreparedId, Query, Read, Unresolved, arrange,
+    Answer, Arrangement, Command, Index, PreparedId, Query, Read, Unavailable, Unresolved, arrange,
 };
 use crate::time;
 
@@ -27,7 +31,6 @@ const EXPLAIN: &str = "/explain";
 
 /// `POST /v1/query`: creates a query.
 pub(super) async fn create(mut call: Call) -> Outcome {
-    call.check_datacenter()?;
     let bytes = call.body(PREPARED_BYTES_MAX, "limits").await?;
     let value = body::parse(&bytes).map_err(Failure::decode)?;
     let id = PreparedId(Uuid::new_v4());
@@ -43,17 +46,16 @@ pub(super) async fn list(call: Call) -> Outcome {
 }
 
 /// `GET /v1/query/<id>`, or `/v1/query/<id or name>/execute` and `…/explain`.
-pub(super) async fn get(call: Call) -> Outcome {
+pub(super) async fn get(mut call: Call) -> Outcome {
     if let Some(name) = name_before(&call.rest, EXECUTE) {
         let name = name.to_owned();
-        return execute(&call, name).await;
+        return execute(&mut call, name).await;
     }
     if let Some(name) = name_before(&call.rest, EXPLAIN) {
         let name = name.to_owned();
         return explain(&call, name).await;
     }
     call.read_plan(Discovery::No)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let id = parse_id(&call.rest).map_err(|text| Failure::internal(text).indexed())?;
     let (read, plan) = read(&call, Query::Prepared(id)).await?;
     let Answer::Prepared(found) = &*read.answer else { wrong_answer() };
@@ -74,7 +76,6 @@ pub(super) async fn update(mut call: Call) -> Outcome {
     if let Some(failure) = method_not_allowed(&call, "PUT") {
         return Ok(failure);
     }
-    call.check_datacenter()?;
     let bytes = call.body(PREPARED_BYTES_MAX, "limits").await?;
     let value =
         if bytes.is_empty() { json!({}) } else { body::parse(&bytes).map_err(Failure::decode)? };
@@ -95,7 +96,6 @@ pub(super) async fn delete(call: Call) -> Outcome {
     if let Some(failure) = method_not_allowed(&call, "DELETE") {
         return Ok(failure);
     }
-    call.check_datacenter()?;
     let written = call.write(Command::PreparedDelete(modified_id(&call)?)).await?;
     Ok(Output::empty().written(written.index))
 }
@@ -134,7 +134,6 @@ fn method_not_allowed(call: &Call, method: &str) -> Option<Output> {
 
 async fn read(call: &Call, query: Query) -> Result<(Read, ReadPlan), Failure> {
     let plan = call.read_plan(Discovery::No)?;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())?;
     Ok((without_secrets(call, read), plan))
 }
@@ -154,13 +153,12 @@ async fn read_without_index(call: &Call, query: Query) -> Result<(Read, ReadPlan
     let plan = call.read_plan(Discovery::No)?;
     let options = plan.options.without_wait();
     let plan = ReadPlan { options, ..plan };
-    call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read(query, &plan).await.map_err(|why| Failure::from(why).indexed())?;
     Ok((Read { index: Index(0), ..without_secrets(call, read) }, plan))
 }
 
 /// Runs a query, or takes its result from the cache with `?cached`. If the cached result is an
-/// error, the query runs again.
+/// error, the query runs again. So does a query with a failover, which must notice that its instances have failed.
 async fn run_or_cached(call: &Call, query: Query) -> Result<(Read, ReadPlan), Failure> {
     if !call.wants_cached() {
         return read_without_index(call, query).await;
@@ -173,19 +171,60 @@ async fn run_or_cached(call: &Call, query: Query) -> Result<(Read, ReadPlan), Fa
     let plan = call.read_plan(Discovery::No)?;
     let options = plan.options.without_wait();
     let plan = ReadPlan { options, ..plan };
-    call.check_datacenter().map_err(Failure::indexed)?;
     let read = call.read_cached(query.clone(), Refresh::Never, &plan).await;
     let (read, cached) = read.map_err(|why| Failure::from(why).indexed())?;
     if matches!(&*read.answer, Answer::Executed(Err(_))) {
         return read_without_index(call, query).await;
     }
+    if !matches!(cached, Cached::Miss)
+        && Executed::without_failover(read.clone()).has_failover()
+        && let Ok((read, plan)) = read_without_index(call, query).await
+    {
+        return Ok((read, ReadPlan { cached: Some(Cached::Miss), ..plan }));
+    }
     Ok((Read { index: Index(0), ..read }, ReadPlan { cached: Some(cached), ..plan }))
 }
 
+/// Runs a query with its failover. Nothing that another datacenter has answered is cached.
+async fn run(
+    call: &mut Call,
+    name: String,
+    connect: bool,
+) -> Result<(Executed, ReadPlan), Failure> {
+    if !call.is_remote() {
+        let (read, plan) =
+            run_or_cached(call, Query::Execute { name: name.clone(), connect }).await?;
+        let result = Executed::without_failover(read);
+        if !result.needs_failover() {
+            return Ok((result, plan));
+        }
+        // A slow datacenter must not use up the permits of local requests.
+        let permit = Arc::clone(&call.common.remote_requests).try_acquire_owned();
+        call.permit = Some(permit.map_err(|_full| Unavailable::TooMany("requests".to_owned()))?);
+    }
+    let cached = call.wants_cached().then_some(Cached::Miss);
+    let plan = ReadPlan { cached, ..call.read_plan(Discovery::No)? };
+    let client =
+        call.client().on_behalf_of(call.credential().unwrap_or_else(|| call.remote_credential()));
+    let running = async {
+        let mut result = client.execute(name, connect, plan.options.consistency).await?;
+        result.read.index = Index(0);
+        if result.is_filtered {
+            call.client().note_filtered();
+        }
+        let bytes = estimate(&result.read.answer);
+        if bytes >= HTTP_LARGE_BYTES {
+            call.begin_large_answer(None, bytes).await?;
+        }
+        Ok(result)
+    };
+    let result = running.await.map_err(|why: Unavailable| Failure::from(why).indexed())?;
+    Ok((result, plan))
+}
+
 /// Runs a query. The instances are shuffled, then sorted by distance if the query or the client
-/// asks for that, then limited in number. There is no failover, because there is only one data
-/// center.
-async fn execute(call: &Call, name: String) -> Outcome {
+/// asks for that, then limited in number. There are no distances to the instances of a failover.
+async fn execute(call: &mut Call, name: String) -> Outcome {
     call.read_plan(Discovery::No)?;
     let limit = limit(call.params.get("limit").unwrap_or_default())?;
     let connect = match call.params.get("connect").unwrap_or_default() {
@@ -196,17 +235,22 @@ async fn execute(call: &Call, name: String) -> Outcome {
             Failure::internal(format!("Error parsing 'connect' value: {why}"))
         })?,
     };
-    let (read, plan) = run_or_cached(call, Query::Execute { name, connect }).await?;
+    let (Executed { read, datacenter, failovers, .. }, plan) = run(call, name, connect).await?;
     let Answer::Executed(found) = &*read.answer else { wrong_answer() };
     let execution = found.as_ref().map_err(unresolved)?;
-    let near = near::source_node(call, execution).await?;
+    let is_sorted = datacenter.is_none() && execution.instances.len() > 1;
+    let near = if is_sorted { near::source_node(call, execution).await? } else { String::new() };
     let nodes = execution.instances.iter().map(|one| one.node.name.as_str());
     let coordinates =
         if near.is_empty() { Vec::new() } else { near::coordinates(call, &near, nodes).await? };
     let how = Arrangement { seed: time::random(), near: &near, coordinates: &coordinates, limit };
-    let instances = arrange(execution.instances.clone(), &how);
+    let mut instances = arrange(execution.instances.clone(), &how);
+    let datacenter = datacenter.as_deref().unwrap_or(call.datacenter());
+    if call.common.guards.translates_addresses && datacenter != call.options.datacenter {
+        instances.iter_mut().for_each(translate_instance);
+    }
     let info = read_info(&read, &plan);
-    let shown = ExecutionJson::of(execution, &instances, &call.options.datacenter, info);
+    let shown = ExecutionJson::of(execution, &instances, datacenter, failovers, info);
     // Don't use `read_json` here. It shares an answer between requests, but each request gets its
     // own random order.
     Ok(call.json(&shown).about(&read).consistency(&plan))

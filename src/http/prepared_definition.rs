@@ -25,6 +25,7 @@ use crate::model::{
 /// Consul shows this text in place of a token that the client may not see. This text itself is not
 /// a valid token.
 const REDACTED: &str = "<hidden>";
+const NO_PEERS: &str = "failover to peers and sameness groups is not supported";
 
 /// Decodes a new query.
 pub(super) fn new(value: &Value, id: PreparedId) -> Result<PreparedQuery, Failure> {
@@ -92,14 +93,21 @@ fn service(value: &Value) -> Result<(PreparedService, i64), String> {
     let mut failover = Fields::of(failover, "structs.QueryDatacenterOptions")?;
     let nearest = failover.integer("NearestN")?.unwrap_or_default();
     let datacenters = failover.strings("Datacenters")?;
-    // Newer clients always send these two fields. These fields must be empty, because they are not
-    // supported.
-    if !failover.list("Targets")?.is_empty() || !fields.string("SamenessGroup")?.is_empty() {
-        return Err("failover to targets and sameness groups is not supported".to_owned());
+    let targets = failover.list("Targets")?.iter().map(target).collect::<Result<Vec<_>, _>>()?;
+    // Newer clients always send this field.
+    if !fields.string("SamenessGroup")?.is_empty() {
+        return Err(NO_PEERS.to_owned());
     }
+    let stored = if targets.is_empty() {
+        Failover { nearest: u64::try_from(nearest).unwrap_or_default(), datacenters }
+    } else if nearest == 0 && datacenters.is_none_or(|names| names.is_empty()) {
+        definitions::failover_to_targets(targets)
+    } else {
+        return Err("Targets cannot be populated with NearestN or Datacenters".to_owned());
+    };
     let service = PreparedService {
         service: fields.string("Service")?,
-        failover: Failover { nearest: u64::try_from(nearest).unwrap_or_default(), datacenters },
+        failover: stored,
         only_passing: fields.boolean("OnlyPassing")?,
         ignore_check_ids: fields.strings("IgnoreCheckIDs")?,
         near: fields.string("Near")?,
@@ -112,6 +120,25 @@ fn service(value: &Value) -> Result<(PreparedService, i64), String> {
     failover.finish()?;
     fields.finish()?;
     Ok((service, nearest))
+}
+
+/// Decodes one of `Failover.Targets`, and returns its datacenter.
+fn target(value: &Value) -> Result<String, String> {
+    let mut fields = Fields::of(value, "structs.QueryFailoverTarget")?;
+    if !fields.string("Peer")?.is_empty() {
+        return Err(NO_PEERS.to_owned());
+    }
+    for name in ["Partition", "Namespace"] {
+        if !matches!(fields.string(name)?.as_str(), "" | "default") {
+            return Err(format!("failover to another {name} is not supported"));
+        }
+    }
+    let datacenter = fields.string("Datacenter")?;
+    fields.finish()?;
+    if datacenter.is_empty() {
+        return Err("a failover target needs a Datacenter".to_owned());
+    }
+    Ok(datacenter)
 }
 
 /// Decodes a map of strings. Returns `None` if the field is absent.
@@ -269,7 +296,7 @@ mod tests {
             (
                 json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": [{}]}}}),
                 400,
-                "Request decode failed: failover to targets and sameness groups is not supported",
+                "Request decode failed: a failover target needs a Datacenter",
             ),
         ] {
             assert_eq!(parse(&value), Err((status, text.to_owned())), "{value}");

@@ -177,7 +177,8 @@ impl Node {
         };
         let http = Arc::new(options::http(local));
         let connections_per_client = Arc::clone(&http.connections_a_client);
-        let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client);
+        let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client)
+            .with_translation(config.wan.translates_addresses);
         let mut guards = options::guards(local, core.role.replica());
         guards.acl = Some(core.acl.clone());
         tokens::guard_dns(core.acl.clone(), dns.clone(), core.client.clone(), &api_tasks);

@@ -1,11 +1,11 @@
 //! Starts what this agent knows about tokens, and gives DNS the rights of its token.
 
-use acl::Resolver;
+use acl::{AgentToken, Resolver};
 
 use super::NodeError;
 use super::local::LocalNode;
 use crate::agent::Agent;
-use crate::client::Client;
+use crate::client::{Client, Credential};
 use crate::dns::DnsServer;
 use crate::lifecycle::Tasks;
 
@@ -41,7 +41,7 @@ pub(super) fn guard_check_outputs(acl: Resolver, agent: Agent, tasks: &Tasks) {
 /// Makes DNS read with its present credential, from before this returns. It forgets its cached answers whenever
 /// that credential may have other rights.
 pub(super) fn guard_dns(acl: Resolver, dns: DnsServer, client: Client, tasks: &Tasks) {
-    let mut applied = None;
+    let (mut applied, mut applied_remotely) = (None, None);
     let mut apply = move || {
         let changed = acl.changed();
         let wanted = acl.dns_credential().map(|credential| (credential, acl.mode()));
@@ -50,6 +50,12 @@ pub(super) fn guard_dns(acl: Resolver, dns: DnsServer, client: Client, tasks: &T
                 wanted.clone().map_or_else(|| client.clone(), |(it, _)| client.on_behalf_of(it)),
             );
             applied = wanted;
+        }
+        let own = || acl.token(AgentToken::Dns).map(Credential::Token);
+        let remote = acl.dns_credential().or_else(own).unwrap_or_else(|| acl.credential(None));
+        if applied_remotely.as_ref() != Some(&remote) {
+            dns.set_remote_credential(remote.clone());
+            applied_remotely = Some(remote);
         }
         changed
     };

@@ -104,7 +104,7 @@ const REFUSED: &[Row] = &[
         .consul_returns(400, Is(r#"Request decode failed: json: unknown field "Namespace""#)),
     post("an unsupported failover field", "/v1/query",
         r#"{"Name":"z","Service":{"Service":"web","Failover":{"Targets":[{"Peer":"p"}]}}}"#)
-        .returns(400, Is("Request decode failed: failover to targets and sameness groups is not supported"))
+        .returns(400, Is("Request decode failed: failover to peers and sameness groups is not supported"))
         .consul_returns(400, Is(r#"Request decode failed: json: unknown field "Targets""#)),
     post("a field of the wrong type", "/v1/query", r#"{"Name":"y","Service":{"Service":"web"},"DNS":{"TTL":10}}"#)
         .returns(400, Starts("Request decode failed: json: cannot unmarshal number into Go struct field")),

@@ -2,4 +2,6 @@
 //! compares them with Consul's.
 
 mod api;
+mod dns;
+mod queries;
 pub(crate) mod sites;

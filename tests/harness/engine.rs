@@ -32,6 +32,8 @@ pub(crate) struct Container {
     pub(crate) health: Option<&'static str>,
     /// The process id of its main process.
     pub(crate) process: Option<u32>,
+    /// Where its network namespace is mounted.
+    pub(crate) sandbox: Option<PathBuf>,
 }
 
 /// An Engine that listens on a socket in a folder of its own until it is dropped.
@@ -75,7 +77,7 @@ impl Container {
                 "Pid": self.process, "Health": health},
             "Config": {"Image": "registry:5000/team/app:1", "Env": self.variables, "Labels": {}},
             "HostConfig": {"NetworkMode": "bridge"},
-            "NetworkSettings": {"Ports": ports},
+            "NetworkSettings": {"Ports": ports, "SandboxKey": self.sandbox},
         })
     }
 }

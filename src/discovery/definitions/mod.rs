@@ -12,11 +12,13 @@
 mod catalog;
 mod check;
 mod error;
+mod failover;
 mod service;
 
 pub use catalog::{RecordFormat, decode_check, decode_service};
 pub use check::{CheckDraft, CheckNumbers, check, check_in_file, header};
 pub use error::DefinitionError;
+pub use failover::{failover_to_targets, targets_of_failover};
 pub use service::{
     addresses, complete_service, is_any_address, metadata, no_such_service, port, service,
     service_in_file, service_metadata, weights, with_mesh,

@@ -6,11 +6,7 @@ use base::model::{Instance, Node};
 use hickory_proto::rr::{Name, RecordType};
 
 use super::context::AnswerContext;
-
-/// The key of a node's or service's tagged address for IPv4. Source: Consul, tagged addresses.
-const LAN_IPV4: &str = "lan_ipv4";
-/// The key of a node's or service's tagged address for IPv6.
-const LAN_IPV6: &str = "lan_ipv6";
+use crate::translation::Family;
 
 /// An address in the catalog, which may be a host name, as in Consul.
 pub(super) enum Address {
@@ -61,8 +57,8 @@ pub(super) fn instance_address(
     context: AnswerContext<'_>,
     instance: &Instance,
 ) -> Option<InstanceAddress> {
-    let node = node_address(context.kind, &instance.node);
-    let own = own_address(context.kind, instance);
+    let node = node_address(context, &instance.node);
+    let own = own_address(context, instance);
     let (address, is_of_node) = if own.is_empty() {
         (Address::parse(node)?, node == instance.node.address)
     } else {
@@ -78,34 +74,23 @@ pub(super) fn instance_address(
     Some(InstanceAddress { address, is_of_node, is_name_specific })
 }
 
-/// The address of a node for a question of type `kind`.
-pub(super) fn node_address(kind: RecordType, node: &Node) -> &str {
-    let tagged = &node.tagged_addresses;
-    by_family(kind, &node.address, |key| tagged.get(key).map(String::as_str))
+/// The address of a node for this question.
+pub(super) fn node_address<'a>(context: AnswerContext<'_>, node: &'a Node) -> &'a str {
+    context.scope.node_address(node, family(context.kind))
 }
 
-/// The address that an instance was registered with, for a question of type `kind`. Empty if the
-/// instance has no address of its own.
-pub(super) fn own_address(kind: RecordType, instance: &Instance) -> &str {
-    let tagged = &instance.service.tagged_addresses;
-    by_family(kind, &instance.service.address, |key| tagged.get(key).map(|it| it.address.as_str()))
+/// The address that an instance was registered with, for this question. Empty if the instance has no
+/// address of its own.
+pub(super) fn own_address<'a>(context: AnswerContext<'_>, instance: &'a Instance) -> &'a str {
+    context.scope.service_address(&instance.service, family(context.kind))
 }
 
-/// Returns the tagged address for the address family of `kind`, or `plain` if there is no such
-/// address. Record types that belong to no family prefer the IPv6 address. Source: observed on
-/// Consul 1.8.7.
-fn by_family<'a>(
-    kind: RecordType,
-    plain: &'a str,
-    tagged: impl Fn(&'static str) -> Option<&'a str>,
-) -> &'a str {
-    let tagged = |key| tagged(key).filter(|address| !address.is_empty());
-    let found = match kind {
-        RecordType::A => tagged(LAN_IPV4),
-        RecordType::AAAA => tagged(LAN_IPV6),
-        _ => tagged(LAN_IPV6).or_else(|| tagged(LAN_IPV4)),
-    };
-    found.unwrap_or(plain)
+fn family(kind: RecordType) -> Family {
+    match kind {
+        RecordType::A => Family::V4,
+        RecordType::AAAA => Family::V6,
+        _ => Family::Any,
+    }
 }
 
 #[cfg(test)]

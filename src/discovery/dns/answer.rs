@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use base::model::{CheckStatus, Execution, Instance, Node, shuffle};
+use base::model::{CheckStatus, Execution, Instance, Node, Unresolved, shuffle};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{NS, PTR, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -53,6 +53,17 @@ pub(super) fn prepared_query(
     let response = of_instances(context, instances.iter(), ttl.unwrap_or_else(of_service));
     // The order may depend on the client's location.
     Response { validity: Validity::ClientNetwork, ..response }
+}
+
+/// Answers about a prepared query that has not run. If its template can't be rendered, the response is
+/// an error, as in Consul.
+pub(super) fn unresolved(context: AnswerContext<'_>, why: &Unresolved) -> Response {
+    match why {
+        Unresolved::NotFound => nonexistent(context),
+        Unresolved::TemplateById | Unresolved::Template(_) => {
+            Response { is_authoritative: true, ..Response::with_code(ResponseCode::ServFail) }
+        }
+    }
 }
 
 /// Answers with the SRV records or the addresses of `instances`.
@@ -131,8 +142,8 @@ fn srv_answers<'a>(
     response.answers_max = SRV_ANSWERS_MAX;
     let mut seen = BTreeSet::new();
     for instance in instances {
-        let port = instance.service.port;
-        if !seen.insert((instance.node.name.as_str(), own_address(context.kind, instance), port)) {
+        let port = context.scope.port(&instance.service);
+        if !seen.insert((instance.node.name.as_str(), own_address(context, instance), port)) {
             continue;
         }
         let Some(found) = instance_address(context, instance) else { continue };
@@ -186,7 +197,7 @@ fn weight(instance: &Instance) -> u16 {
 pub(super) fn node(context: AnswerContext<'_>, node: &Node) -> Response {
     let ttl = context.options.node_seconds();
     let mut response = Response::no_error();
-    match Address::parse(node_address(context.kind, node)) {
+    match Address::parse(node_address(context, node)) {
         Some(Address::Ip(ip)) if includes(context.kind, ip) => {
             response.answers.push(address_record(context.name.clone(), ttl, ip));
         }
@@ -254,7 +265,7 @@ pub(super) fn name_servers(context: AnswerContext<'_>, servers: &[Instance]) -> 
     for (name, server) in named.take(NAME_SERVERS_MAX) {
         let data = RData::NS(NS(name.clone()));
         response.answers.push(Record::from_rdata(context.zone.name.clone(), ttl, data));
-        let address = node_address(RecordType::ANY, &server.node);
+        let address = node_address(context, &server.node);
         if let Some(Address::Ip(ip)) = Address::parse(address) {
             response.additionals.push(address_record(name, ttl, ip));
         }
@@ -362,6 +373,8 @@ mod tests {
                 kind,
                 zone,
                 options: &self.options,
+                datacenter: "dc1",
+                scope: crate::translation::Scope::Lan,
                 now: 77,
                 seed: 1,
                 client: [127, 0, 0, 1].into(),

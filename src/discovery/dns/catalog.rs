@@ -3,7 +3,9 @@
 use std::future::Future;
 
 use base::model::{Consistency, Index, Query, Read, ReadOptions, Unavailable};
-use client::Client;
+use client::{Client, Credential, Executed};
+
+use crate::translation::Scope;
 
 /// Reads the catalog. Tests replace the cluster by fixed data (`test_catalog`).
 pub(super) trait Catalog: Send + Sync + 'static {
@@ -17,18 +19,49 @@ pub(super) trait Catalog: Send + Sync + 'static {
     /// The same index as [`Catalog::index`], or `None` if this process would have to wait for the
     /// index.
     fn index_now(&self, query: &Query) -> Option<Index>;
+
+    /// Like [`Catalog::read`], in another datacenter.
+    fn read_in(
+        &self,
+        datacenter: &str,
+        query: Query,
+    ) -> impl Future<Output = Result<Read, Unavailable>> + Send;
+
+    /// Runs a prepared query with its failover. `None` stands for this datacenter.
+    fn execute(
+        &self,
+        datacenter: Option<&str>,
+        name: String,
+    ) -> impl Future<Output = Result<Executed, Unavailable>> + Send;
+
+    /// Which addresses of other datacenters the clients get.
+    fn remote_scope(&self) -> Scope;
 }
 
 /// The catalog of the cluster.
 #[derive(Clone)]
 pub(super) struct ClusterCatalog {
-    client: Client,
-    consistency: Consistency,
+    pub(super) client: Client,
+    pub(super) consistency: Consistency,
+    /// The credential for requests that may reach other datacenters; `None` for that of `client`.
+    pub(super) remote_credential: Option<Credential>,
+    pub(super) remote_scope: Scope,
 }
 
 impl ClusterCatalog {
     pub(super) fn new(client: Client, consistency: Consistency) -> Self {
-        Self { client, consistency }
+        Self { client, consistency, remote_credential: None, remote_scope: Scope::Lan }
+    }
+
+    fn client_for(&self, datacenter: Option<&str>) -> Client {
+        let client = match &self.remote_credential {
+            Some(credential) => self.client.on_behalf_of(credential.clone()),
+            None => self.client.clone(),
+        };
+        match datacenter {
+            Some(name) => client.in_datacenter(name),
+            None => client,
+        }
     }
 }
 
@@ -44,5 +77,22 @@ impl Catalog for ClusterCatalog {
 
     fn index_now(&self, query: &Query) -> Option<Index> {
         self.client.changed_now(query, self.consistency)
+    }
+
+    async fn read_in(&self, datacenter: &str, query: Query) -> Result<Read, Unavailable> {
+        let options = ReadOptions { consistency: self.consistency, ..ReadOptions::default() };
+        self.client_for(Some(datacenter)).read(query, options).await
+    }
+
+    async fn execute(
+        &self,
+        datacenter: Option<&str>,
+        name: String,
+    ) -> Result<Executed, Unavailable> {
+        self.client_for(datacenter).execute(name, false, self.consistency).await
+    }
+
+    fn remote_scope(&self) -> Scope {
+        self.remote_scope
     }
 }

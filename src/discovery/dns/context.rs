@@ -7,6 +7,7 @@ use hickory_proto::rr::{Name, RecordType};
 
 use super::name::Zone;
 use super::options::Options;
+use crate::translation::Scope;
 
 /// A question, with everything else that its answer depends on. Randomness and time are plain
 /// values, so that tests can set them.
@@ -19,6 +20,10 @@ pub(super) struct AnswerContext<'a> {
     /// The domain that the name belongs to. Names in the answer belong to the same domain.
     pub(super) zone: &'a Zone,
     pub(super) options: &'a Options,
+    /// The datacenter that the data comes from.
+    pub(super) datacenter: &'a str,
+    /// Which of its addresses the client gets.
+    pub(super) scope: Scope,
     /// Seconds since 1970, for the serial number of the SOA record.
     pub(super) now: u32,
     /// Determines the order of the answers.
@@ -49,7 +54,7 @@ impl AnswerContext<'_> {
     }
 
     fn name_under_zone(&self, name: &str, keyword: &str) -> Option<Name> {
-        let labels = name.split('.').chain([keyword, &self.options.datacenter]);
+        let labels = name.split('.').chain([keyword, self.datacenter]);
         Name::from_labels(labels.map(str::as_bytes)).ok()?.append_domain(&self.zone.name).ok()
     }
 }

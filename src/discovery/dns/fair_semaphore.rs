@@ -5,51 +5,59 @@
 //! whose servers don't answer, it leaves permits for other clients.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+/// `K` tells the clients apart.
 #[derive(Debug)]
-pub(super) struct FairSemaphore {
+pub(super) struct FairSemaphore<K = IpAddr> {
     max: usize,
-    held: Mutex<Held>,
+    held: Mutex<Held<K>>,
 }
 
 /// The permits in use.
-#[derive(Debug, Default)]
-struct Held {
+#[derive(Debug)]
+struct Held<K> {
     total: usize,
-    by_client: HashMap<IpAddr, usize>,
+    by_client: HashMap<K, usize>,
 }
 
 /// Dropping the permit releases it.
 #[derive(Debug)]
-pub(super) struct Permit {
-    semaphore: Arc<FairSemaphore>,
-    client: IpAddr,
+pub(super) struct Permit<K: Eq + Hash = IpAddr> {
+    semaphore: Arc<FairSemaphore<K>>,
+    client: K,
 }
 
 impl FairSemaphore {
+    /// Like [`Self::try_acquire_for`]. Both forms of an IPv4 address are the same client.
+    pub(super) fn try_acquire(self: &Arc<Self>, client: IpAddr) -> Option<Permit> {
+        self.try_acquire_for(client.to_canonical())
+    }
+}
+
+impl<K: Clone + Eq + Hash> FairSemaphore<K> {
     pub(super) fn new(max: usize) -> Arc<Self> {
-        Arc::new(Self { max, held: Mutex::default() })
+        Arc::new(Self { max, held: Mutex::new(Held { total: 0, by_client: HashMap::new() }) })
     }
 
     /// Returns `None` if the client holds at least as many permits as are free.
-    pub(super) fn try_acquire(self: &Arc<Self>, client: IpAddr) -> Option<Permit> {
-        let client = client.to_canonical();
+    pub(super) fn try_acquire_for(self: &Arc<Self>, client: K) -> Option<Permit<K>> {
         let mut held = self.held.lock();
         let own = held.by_client.get(&client).copied().unwrap_or_default();
         if own >= self.max - held.total {
             return None;
         }
         held.total += 1;
-        held.by_client.insert(client, own + 1);
+        held.by_client.insert(client.clone(), own + 1);
         Some(Permit { semaphore: Arc::clone(self), client })
     }
 }
 
-impl Drop for Permit {
+impl<K: Eq + Hash> Drop for Permit<K> {
     fn drop(&mut self) {
         let mut held = self.semaphore.held.lock();
         held.total -= 1;

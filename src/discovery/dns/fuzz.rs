@@ -1,13 +1,14 @@
 //! Fuzz targets: requests, names, and responses of recursors.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use base::fuzz::{Input, Target, pieces};
 use futures::FutureExt as _;
 use hickory_proto::op::{Edns, Message, Query as Question};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsOption};
 use hickory_proto::rr::{Name, RecordType};
+use tokio::runtime::{Builder, Runtime};
 
 use super::name::{ParsedName, Zones, parse};
 use super::options::Options;
@@ -17,6 +18,10 @@ use super::response::{Request, Transport};
 use super::server::REQUEST_BYTES_MAX;
 use super::test_catalog::{LOCAL, TestCatalog};
 use super::truncate::truncate_forwarded;
+
+/// A question for another datacenter sets a timer, which needs a runtime.
+static TIMERS: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_current_thread().enable_time().build().expect("a runtime"));
 
 /// The parsers of untrusted input.
 pub const TARGETS: &[Target] = &[
@@ -81,6 +86,7 @@ fn request(bytes: &[u8]) {
         alt_domain: Some("alt.zone".to_owned()),
         ..Options::default()
     };
+    let _timers = TIMERS.enter();
     let resolver = Resolver::new(Arc::new(options), TestCatalog::default());
     let read = Message::from_vec(request).ok();
     // The second response may come from the answer cache, the third one from the request cache.

@@ -6,7 +6,7 @@
 //!    the parsed request, and `cache` has the answer, already `encoded`.
 //! 3. Otherwise `name` parses the name, `catalog` reads the data, and `answer` turns it into
 //!    records. `targets` adds the records of host names in the answer. `recurse` forwards
-//!    questions about other domains.
+//!    questions about other domains, and `remote` asks other datacenters.
 //! 4. `truncate` shortens the response to what the client accepts, and `wire` encodes it.
 //!
 //! `local_names` and `container_questions` serve callers that receive requests themselves. Nothing
@@ -39,6 +39,7 @@ mod name;
 mod options;
 mod records;
 mod recurse;
+mod remote;
 mod request_cache;
 mod resolve;
 mod response;

@@ -24,6 +24,8 @@ pub(super) enum Lookup {
     },
     /// `<name or id>.query`, or `_<name or id>._<protocol>.query`, in lower case.
     PreparedQuery(String),
+    /// One of these three in the other datacenter with this name, which may be unknown.
+    Remote(String, Box<Lookup>),
     /// `<hex>.addr`.
     Address(IpAddr),
     /// The SOA record of the domain. The question may have any name in the domain.
@@ -134,15 +136,17 @@ fn lookup(labels: &[String], kind: RecordType, datacenter: &str) -> Lookup {
         return Lookup::Nonexistent;
     }
     let Some(found) = find_keyword(labels, kind) else { return Lookup::Nonexistent };
-    if found.keyword != Keyword::Address && !is_here(found.after, datacenter) {
-        return Lookup::Nonexistent;
-    }
-    match found.keyword {
+    let lookup = match found.keyword {
         Keyword::Node if !found.before.is_empty() => Lookup::Node(found.before.join(".")),
         Keyword::Service => service(found.before),
         Keyword::Query if !found.before.is_empty() => Lookup::PreparedQuery(query(found.before)),
-        Keyword::Address => address(found.before),
+        Keyword::Address => return address(found.before),
         Keyword::Node | Keyword::Query | Keyword::Unsupported => Lookup::Nonexistent,
+    };
+    match named_datacenter(found.after, datacenter) {
+        Some(name) if name == datacenter || lookup == Lookup::Nonexistent => lookup,
+        Some(name) => Lookup::Remote(name.to_owned(), Box::new(lookup)),
+        None => Lookup::Nonexistent,
     }
 }
 
@@ -189,13 +193,13 @@ fn find_keyword(labels: &[String], kind: RecordType) -> Option<Found<'_>> {
     None
 }
 
-/// Whether the labels after the keyword mean this data center: `<dc>`, `<dc>.dc`, or no labels.
-fn is_here(after: &[String], datacenter: &str) -> bool {
+/// The datacenter that the labels after the keyword name: `<dc>`, `<dc>.dc`, or no labels for `own`.
+fn named_datacenter<'a>(after: &'a [String], own: &'a str) -> Option<&'a str> {
     match after {
-        [] => true,
-        [dc] => dc == datacenter,
-        [dc, word] => dc == datacenter && word == "dc",
-        _ => false,
+        [] => Some(own),
+        [name] => Some(name),
+        [name, word] if word == "dc" => Some(name),
+        _ => None,
     }
 }
 
@@ -309,6 +313,7 @@ mod tests {
             }
             ParsedName::Local(_, Lookup::Address(address)) => format!("address {address}"),
             ParsedName::Local(_, Lookup::PreparedQuery(name)) => format!("query {name}"),
+            ParsedName::Local(_, Lookup::Remote(datacenter, _)) => format!("in {datacenter}"),
             ParsedName::Local(_, Lookup::Soa) => "soa".to_owned(),
             ParsedName::Local(_, Lookup::NameServers) => "ns".to_owned(),
             ParsedName::Local(_, Lookup::Nonexistent) => "nonexistent".to_owned(),
@@ -332,8 +337,8 @@ mod tests {
                 ("n1.node.dc1.consul", "node n1"),
                 ("n1.node.DC1.consul", "node n1"),
                 ("n1.node.dc1.dc.consul", "node n1"),
-                ("n1.node.dc2.consul", "nonexistent"),
-                ("n1.node.dc2.dc.consul", "nonexistent"),
+                ("n1.node.dc2.consul", "in dc2"),
+                ("n1.node.dc2.dc.consul", "in dc2"),
                 ("n1.node.dc1.ns.consul", "nonexistent"),
                 ("n1.node.a.dc1.dc.consul", "nonexistent"),
                 ("n1.node.alt.zone", "node n1"),
@@ -357,7 +362,7 @@ mod tests {
                 ("WEB.Service.consul", "service web"),
                 ("web.service.dc1.consul", "service web"),
                 ("web.service.dc1.dc.consul", "service web"),
-                ("web.service.dc9.consul", "nonexistent"),
+                ("web.service.dc9.consul", "in dc9"),
                 ("web.service.x.dc1.consul", "nonexistent"),
                 ("v1.web.service.consul", "service web tag v1"),
                 ("V1.0.2.web.service.consul", "service web tag v1.0.2"),
@@ -376,7 +381,7 @@ mod tests {
                 ("x.query.consul", "query x"),
                 ("X.y.query.dc1.consul", "query x.y"),
                 ("x.query.dc1.dc.consul", "query x"),
-                ("x.query.dc9.consul", "nonexistent"),
+                ("x.query.dc9.consul", "in dc9"),
                 ("_x._tcp.query.consul", "query x"),
                 ("_x.y._tcp.query.consul", "query x.y"),
                 ("_x.query.consul", "query _x"),
@@ -400,7 +405,7 @@ mod tests {
                 ("_web._tcp.consul", "service web"),
                 ("_web._tcp.dc1.consul", "service web"),
                 ("_web._tcp.dc1.dc.consul", "service web"),
-                ("_web._tcp.dc2.consul", "nonexistent"),
+                ("_web._tcp.dc2.consul", "in dc2"),
                 ("_web._udp.consul", "service web tag udp"),
                 ("_web._v2.consul", "service web tag v2"),
                 ("_web.consul", "service _web"),

@@ -15,7 +15,7 @@ use super::wire::Names;
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent options of Consul")]
 pub struct Options {
-    /// The data center of this server. Names in other data centers don't exist here.
+    /// The data center of this server.
     pub datacenter: String,
     /// The name of this node. In a prepared query, `_agent` stands for this name.
     pub node_name: String,

@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use base::model::{
     Answer, Arrangement, Execution, Index, Instance, Near, NodeCoordinate, Query, Read,
-    SERVER_SERVICE, Unavailable, Unresolved, arrange,
+    SERVER_SERVICE, Unavailable, arrange,
 };
 use base::time::{random, wall_seconds};
+use client::Executed;
 use hickory_proto::op::{Message, MessageType, OpCode, Query as Question, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -30,20 +31,23 @@ use super::encoded::EncodedAnswer;
 use super::name::{Lookup, ParsedName, Zone, Zones, parse};
 use super::options::Options;
 use super::recurse::{HEADER_BYTES, Recursors, question_end};
+use super::remote::RemoteBounds;
 use super::request_cache::RequestCache;
 use super::response::{Request, Response, Transport, encode};
 use super::truncate::truncate_forwarded;
+use crate::translation::Scope;
 
 /// Maximum number of instances in a small answer. The time to build an answer is about ten
 /// microseconds for each instance.
-const SMALL_ANSWER_MAX: usize = 64;
+pub(super) const SMALL_ANSWER_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Resolver<C> {
     pub(super) options: Arc<Options>,
     pub(super) zones: Zones,
     pub(super) recursors: Recursors,
-    catalog: C,
+    pub(super) catalog: C,
+    pub(super) remote: RemoteBounds,
     answers: AnswerCache,
     requests: RequestCache,
     /// Locked while a large answer is built, so that large answers delay only each other.
@@ -97,6 +101,7 @@ impl<C: Catalog> Resolver<C> {
             zones,
             recursors,
             catalog,
+            remote: RemoteBounds::new(),
             answers: AnswerCache::default(),
             requests: RequestCache::default(),
             large_answers: Mutex::default(),
@@ -227,7 +232,9 @@ impl<C: Catalog> Resolver<C> {
     ) -> AnswerContext<'a> {
         // A serial number has 32 bits and may wrap around. Source: RFC 1982.
         let now = u32::try_from(wall_seconds() & u64::from(u32::MAX)).unwrap_or(u32::MAX);
-        AnswerContext { name, kind, zone, options: &self.options, now, seed: random(), client }
+        let (options, scope) = (&*self.options, Scope::Lan);
+        let datacenter = &options.datacenter;
+        AnswerContext { name, kind, zone, options, datacenter, scope, now, seed: random(), client }
     }
 
     /// Answers a question about a service from the cache if possible.
@@ -332,11 +339,17 @@ impl<C: Catalog> Resolver<C> {
         lookup: Lookup,
     ) -> Result<Response, Unavailable> {
         Ok(match lookup {
-            Lookup::Node(name) => self.node(context, name).await?,
+            Lookup::Node(name) => {
+                Self::node(context, &self.catalog.read(Query::NodeServices(name)).await?)?
+            }
             Lookup::Service { name, tag } => {
                 let (read, lock) = self.read(Query::HealthService(name)).await?;
                 let instances = instances(&read)?;
                 build(&lock, || answer::service(context, instances, tag.as_deref()))
+            }
+            // The box keeps the future of a local question small.
+            Lookup::Remote(datacenter, lookup) => {
+                Box::pin(self.look_up_in(&datacenter, context, *lookup)).await?
             }
             Lookup::Address(ip) => answer::address(context, ip),
             Lookup::PreparedQuery(name) => self.prepared_query(context, name).await?,
@@ -348,12 +361,7 @@ impl<C: Catalog> Resolver<C> {
         })
     }
 
-    async fn node(
-        &self,
-        context: AnswerContext<'_>,
-        name: String,
-    ) -> Result<Response, Unavailable> {
-        let read = self.catalog.read(Query::NodeServices(name)).await?;
+    pub(super) fn node(context: AnswerContext<'_>, read: &Read) -> Result<Response, Unavailable> {
         match &*read.answer {
             Answer::NodeServices(Some(found)) => Ok(answer::node(context, &found.node)),
             Answer::NodeServices(None) => Ok(answer::nonexistent(context)),
@@ -361,21 +369,20 @@ impl<C: Catalog> Resolver<C> {
         }
     }
 
-    /// Executes a prepared query. If its template can't be rendered, the response is an error, as
-    /// in Consul.
+    /// Executes a prepared query.
     async fn prepared_query(
         &self,
         context: AnswerContext<'_>,
         name: String,
     ) -> Result<Response, Unavailable> {
-        let (read, lock) = self.read(Query::Execute { name, connect: false }).await?;
+        let (read, lock) = self.read(Query::Execute { name: name.clone(), connect: false }).await?;
+        if Executed::without_failover(read.clone()).needs_failover() {
+            drop(lock);
+            return Box::pin(self.fail_over(context, name)).await;
+        }
         let result = match &*read.answer {
             Answer::Executed(Ok(result)) => result,
-            Answer::Executed(Err(Unresolved::NotFound)) => return Ok(answer::nonexistent(context)),
-            Answer::Executed(Err(_)) => {
-                let failed = Response::with_code(ResponseCode::ServFail);
-                return Ok(Response { is_authoritative: true, ..failed });
-            }
+            Answer::Executed(Err(why)) => return Ok(answer::unresolved(context, why)),
             other => return Err(unexpected(other)),
         };
         let near = match Near::of(result, "", &self.options.node_name) {
@@ -515,7 +522,7 @@ fn instance_count(read: &Read) -> usize {
 
 /// Builds an answer. If the caller has the lock for large answers, another thread takes over the
 /// other tasks of this thread.
-fn build<T>(lock: &LargeAnswerLock<'_>, build: impl FnOnce() -> T) -> T {
+pub(super) fn build<T>(lock: &LargeAnswerLock<'_>, build: impl FnOnce() -> T) -> T {
     if lock.is_some() { run_blocking(build) } else { build() }
 }
 
@@ -530,7 +537,7 @@ fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-fn instances(read: &Read) -> Result<&[Instance], Unavailable> {
+pub(super) fn instances(read: &Read) -> Result<&[Instance], Unavailable> {
     match &*read.answer {
         Answer::Instances(instances) => Ok(instances),
         other => Err(unexpected(other)),
@@ -539,7 +546,7 @@ fn instances(read: &Read) -> Result<&[Instance], Unavailable> {
 
 /// The catalog returned an answer of the wrong kind. This is a bug, but it fails only this request
 /// and doesn't stop the server.
-fn unexpected(answer: &Answer) -> Unavailable {
+pub(super) fn unexpected(answer: &Answer) -> Unavailable {
     tracing::error!(?answer, "bug: the catalog returned an answer of the wrong kind");
     Unavailable::Unknown("the catalog returned an answer of the wrong kind".to_owned())
 }

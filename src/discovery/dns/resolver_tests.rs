@@ -176,3 +176,25 @@ async fn encoded_answer_gives_the_same_response_as_records() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_datacenter_holds_up_only_its_own_questions() {
+    let catalog = TestCatalog::default();
+    let resolver = Resolver::new(Arc::new(Options::default()), catalog.clone());
+    let ask = async |datacenter: &str| {
+        let request = question(&format!("big.service.{datacenter}.consul."), RecordType::A);
+        let began = base::time::now();
+        let response = resolver.respond(&request.to_vec().unwrap(), Transport::Tcp, LOCAL).await;
+        let reply = Message::from_vec(&response.unwrap().bytes).unwrap();
+        (reply.metadata.response_code, !began.elapsed().is_zero())
+    };
+    assert_eq!(ask("dc2").await, (ResponseCode::NoError, false));
+    assert_eq!(catalog.reads.load(Ordering::Relaxed), 1, "a large answer takes one round trip too");
+
+    let names = std::iter::repeat_n("silent", 600).chain(["dc1", "dc2"]);
+    let outcomes = futures::future::join_all(names.map(|name| Box::pin(ask(name)))).await;
+    let (silent, others) = outcomes.split_at(600);
+    assert!(silent.iter().all(|(code, _)| *code == ResponseCode::ServFail));
+    assert_eq!(silent.iter().filter(|(_, has_waited)| *has_waited).count(), 256);
+    assert_eq!(others, [(ResponseCode::NoError, false); 2]);
+}

@@ -16,7 +16,7 @@ use base::lifecycle::{Shutdown, Tasks};
 use base::limits::{DNS_FILES_LEFT, DNS_TCP_IDLE, DNS_UDP_IN_FLIGHT_MAX};
 use base::telemetry::open_files_threshold;
 use base::time::now;
-use client::Client;
+use client::{Client, Credential};
 use futures::poll;
 use parking_lot::{Mutex, RwLock};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -34,6 +34,7 @@ use super::local_names::LocalNames;
 use super::options::{ObservedResponse, Options};
 use super::resolve::{EncodedResponse, Resolver};
 use super::response::Transport;
+use crate::translation::Scope;
 
 /// Maximum length of a request, in bytes. One question and its options need a few hundred bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 4096;
@@ -51,7 +52,7 @@ pub struct DnsServer {
     server: Arc<Server<ClusterCatalog>>,
     limits: SharedLimits,
     /// Holding this lock is the turn to replace the resolver.
-    client: Arc<Mutex<Client>>,
+    catalog: Arc<Mutex<ClusterCatalog>>,
 }
 
 impl DnsServer {
@@ -61,9 +62,9 @@ impl DnsServer {
     ///
     /// If a domain in `options` is not a valid domain name.
     pub fn new(options: Options, client: Client) -> Self {
-        let catalog = ClusterCatalog::new(client.clone(), options.consistency());
-        let server = Arc::new(Server::new(Resolver::new(Arc::new(options), catalog)));
-        Self { server, limits: SharedLimits::new(), client: Arc::new(Mutex::new(client)) }
+        let catalog = ClusterCatalog::new(client, options.consistency());
+        let server = Arc::new(Server::new(Resolver::new(Arc::new(options), catalog.clone())));
+        Self { server, limits: SharedLimits::new(), catalog: Arc::new(Mutex::new(catalog)) }
     }
 
     /// Answers at these sockets until the shutdown of `tasks`. Returns immediately.
@@ -92,17 +93,33 @@ impl DnsServer {
 
     /// Reads with another client from now on, and forgets all cached answers.
     pub fn set_client(&self, client: Client) {
-        let mut own = self.client.lock();
-        own.clone_from(&client);
+        self.change_catalog(|catalog| catalog.client = client);
+    }
+
+    /// Asks other datacenters with this credential from now on. Tokens may count there even if they don't here.
+    pub fn set_remote_credential(&self, credential: Credential) {
+        self.change_catalog(|catalog| catalog.remote_credential = Some(credential));
+    }
+
+    /// Sets whether answers about other datacenters have their WAN addresses and ports.
+    #[must_use]
+    pub fn with_translation(self, is_on: bool) -> Self {
+        let scope = if is_on { Scope::Wan } else { Scope::Lan };
+        self.change_catalog(|catalog| catalog.remote_scope = scope);
+        self
+    }
+
+    fn change_catalog(&self, change: impl FnOnce(&mut ClusterCatalog)) {
+        let mut catalog = self.catalog.lock();
+        change(&mut catalog);
         let options = Arc::clone(&self.server.resolver().options);
-        let catalog = ClusterCatalog::new(client, options.consistency());
-        *self.server.resolver.write() = Arc::new(Resolver::new(options, catalog));
+        *self.server.resolver.write() = Arc::new(Resolver::new(options, catalog.clone()));
     }
 
     /// Applies new options to all requests that arrive after this call. The names of the
     /// node and the datacenter, the domains and the observer stay the same until a restart.
     pub fn reload(&self, options: Options) {
-        let client = self.client.lock();
+        let mut catalog = self.catalog.lock();
         let old = self.server.resolver();
         let options = Options {
             datacenter: old.options.datacenter.clone(),
@@ -112,8 +129,8 @@ impl DnsServer {
             observe: old.options.observe.clone(),
             ..options
         };
-        let catalog = ClusterCatalog::new(client.clone(), options.consistency());
-        *self.server.resolver.write() = Arc::new(Resolver::new(Arc::new(options), catalog));
+        catalog.consistency = options.consistency();
+        *self.server.resolver.write() = Arc::new(Resolver::new(Arc::new(options), catalog.clone()));
     }
 }
 

@@ -10,9 +10,11 @@ use base::model::{
     NodeCoordinate, NodeServices, PreparedId, PreparedQuery, PreparedService, PreparedTemplate,
     Query, Read, Service, Unavailable, Unresolved,
 };
+use client::Executed;
 use futures::FutureExt as _;
 
 use super::catalog::Catalog;
+use crate::translation::Scope;
 
 /// The sender of requests that don't come from a socket.
 pub(super) const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -148,5 +150,27 @@ impl Catalog for TestCatalog {
 
     fn index_now(&self, query: &Query) -> Option<Index> {
         self.index(query).now_or_never()?.ok()
+    }
+
+    /// `dc2` has the same data, and `silent` never answers a test.
+    async fn read_in(&self, datacenter: &str, query: Query) -> Result<Read, Unavailable> {
+        match datacenter {
+            "dc2" => self.read(query).await,
+            "silent" if cfg!(test) => std::future::pending().await,
+            _ => Err(Unavailable::NoPath),
+        }
+    }
+
+    async fn execute(
+        &self,
+        datacenter: Option<&str>,
+        name: String,
+    ) -> Result<Executed, Unavailable> {
+        let query = Query::Execute { name, connect: false };
+        self.read_in(datacenter.unwrap_or("dc2"), query).await.map(Executed::without_failover)
+    }
+
+    fn remote_scope(&self) -> Scope {
+        Scope::Lan
     }
 }

@@ -5,10 +5,13 @@
 //! containers on this network reach. `SERVICE_NETWORK` chooses this address for published ports as
 //! well.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use base::limits::CONTAINER_PORTS_MAX;
+use base::model::ServiceAddress;
+use client::{CONTAINER_TAG, PUBLISHED_TAG};
 
 use super::container::{Container, ContainerPort, Published};
 use super::naming::ContainerNaming;
@@ -23,6 +26,8 @@ pub(super) struct Place {
     /// The network namespace from which the agent reaches this address. `None` means that of the
     /// host.
     pub(super) namespace: Option<PathBuf>,
+    /// What other datacenters need to know about an address of the container, which they don't reach.
+    pub(super) tagged_addresses: BTreeMap<String, ServiceAddress>,
     /// Whether the name of the service must say which port of the container it is.
     pub(super) is_one_of_several: bool,
 }
@@ -87,6 +92,7 @@ impl<'a> Places<'a> {
                 return Ok(Place {
                     address: address.to_owned(),
                     port: port.number,
+                    tagged_addresses: tagged_addresses(address, port.number, open),
                     namespace: self.container.sandbox.as_ref().map(|it| it.namespace.clone()),
                     is_one_of_several: self.container.ports.len() > 1,
                 });
@@ -97,6 +103,7 @@ impl<'a> Places<'a> {
                 address: address.clone(),
                 port: *port,
                 namespace: None,
+                tagged_addresses: BTreeMap::new(),
                 is_one_of_several: self.published > 1,
             }),
             (None, Some(local)) => Err(NoService::intended(format!(
@@ -126,6 +133,24 @@ impl<'a> Places<'a> {
         };
         Ok(address.map(String::as_str))
     }
+}
+
+/// The tagged addresses of a port that is found at the container's own address.
+fn tagged_addresses(
+    address: &str,
+    port: u16,
+    open: Option<&Published>,
+) -> BTreeMap<String, ServiceAddress> {
+    let tagged = |tag: &str, address: &str, port| {
+        let address = if is_unspecified(address) { "" } else { address }.to_owned();
+        (tag.to_owned(), ServiceAddress { address, port })
+    };
+    let published = open.map(|open| tagged(PUBLISHED_TAG, &open.address, open.port));
+    published.into_iter().chain([tagged(CONTAINER_TAG, address, port)]).collect()
+}
+
+pub(super) fn is_unspecified(address: &str) -> bool {
+    address.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) || address.is_empty()
 }
 
 /// The first place on the host where other hosts reach a port.

@@ -6,7 +6,6 @@
 //! names the service of this port.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use base::codec;
 use base::go_format::GoError;
@@ -16,7 +15,7 @@ use base::model::{CONTAINER_META, CheckKind, CheckStatus, Service};
 use super::check::{self, Target};
 use super::container::{Container, ContainerPort};
 use super::naming::ContainerNaming;
-use super::place::{NoService, Place, Places};
+use super::place::{NoService, Place, Places, is_unspecified};
 use super::settings::{Settings, split_list};
 use super::traefik::{self, Registered};
 use crate::agent::CheckSpec;
@@ -129,6 +128,7 @@ impl<'a> Port<'a> {
             address: address.to_owned(),
             tags: self.tags(traefik_tags),
             meta: self.meta(),
+            tagged_addresses: self.place.tagged_addresses.clone(),
             ..Service::default()
         };
         let specs: Vec<_> = drafts.iter().map(|draft| (&draft.spec, &draft.status)).collect();
@@ -268,13 +268,11 @@ fn default_name(container: &Container, naming: ContainerNaming) -> String {
     labels.get("com.docker.compose.service").map_or(other, String::as_str).to_owned()
 }
 
-fn is_unspecified(address: &str) -> bool {
-    address.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) || address.is_empty()
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+
+    use base::model::{Instance, Node};
 
     use super::super::container::Published;
     use super::*;
@@ -401,6 +399,20 @@ mod tests {
             };
             let found: Vec<_> = found.into_iter().map(text).collect();
             assert_eq!(found, want, "{settings:?} {ports:?}");
+        }
+    }
+
+    #[test]
+    fn other_datacenters_find_published_ports_only() {
+        let ports = [("80/tcp", "0.0.0.0"), ("5432/tcp", "")];
+        for settings in [&[][..], &[("SERVICE_NETWORK", "shop")]] {
+            let found = services(&connected(settings, &ports), &options(ContainerNaming::Compose));
+            let seen = found.into_iter().map(|(_, definition)| {
+                let (node, service) = (Node::default().into(), definition.unwrap().service.into());
+                let seen = client::seen_from_outside(&Instance { node, service, checks: vec![] })?;
+                Some((seen.service.address.clone(), seen.service.port))
+            });
+            assert_eq!(seen.collect::<Vec<_>>(), [Some((String::new(), 30080)), None]);
         }
     }
 

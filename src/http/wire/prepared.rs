@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use discovery::definitions::targets_of_failover;
 use serde::Serialize;
 
 use super::InstanceJson;
@@ -59,6 +60,15 @@ struct ServiceJson<'a> {
 struct FailoverJson<'a> {
     nearest_n: u64,
     datacenters: Option<&'a [String]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    targets: Option<Vec<TargetJson<'a>>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TargetJson<'a> {
+    peer: &'static str,
+    datacenter: &'a str,
 }
 
 #[derive(Serialize)]
@@ -95,9 +105,13 @@ impl<'a> PreparedJson<'a> {
 impl<'a> ServiceJson<'a> {
     fn of(service: &'a PreparedService) -> Self {
         let Failover { nearest, datacenters } = &service.failover;
+        let target = |datacenter: &'a String| TargetJson { peer: "", datacenter };
+        let targets =
+            targets_of_failover(&service.failover).map(|names| names.iter().map(target).collect());
+        let datacenters = datacenters.as_deref().filter(|_| targets.is_none());
         Self {
             service: &service.service,
-            failover: FailoverJson { nearest_n: *nearest, datacenters: datacenters.as_deref() },
+            failover: FailoverJson { nearest_n: *nearest, datacenters, targets },
             only_passing: service.only_passing,
             ignore_check_ids: service.ignore_check_ids.as_deref(),
             near: &service.near,
@@ -132,8 +146,7 @@ impl ReadInfoJson {
     }
 }
 
-/// The result of a prepared query. The result always comes from this data center, so the number of
-/// failovers is 0.
+/// The result of a prepared query.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct ExecutionJson<'a> {
@@ -153,6 +166,7 @@ impl<'a> ExecutionJson<'a> {
         execution: &'a Execution,
         instances: &'a [Instance],
         datacenter: &'a str,
+        failovers: u32,
         about: ReadInfoJson,
     ) -> Self {
         Self {
@@ -160,7 +174,7 @@ impl<'a> ExecutionJson<'a> {
             nodes: instances.iter().map(InstanceJson::of_query_result).collect(),
             dns: DnsJson { ttl: &execution.query.dns_ttl },
             datacenter,
-            failovers: 0,
+            failovers,
             about,
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::go_format;
 use base::go_json::Fields;
 use bytes::Bytes;
+use discovery::definitions::failover_to_targets;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -109,11 +110,23 @@ pub(super) fn template_error(query: &PreparedQuery) -> Option<String> {
     query.is_template().then(|| Template::new(Arc::new(query.clone())).err())?.map(|error| error.0)
 }
 
+/// Only the targets that are datacenters are taken, because there are no peers.
+fn query_failover(value: &Value) -> Result<Failover, String> {
+    let mut fields = Fields::of(value, "structs.QueryFailoverOptions")?;
+    let named = fields.list("Targets")?.iter().filter_map(|target| target["Datacenter"].as_str());
+    let targets: Vec<_> = named.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    if !targets.is_empty() {
+        return Ok(failover_to_targets(targets));
+    }
+    Ok(Failover {
+        nearest: u64::try_from(fields.integer("NearestN")?.unwrap_or(0)).unwrap_or(0),
+        datacenters: fields.strings("Datacenters")?,
+    })
+}
+
 fn query_service(value: &Value) -> Result<PreparedService, String> {
     let mut fields = Fields::of(value, "structs.ServiceQuery")?;
-    let null = &Value::Null;
-    let mut failover =
-        Fields::of(fields.take("Failover").unwrap_or(null), "structs.QueryFailoverOptions")?;
+    let failover = query_failover(fields.take("Failover").unwrap_or(&Value::Null))?;
     let mut pairs = |name: &str| match fields.take(name) {
         Some(_) => fields.string_map(name).map(Some),
         None => Ok(None),
@@ -121,10 +134,7 @@ fn query_service(value: &Value) -> Result<PreparedService, String> {
     let (node_meta, service_meta) = (pairs("NodeMeta")?, pairs("ServiceMeta")?);
     Ok(PreparedService {
         service: fields.string("Service")?,
-        failover: Failover {
-            nearest: u64::try_from(failover.integer("NearestN")?.unwrap_or(0)).unwrap_or(0),
-            datacenters: failover.strings("Datacenters")?,
-        },
+        failover,
         only_passing: fields.boolean("OnlyPassing")?,
         ignore_check_ids: fields.strings("IgnoreCheckIDs")?,
         near: fields.string("Near")?,
