@@ -44,7 +44,13 @@ impl CorruptionChecker {
         if different > same {
             return Err(MemberError::Inconsistent(self.cluster.local.id));
         }
-        tracing::info!(confirmations = same, "initial corruption checking passed");
+        if same == 0 && voters > 0 {
+            tracing::warn!(
+                "initial corruption checking has no result: no other member had a hash to compare"
+            );
+        } else {
+            tracing::info!(confirmations = same, "initial corruption checking passed");
+        }
         Ok(())
     }
 
