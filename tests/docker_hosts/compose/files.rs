@@ -63,18 +63,8 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
     wait_for_copies(&[h2, h3], "/certs/site.pem /site/index.html", "last last");
     site.on(h2).shell("compose down");
     for host in [h2, h3] {
-        // A new leader offers the trees again. If `down` comes before it has named them, they stay for an hour.
-        wait_until(
-            "the host gives up the files",
-            seconds(20),
-            || stored(host),
-            |all| {
-                all.is_empty()
-                    || (all.contains("offered/")
-                        && !all.contains("latest/")
-                        && all.contains("kept 0"))
-            },
-        );
+        let files = host.file("agent/compose/delivered-trees/site");
+        wait_until("the host deletes the files", seconds(20), || files.exists(), |exists| !exists);
     }
 }
 

@@ -31,6 +31,10 @@ pub(super) struct Supplier<'a> {
 impl Supplier<'_> {
     /// Sends the tree of a deployment, unless the host has it.
     pub(super) async fn tree(&self, id: &str, tree: &NeededTree) -> Result<(), SupplyError> {
+        // A tree that arrives again would count as offered, and would outlast a `down` that comes right then.
+        if self.to.has_tree(id).await == Ok(true) {
+            return Ok(());
+        }
         let (host, name) = (self.to.host.to_owned(), tree.name.clone());
         match self.fetch_from_any(Source::Tree(id.to_owned()), Destination::Store).await {
             Ok(true) => Ok(()),

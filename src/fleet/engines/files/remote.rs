@@ -35,6 +35,12 @@ impl Remote<'_> {
         receive::<Result<T>>(&mut self.open(request).await?).await?
     }
 
+    /// Whether the host stores this tree. That is the first message of a transfer, which then is broken off.
+    pub async fn has_tree(&self, id: &str) -> Result<bool> {
+        let pages = self.ask::<Option<Vec<String>>>(Request::Send(Source::Tree(id.to_owned())));
+        Ok(pages.await?.is_some())
+    }
+
     /// Sends a tree of this machine to the host.
     pub async fn upload(&self, offer: Offer, destination: Destination) -> Result<Arrival> {
         let receiver = self.open(Request::Receive(destination)).await?;

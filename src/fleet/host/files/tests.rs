@@ -182,6 +182,7 @@ async fn a_tree_is_stored_whole_or_not_at_all_and_stays_until_the_leader_has_nam
 
     let offer = fleet.offer("site");
     let tree = offer.tree.id.clone();
+    assert_eq!(home.has_tree(&tree).await, Ok(false));
     let again = home.upload(offer, Destination::Store).await;
     assert!(matches!(again, Ok(Arrival::Complete { bytes: ..10_000 })), "{again:?}");
     let keep = |trees: &[&String]| {
@@ -189,6 +190,7 @@ async fn a_tree_is_stored_whole_or_not_at_all_and_stays_until_the_leader_has_nam
         home.ask::<bool>(Request::Keep { trees, keys: [].into() })
     };
     assert_eq!((keep(&[]).await, keep(&[&tree]).await), (Ok(true), Ok(false)));
+    assert_eq!(home.has_tree(&tree).await, Ok(true));
     let delivery = Delivery { tree: Some(tree), ..Delivery::default() };
     assert!(keeper.provide("p", &delivery, &fleet.path("copy")).unwrap());
     assert_eq!(keep(&[]).await, Ok(false));
