@@ -63,7 +63,10 @@ impl Replica {
         if result.needs_failover() {
             let credential = self.token_of(&query)?.unwrap_or_else(|| sender.credential.clone());
             let client = Client::local(self.clone()).on_behalf_of(credential);
-            let known = self.links().map(|links| links.datacenters()).unwrap_or_default();
+            let known = match self.links() {
+                Err(Unavailable::NoPath) => Vec::new(),
+                links => links?.datacenters(),
+            };
             let candidates = candidates(&query.service.failover, &known);
             let search = Search { client: &client, query: &query, connect, options };
             let mut tried = candidates.len();
