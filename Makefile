@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: kubernetes etcd-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: datacenters kubernetes etcd-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -77,6 +77,9 @@ timing: build ## the limits on time of registrations, failovers, sessions and fa
 
 partition: build ## five servers in network namespaces, every cut three times
 	PORTOLAN_PARTITION_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
+
+datacenters: build ## three sites with delay, loss and NAT: remote reads, failovers, and local reads while a link is cut
+	$(MEASURED) datacenters::distance::
 
 resize: build ## one server to five to three under 1,000 writes a second and more
 	PORTOLAN_RESIZE_WRITERS=$${WRITERS:-64} $(MEASURED) $@::

@@ -2,6 +2,10 @@
 //! compares them with Consul's.
 
 mod api;
+mod cut;
+mod distance;
 mod dns;
+mod internet;
 mod queries;
 pub(crate) mod sites;
+mod upgrade;

@@ -4,6 +4,7 @@
 mod acl_lines;
 mod cli;
 mod config;
+mod datacenters;
 mod dns;
 mod dns_compare;
 mod dns_intended;

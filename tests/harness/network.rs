@@ -152,13 +152,20 @@ impl Host {
 
     /// Opens a UDP socket with a short read timeout on this host.
     pub(crate) fn socket(&self) -> UdpSocket {
-        let open = || {
-            self.namespace.enter();
+        self.inside(|| {
             let socket = UdpSocket::bind((self.address, 0)).expect("a free port");
             socket.set_read_timeout(Some(DATAGRAM_LIMIT)).expect("the timeout can be set");
             socket
+        })
+    }
+
+    /// Runs a function on this host. The sockets and processes that it makes belong to the host.
+    pub(crate) fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let entered = || {
+            self.namespace.enter();
+            work()
         };
-        std::thread::scope(|scope| scope.spawn(open).join()).expect("the thread runs")
+        std::thread::scope(|scope| scope.spawn(entered).join()).expect("the thread runs")
     }
 
     /// Runs commands of `ip` on this host.

@@ -4,7 +4,7 @@ use super::intended::KnownDifference;
 
 /// The body of a request.
 #[derive(Clone, Copy)]
-pub(super) enum Payload {
+pub(crate) enum Payload {
     /// This text. An empty text means no body.
     Text(&'static str),
     /// This many bytes `x`, with `Content-Length`.
@@ -16,7 +16,7 @@ pub(super) enum Payload {
 /// A request for both programs. `{name}` is replaced by a value that an earlier row saved, and
 /// `{ip}` by the address of the program that receives the request.
 #[derive(Clone, Copy)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
     pub(super) body: Payload,
@@ -52,70 +52,80 @@ const fn request(method: &'static str, path: &'static str, body: Payload) -> Req
 }
 
 /// A GET request.
-pub(super) const fn get(path: &'static str) -> Request {
+pub(crate) const fn get(path: &'static str) -> Request {
     request("GET", path, Payload::Text(""))
 }
 
 /// A PUT request with a body.
-pub(super) const fn put(path: &'static str, body: &'static str) -> Request {
+pub(crate) const fn put(path: &'static str, body: &'static str) -> Request {
     request("PUT", path, Payload::Text(body))
 }
 
 /// A POST request with a body.
-pub(super) const fn post(path: &'static str, body: &'static str) -> Request {
+pub(crate) const fn post(path: &'static str, body: &'static str) -> Request {
     request("POST", path, Payload::Text(body))
 }
 
 /// A DELETE request.
-pub(super) const fn delete(path: &'static str) -> Request {
+pub(crate) const fn delete(path: &'static str) -> Request {
     request("DELETE", path, Payload::Text(""))
 }
 
+/// A DNS question, such as `SRV web.service.consul`. The body of its response is `{Code, Answers, Additional, Authority}`.
+pub(crate) const fn dns(question: &'static str) -> Request {
+    request("DNS", question, Payload::Text(""))
+}
+
+/// A command of each program's own command line. Its exit code is the status, and its lines are the body.
+pub(crate) const fn run(line: &'static str) -> Request {
+    request("RUN", line, Payload::Text(""))
+}
+
 /// A request with any method and body.
-pub(super) const fn other(method: &'static str, path: &'static str, body: Payload) -> Request {
+pub(crate) const fn other(method: &'static str, path: &'static str, body: Payload) -> Request {
     request(method, path, body)
 }
 
 impl Request {
     /// Sets the request headers.
-    pub(super) const fn with_headers(self, sent: &'static [(&'static str, &'static str)]) -> Self {
+    pub(crate) const fn with_headers(self, sent: &'static [(&'static str, &'static str)]) -> Self {
         Self { sent, ..self }
     }
 
     /// Saves a value of the JSON response for later rows. The comparison masks it as `{name}`
     /// wherever it appears again.
-    pub(super) const fn saves(self, name: &'static str, pointer: &'static str) -> Self {
+    pub(crate) const fn saves(self, name: &'static str, pointer: &'static str) -> Self {
         Self { save: Some((name, SaveFrom::At(pointer))), ..self }
     }
 
     /// Saves the index of the response.
-    pub(super) const fn saves_index(self, name: &'static str) -> Self {
+    pub(crate) const fn saves_index(self, name: &'static str) -> Self {
         Self { save: Some((name, SaveFrom::Header("x-consul-index"))), ..self }
     }
 
     /// Saves the value of a header.
-    pub(super) const fn saves_header(self, name: &'static str, header: &'static str) -> Self {
+    pub(crate) const fn saves_header(self, name: &'static str, header: &'static str) -> Self {
         Self { save: Some((name, SaveFrom::Header(header))), ..self }
     }
 
     /// Retries for a while until both responses match, because local registrations reach the
     /// catalog asynchronously.
-    pub(super) const fn eventually(self) -> Self {
+    pub(crate) const fn eventually(self) -> Self {
         Self { eventually: true, ..self }
     }
 
     /// Ignores the order of lists.
-    pub(super) const fn unordered(self) -> Self {
+    pub(crate) const fn unordered(self) -> Self {
         Self { unordered: true, ..self }
     }
 
     /// Compares only the types of these fields, not their values.
-    pub(super) const fn masking(self, masked_fields: &'static [&'static str]) -> Self {
+    pub(crate) const fn masking(self, masked_fields: &'static [&'static str]) -> Self {
         Self { masked_fields, ..self }
     }
 
     /// Declares intended differences. Each of them must appear, and no other may.
-    pub(super) const fn differs(self, differs: &'static [&'static KnownDifference]) -> Self {
+    pub(crate) const fn differs(self, differs: &'static [&'static KnownDifference]) -> Self {
         Self { differs, ..self }
     }
 }

@@ -5,20 +5,20 @@ use super::compare::Difference;
 
 /// An intended difference from Consul.
 #[derive(Debug)]
-pub(super) struct KnownDifference {
+pub(crate) struct KnownDifference {
     /// The name in reports.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// The reason for the difference.
-    pub(super) reason: &'static str,
+    pub(crate) reason: &'static str,
     /// Patterns of the covered locations. `*` matches one name, and `**` any number of names. A
     /// pattern also covers everything below it. Methods in brackets at its start restrict it to
     /// these methods.
-    pub(super) locations: &'static [&'static str],
+    pub(crate) locations: &'static [&'static str],
     /// Text that our body must contain if the bodies differ. If it is empty, any body is covered,
     /// but a status of 500 or above is not, because that could be a bug.
-    pub(super) ours: &'static str,
+    pub(crate) ours: &'static str,
     /// Text that Consul's body must contain.
-    pub(super) theirs: &'static str,
+    pub(crate) theirs: &'static str,
 }
 
 impl KnownDifference {
@@ -59,7 +59,7 @@ fn matches_pattern(pattern: &[&str], location: &[&str]) -> bool {
 const ANSWER: &[&str] = &["status", "header", "body"];
 
 /// Applies to every response.
-pub(super) const ACL_POLICY: KnownDifference = KnownDifference {
+pub(crate) const ACL_POLICY: KnownDifference = KnownDifference {
     name: "default policy in a header",
     reason: "Consul since 1.9 sends its default policy with every response",
     locations: &["header/x-consul-default-acl-policy"],
@@ -68,7 +68,7 @@ pub(super) const ACL_POLICY: KnownDifference = KnownDifference {
 };
 
 /// Applies to responses to writes.
-pub(super) const WRITE_INDEX: KnownDifference = KnownDifference {
+pub(crate) const WRITE_INDEX: KnownDifference = KnownDifference {
     name: "index of a write",
     reason: "an extension: the writer gets the index to use in a blocking read",
     locations: &["[PUT DELETE POST] header/x-consul-index"],
@@ -77,7 +77,7 @@ pub(super) const WRITE_INDEX: KnownDifference = KnownDifference {
 };
 
 /// Applies to every check.
-pub(super) const CHECK_FIELDS: KnownDifference = KnownDifference {
+pub(crate) const CHECK_FIELDS: KnownDifference = KnownDifference {
     name: "fields of a check",
     reason: "Consul since 1.10 shows Interval, Timeout and ExposedPort",
     locations: &["body/**/Interval", "body/**/Timeout", "body/**/ExposedPort"],
@@ -194,7 +194,7 @@ pub(super) const REGISTERED_NAME: KnownDifference = KnownDifference {
 };
 
 /// The query backend header of health reads.
-pub(super) const QUERY_BACKEND: KnownDifference = KnownDifference {
+pub(crate) const QUERY_BACKEND: KnownDifference = KnownDifference {
     name: "query backend header",
     reason: "Consul since 1.10 reports in a header whether it blocked or streamed",
     locations: &["header/x-consul-query-backend"],

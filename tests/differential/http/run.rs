@@ -17,6 +17,7 @@ use crate::real_clients::peers;
 use super::ask::{Payload, Request, SaveFrom};
 use super::compare::{Answer, Difference, Saved, differences};
 use super::intended::KnownDifference;
+use super::other_protocols::{command_reply, dns_reply};
 
 /// How long a row that is marked with `eventually` is retried.
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
@@ -43,7 +44,7 @@ enum Target {
 }
 
 /// Both programs, and the results so far.
-pub(super) struct Pair {
+pub(crate) struct Pair {
     section: &'static str,
     global: &'static [&'static KnownDifference],
     theirs: Side,
@@ -109,8 +110,30 @@ impl Pair {
         Some(Self { section, global, theirs, ours, request_count, failures, seen })
     }
 
+    /// Compares two running agents, the real Consul's first. Each comes with the values for `{name}` in rows.
+    pub(crate) fn of(
+        section: &'static str,
+        global: &'static [&'static KnownDifference],
+        agents: [(Agent, Saved); 2],
+    ) -> Self {
+        let [theirs, ours] =
+            agents.map(|(agent, saved)| Side { http: agent.http(), agent, saved, _server: None });
+        let (request_count, failures, seen) = (0, Vec::new(), BTreeMap::new());
+        Self { section, global, theirs, ours, request_count, failures, seen }
+    }
+
+    /// Takes over the results of another pair, and kills its agents.
+    pub(crate) fn absorb(&mut self, other: Self) {
+        self.request_count += other.request_count;
+        let named = |failure: &String| format!("  at {}:{failure}", other.section);
+        self.failures.extend(other.failures.iter().map(named));
+        for (name, (times, reason)) in other.seen {
+            self.seen.entry(name).or_insert((0, reason)).0 += times;
+        }
+    }
+
     /// The clients of the real Consul and of ours.
-    pub(super) fn clients(&self) -> [&Http; 2] {
+    pub(crate) fn clients(&self) -> [&Http; 2] {
         [&self.theirs.http, &self.ours.http]
     }
 
@@ -120,7 +143,7 @@ impl Pair {
     }
 
     /// Sends the rows, in order.
-    pub(super) async fn send_all(&mut self, rows: &[Request]) {
+    pub(crate) async fn send_all(&mut self, rows: &[Request]) {
         for row in rows {
             let found = self.send_to_both(row).await;
             self.record(row, found);
@@ -196,7 +219,7 @@ impl Pair {
     }
 
     /// Prints the intended differences that were seen, and panics if there are others.
-    pub(super) fn end(mut self) {
+    pub(crate) fn end(mut self) {
         let mut list =
             format!("differential::http::{}: {} requests", self.section, self.request_count);
         for (name, (times, reason)) in &self.seen {
@@ -293,6 +316,11 @@ impl Side {
 
     async fn send(&self, row: &Request) -> Reply {
         let path = self.substitute(row.path);
+        match row.method {
+            "DNS" => return dns_reply(&self.agent, &path).await,
+            "RUN" => return command_reply(&self.agent, &path, &self.saved).await,
+            _ => {}
+        }
         let sent: Vec<(&str, String)> =
             row.sent.iter().map(|(name, value)| (*name, self.substitute(value))).collect();
         let sent: Vec<(&str, &str)> =
