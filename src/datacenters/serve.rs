@@ -1,0 +1,91 @@
+//! Answers the messages that arrive on a link: carries out a request here, or relays it.
+
+use base::codec;
+use base::model::{Command, Unavailable};
+use bytes::Bytes;
+use client::{Action, Credential, LinkCall};
+
+use crate::announcement::is_trail;
+use crate::held::Held;
+use crate::limits::{BACKUP_TIME_MAX, HOPS_MAX, WAIT_TIME_MAX};
+use crate::messages::{Call, Failure, LinkMessage, Outcome, to_json};
+use crate::state::{Inner, Target};
+
+impl Inner {
+    pub(crate) async fn serve(&self, held: &Held, message: Bytes) -> Outcome {
+        match codec::decode(&message).map_err(|_malformed| self.too_new())? {
+            LinkMessage::Call(call) => self.serve_call(held, call).await,
+            LinkMessage::Announce(json) => {
+                let _permit = held.announcements.admit(false)?;
+                Box::pin(self.receive_announcement(held, &json)).await?;
+                Ok(Bytes::new())
+            }
+            LinkMessage::Confirm(json) => {
+                let _permit = held.announcements.admit(false)?;
+                Box::pin(self.receive_announcement(held, &json)).await?;
+                Box::pin(self.inform_servers()).await;
+                Ok(to_json(&self.announcement(&held.way.link)))
+            }
+        }
+    }
+
+    async fn serve_call(&self, held: &Held, mut call: Call) -> Outcome {
+        let own = &self.options.datacenter;
+        if !is_trail(&call.trail) || call.trail.contains(own) {
+            return Err(Failure::NotSent);
+        }
+        let traffic = self.traffic(&held.way.link).ok_or(Failure::NotSent)?;
+        let _of_link = traffic.inbound.admit(call.blocks)?;
+        let _of_connection = held.received.admit(call.blocks)?;
+        let _of_server = self.inbound.admit(call.blocks)?;
+        call.trail.push(held.way.link.clone());
+        call.time = call.time.min(if call.blocks { WAIT_TIME_MAX } else { BACKUP_TIME_MAX });
+        let unlinked = call.trail.iter().find(|name| self.table.borrow().unlinked.contains(*name));
+        if let Some(name) = unlinked {
+            return Err(Unavailable::NotApplied(format!("{own} has unlinked {name}")).into());
+        }
+        let work = async {
+            if call.target == *own { self.carry_out(&call).await } else { self.relay(&call).await }
+        };
+        let revoked =
+            self.until(|table| call.trail.iter().any(|name| table.unlinked.contains(name)));
+        tokio::select! {
+            biased;
+            () = revoked => Err(Failure::Lost),
+            outcome = tokio::time::timeout(call.time, work) => outcome.unwrap_or(Err(Failure::Lost)),
+        }
+    }
+
+    async fn carry_out(&self, call: &Call) -> Outcome {
+        let (credential, request): (Credential, LinkCall) =
+            codec::decode(&call.body).map_err(|_malformed| self.too_new())?;
+        let is_readable = match &request {
+            LinkCall::Act(Action::Write(command)) => codec::decode::<Command>(command).is_ok(),
+            _ => true,
+        };
+        // A request must not take the permit and the time of a blocking read.
+        if !is_readable || (call.blocks && !request.blocks()) {
+            return Err(self.too_new());
+        }
+        Ok(codec::to_bytes(&self.host.answer(credential, request).await?))
+    }
+
+    /// Only the datacenter of the caller repeats a request, so that attempts don't multiply along the way.
+    async fn relay(&self, call: &Call) -> Outcome {
+        match self.target(&call.target) {
+            Some(Target::Up(way))
+                if call.trail.len() < HOPS_MAX && !call.trail.contains(&way.link) =>
+            {
+                Box::pin(self.send(&way, call)).await
+            }
+            _ => Err(Failure::NotSent),
+        }
+    }
+
+    fn too_new(&self) -> Failure {
+        Failure::Final(Unavailable::NotApplied(format!(
+            "the servers of {} run an older version that can't read this request; upgrade them",
+            self.options.datacenter
+        )))
+    }
+}

@@ -1,0 +1,1 @@
+//! Tables for the decisions without I/O.
