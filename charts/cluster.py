@@ -19,7 +19,7 @@ from pathlib import Path
 from fake_kubernetes import Json, Kubernetes
 
 HTTP = 26500
-PORTS = [f"-http-port={HTTP}", "-dns-port=26600", "-server-port=26300", "-serf-lan-port=26301"]
+PORTS = [f"-http-port={HTTP}", "-dns-port=26600", "-server-port=26300", "-serf-lan-port=26301", "-serf-wan-port=26302"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # asks no proxy
 FIRST, SECOND, THIRD, FOURTH = (f"portolan-server-{number}" for number in range(4))
 AGENT = "node-1"

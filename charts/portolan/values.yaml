@@ -88,6 +88,8 @@ networkPolicy:
   enabled: false
   # Who may use HTTP and DNS, as a list of NetworkPolicyPeer. An empty list allows all.
   clients: []
+  # The servers of other datacenters that may connect to port 8302, in the same form. An empty list allows none.
+  datacenters: []
 
 # These need the Prometheus Operator, except for the dashboard.
 monitoring:

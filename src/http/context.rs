@@ -125,6 +125,8 @@ pub struct Guards {
     pub ui: Option<ui::Ui>,
     /// Whether nodes and services of other datacenters are shown with their address of the tag `wan`.
     pub translates_addresses: bool,
+    /// The links to other datacenters, on a server.
+    pub datacenters: Option<datacenters::Datacenters>,
 }
 
 /// The modules that do the work of the handlers. Cheap to clone.

@@ -174,9 +174,7 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         tags.insert("ft_fs", "1".to_owned());
         tags.insert(COMMANDS_TAG, COMMANDS.to_string());
         tags.insert(VERSION_TAG, SERVER_VERSION.to_string());
-        if let Some(port) = config.ports.serf_wan {
-            tags.insert("wan_join_port", port.to_string());
-        }
+        tags.extend(super::datacenters::tags(config));
         match expect {
             0 => {}
             1 if config.dev && !config.bootstrap => {}

@@ -9,6 +9,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
 use super::NodeError;
+use super::datacenters::Port;
 use super::endpoints::{self, Endpoint, Sockets};
 use super::kept_ports::KeptPorts;
 use crate::config::Config;
@@ -22,6 +23,8 @@ pub(super) const BACKLOG: i32 = 1024;
 pub(super) struct Ports {
     /// The port for other servers and for agents. Only a server has this port.
     pub(super) peers: Option<TcpListener>,
+    /// The port for other datacenters.
+    pub(super) wan: Port,
     /// Gossip, over TCP and UDP.
     pub(super) gossip: gossip::Sockets,
     /// The HTTP API and the DNS server.
@@ -44,6 +47,7 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
         tcp: tcp("serf_lan", gossip, open_port(Type::STREAM, gossip))?,
         udp: udp("serf_lan", gossip, open_port(Type::DGRAM, gossip))?,
     };
+    let wan = Port::open(config)?;
     super::etcd::check_addresses(config)?;
     // These come last, because systemd keeps them open even if the start fails.
     let mut clients = Vec::new();
@@ -52,7 +56,7 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
         clients.push((endpoint, sockets));
     }
     let (networks, containers) = (kept.networks.take(), std::mem::take(&mut kept.containers));
-    Ok(Ports { peers, gossip, clients, networks, containers })
+    Ok(Ports { peers, wan, gossip, clients, networks, containers })
 }
 
 pub(super) fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {
@@ -98,6 +102,9 @@ pub(super) fn failure(option: &'static str, at: SocketAddr, error: &io::Error) -
     let advice = match error.kind() {
         ErrorKind::AddrInUse => {
             format!(". Is an agent running already? Otherwise choose another ports.{option}")
+        }
+        ErrorKind::AddrNotAvailable if option == "serf_wan" => {
+            ". serf_wan (-serf-wan-bind) must be an address of this host".into()
         }
         ErrorKind::AddrNotAvailable | ErrorKind::InvalidInput => {
             ". bind_addr (-bind) must be an address of this host, and not a link-local one".into()

@@ -35,6 +35,8 @@ pub(super) struct LocalNode {
     pub(super) identity: Identity,
     /// The certificates that the configuration names.
     pub(super) certificates: Certificates,
+    /// The options for TLS between nodes, if they name any file.
+    pub(super) configured: Option<access::Configured>,
 }
 
 impl LocalNode {
@@ -49,8 +51,9 @@ impl LocalNode {
         let keyring = keyring::load(&config, data_dir)?;
         secure::delete_old_replica(data_dir)?;
         let (address, certificates) = (advertised(&config)?, Certificates::load(&config)?);
+        let configured = certificates.configured(&config)?;
         let tls = access::TlsOptions {
-            configured: certificates.configured(&config)?,
+            configured: configured.clone(),
             names: super::certificates::own_names(&config, &address),
         };
         let own = secure::load(&config, id, data_dir, &keyring, tls)?;
@@ -70,6 +73,7 @@ impl LocalNode {
             keyring,
             identity: own,
             certificates,
+            configured,
         })
     }
 }

@@ -17,6 +17,7 @@ mod admin_socket;
 mod backups;
 mod certificates;
 mod data_dir;
+mod datacenters;
 mod debug_config;
 mod definitions;
 mod endpoints;

@@ -400,6 +400,7 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         backups: None,
         engines: None,
         mirror: None,
+        datacenters: None,
         ui: local.config.ui.then(ui::Ui::with_tokens),
         acl: None,
         replica: replica.cloned(),
@@ -451,6 +452,7 @@ mod tests {
         let (keys, tls) = (Keyring::off(), access::TlsOptions::default());
         let own = secure::load(&config(""), Uuid::nil(), empty.path(), &keys, tls).unwrap();
         let local = |fragment: &str| LocalNode {
+            configured: None,
             config: config(fragment),
             identity: own.clone(),
             certificates: crate::node::certificates::Certificates::load(&config("")).unwrap(),

@@ -107,6 +107,9 @@ impl Node {
                 Some(request) = self.leave_requests.recv() => return End::Leave(request),
                 why = self.core.role.fault() => return End::Failed(NodeError::Fault(why)),
                 why = self.core.gossip.join_failed() => return End::Failed(NodeError::Alone(why)),
+                Some(error) = async { self.wan.as_mut()?.join_failure().await } => {
+                    return End::Failed(error);
+                }
                 // Without the task that panicked, the node would look healthy but not work. So the
                 // node stops.
                 () = self.core.tasks.failed() => {
@@ -125,6 +128,9 @@ impl Node {
     /// `request` and all other waiting requests to leave are answered as soon as the members have
     /// been notified.
     async fn leave(&mut self, request: Option<LeaveRequest>, signals: &mut Signals) {
+        if let Some(wan) = &self.wan {
+            wan.links.leave().await;
+        }
         self.core.role.step_down().await;
         self.core.gossip.leave().await;
         self.leave_requests.close();
@@ -157,6 +163,9 @@ impl Node {
         let aborted = self.api_tasks.stop(API_STOP_MAX).await;
         if aborted > 0 {
             tracing::info!(aborted, "aborted requests that took too long to finish");
+        }
+        if let Some(wan) = self.wan {
+            wan.stop(&self.core).await;
         }
         self.core.role.stop().await;
         let aborted = self.core.tasks.stop(CORE_STOP_MAX).await;

@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use super::certificates::Certificates;
+use super::datacenters::Wan;
 use super::definitions::Definitions;
 use super::endpoints::{self, Endpoint, Servers, Sockets};
 use super::local::LocalNode;
@@ -45,6 +46,7 @@ pub(super) struct Core {
     pub(super) client: Client,
     pub(super) acl: acl::Resolver,
     pub(super) gossip: Gossip,
+    pub(super) members: watch::Receiver<MemberList>,
     pub(super) agent: Agent,
     pub(super) metrics: Metrics,
     pub(super) tasks: Tasks,
@@ -53,6 +55,8 @@ pub(super) struct Core {
 /// A running node.
 pub(super) struct Node {
     pub(super) core: Core,
+    /// The links to other datacenters, on a server.
+    pub(super) wan: Option<Wan>,
     pub(super) watches: Watches,
     pub(super) dns: DnsServer,
     /// The tasks of the HTTP API, the DNS server and the watches. They are stopped before the
@@ -131,9 +135,9 @@ impl Core {
                 tasks.shutdown(),
             ));
         }
-        tasks.spawn(relay::events(events, members, agent.clone(), wake, tasks.shutdown()));
+        tasks.spawn(relay::events(events, members.clone(), agent.clone(), wake, tasks.shutdown()));
         gauges::register(&metrics, role.replica(), gossip.clone());
-        Ok(Self { role, client, acl, gossip, agent, metrics, tasks })
+        Ok(Self { role, client, acl, gossip, members, agent, metrics, tasks })
     }
 }
 
@@ -157,8 +161,7 @@ impl Node {
         definitions.register(&core.agent, &local.data_dir).await?;
 
         let (client, api_tasks) = (core.client.clone(), Tasks::new());
-        let networks = Directory::new(client.clone(), members(core.gossip.clone()))
-            .with_outdated(outdated(core.gossip.clone()));
+        let networks = directory(&core);
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
         let backends = Backends {
@@ -180,6 +183,8 @@ impl Node {
         let dns = DnsServer::new(options::dns(config, recursors, core.metrics.clone()), client)
             .with_translation(config.wan.translates_addresses);
         let mut guards = options::guards(local, core.role.replica());
+        let wan = Wan::start(local, &core, ports.wan, &api_tasks);
+        guards.datacenters = wan.as_ref().map(|wan| wan.links.clone());
         guards.acl = Some(core.acl.clone());
         tokens::guard_dns(core.acl.clone(), dns.clone(), core.client.clone(), &api_tasks);
         let tunnels = Tunnels::start(local, &core);
@@ -202,11 +207,10 @@ impl Node {
             tasks: api_tasks.clone(),
         };
         register_containers(local, &core, (networks, ports.networks), answering, &tunnels);
-        log_start(local);
-        core.tasks.spawn(release_after_bursts(core.tasks.shutdown()));
-        core.tasks.spawn(systemd::feed_watchdog(core.tasks.shutdown()));
+        finish_start(local, &core.tasks);
         Ok(Self {
             core,
+            wan,
             watches,
             dns,
             api_tasks,
@@ -283,6 +287,11 @@ fn start_networking(
     docker::Networking { dns, overlay }
 }
 
+fn directory(core: &Core) -> Directory {
+    Directory::new(core.client.clone(), members(core.gossip.clone()))
+        .with_outdated(outdated(core.gossip.clone()))
+}
+
 /// Returns a function that describes the members of the cluster for the networks.
 fn members(gossip: Gossip) -> impl Fn() -> overlay::Members + Send + Sync + 'static {
     move || {
@@ -336,7 +345,9 @@ fn size(members: watch::Receiver<MemberList>) -> impl Fn() -> usize + Send + Syn
     move || members.borrow().len()
 }
 
-fn log_start(local: &LocalNode) {
+fn finish_start(local: &LocalNode, tasks: &Tasks) {
+    tasks.spawn(release_after_bursts(tasks.shutdown()));
+    tasks.spawn(systemd::feed_watchdog(tasks.shutdown()));
     let config = &local.config;
     tracing::info!(
         node = config.node_name,

@@ -6,6 +6,7 @@ mod cut;
 mod distance;
 mod dns;
 mod internet;
+mod joining;
 mod queries;
 pub(crate) mod sites;
 mod upgrade;

@@ -14,10 +14,10 @@ use crate::real_clients::peers;
 pub(super) const LIMIT: Duration = Duration::from_mins(1);
 
 /// The file `ca.pem`, and the certificates that it has signed.
-pub(super) struct Authority(TempDir);
+pub(crate) struct Authority(TempDir);
 
 impl Authority {
-    pub(super) fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let this = Self(TempDir::new().unwrap());
         let subject = Subject { name: name.to_owned(), days: 100, ..Subject::default() };
         this.save("ca", &issue::authority(&subject).unwrap());
@@ -35,7 +35,7 @@ impl Authority {
     }
 
     /// Writes `STEM.pem` and `STEM.key`, and returns the options that name them.
-    pub(super) fn issue(&self, stem: &str, name: &str, days: i64) -> String {
+    pub(crate) fn issue(&self, stem: &str, name: &str, days: i64) -> String {
         let dns_names = vec![name.to_owned()];
         let subject = Subject { name: name.to_owned(), dns_names, days, ..Subject::default() };
         let (ca, key) = (self.path("ca.pem"), self.path("ca.key"));
@@ -43,7 +43,7 @@ impl Authority {
         format!("cert_file = \"{0}.pem\" key_file = \"{0}.key\"", self.path(stem))
     }
 
-    pub(super) fn option(&self) -> String {
+    pub(crate) fn option(&self) -> String {
         format!("ca_file = {:?}", self.path("ca.pem"))
     }
 
@@ -59,7 +59,7 @@ pub(super) async fn over_https(agent: &Agent, name: &str, rest: &str) -> (i32, S
     command(&line.split_whitespace().collect::<Vec<_>>(), &[("CONSUL_HTTP_SSL", "true")]).await
 }
 
-pub(super) async fn until_logged(agent: &Agent, text: &str) {
+pub(crate) async fn until_logged(agent: &Agent, text: &str) {
     let probe = || async { agent.logged(text).pop() };
     until(&format!("{} logs {text}", agent.name()), LIMIT, probe).await;
 }

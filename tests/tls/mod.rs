@@ -1,5 +1,5 @@
 //! TLS: HTTPS, DNS over TLS and HTTPS, the commands that make certificates, and TLS between nodes.
 
 mod between_nodes;
-mod files;
+pub(crate) mod files;
 mod https;

@@ -48,6 +48,8 @@ networkPolicy:
   enabled: true
   clients:
     - podSelector: {}
+  datacenters:
+    - ipBlock: { cidr: 192.0.2.0/24 }
 monitoring:
   serviceMonitor:
     enabled: true

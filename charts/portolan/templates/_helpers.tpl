@@ -158,6 +158,7 @@ spec:
         - { name: dns-udp, containerPort: 8600, protocol: UDP }
         {{- if eq .role "server" }}
         - { name: server, containerPort: 8300 }
+        - { name: links, containerPort: 8302 }
         {{- end }}
         - { name: gossip-tcp, containerPort: 8301 }
         - { name: gossip-udp, containerPort: 8301, protocol: UDP }

@@ -25,4 +25,10 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- with .Values.networkPolicy.datacenters }}
+    - ports:
+        - { port: links }
+      from:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
 {{- end }}

@@ -26,6 +26,7 @@ spec:
   ports:
     - { name: http, port: 8500, targetPort: http }
     - { name: server, port: 8300, targetPort: server }
+    - { name: links, port: 8302, targetPort: links }
     - { name: gossip-tcp, port: 8301, targetPort: gossip-tcp }
     - { name: gossip-udp, port: 8301, targetPort: gossip-udp, protocol: UDP }
 ---

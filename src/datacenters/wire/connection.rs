@@ -99,21 +99,10 @@ impl Connection {
         self.0.last_received.lock().elapsed()
     }
 
-    fn time_until_suspect(&self) -> Duration {
-        let limit = self.round_trip() * SUSPECT_AFTER_ROUND_TRIPS;
-        limit.clamp(SUSPECT_AFTER, SILENCE_MAX / 2).saturating_sub(self.silence())
-    }
-
     /// Whether the connection is closed, or has been silent for unusually long.
     pub(crate) fn is_suspect(&self) -> bool {
-        self.is_closed() || self.time_until_suspect().is_zero()
-    }
-
-    /// Waits until [`Self::is_suspect`]. Cancel safe.
-    pub(crate) async fn suspect(&self) {
-        while !self.is_suspect() && timeout(self.time_until_suspect(), self.closed()).await.is_err()
-        {
-        }
+        let limit = self.round_trip() * SUSPECT_AFTER_ROUND_TRIPS;
+        self.is_closed() || self.silence() >= limit.clamp(SUSPECT_AFTER, SILENCE_MAX / 2)
     }
 
     /// Ends all calls of both sides at once. The driver reports the cause to the other side.

@@ -8,7 +8,7 @@ use client::Secret;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{advance, timeout};
 
 use super::connection::Connection;
 use super::error::{CallError, Refusal, SentRefusal, WireError};
@@ -90,7 +90,8 @@ async fn both_sides_call_and_the_cause_of_the_end_arrives() {
     });
     for side in &sides {
         assert_eq!(side.call("text".into()).await.unwrap(), "text");
-        assert!(timeout(Duration::from_secs(20), side.suspect()).await.is_err());
+        assert!(timeout(Duration::from_secs(20), side.closed()).await.is_err());
+        assert!(!side.is_suspect());
         assert_eq!(side.round_trip(), Duration::ZERO);
     }
     sides[0].close(Some(Refusal::Unlinked));
@@ -105,7 +106,9 @@ async fn silence_makes_a_slow_connection_suspect_later_and_then_ends_it() {
         let (connection, driver) =
             Connection::new(Box::new(stream), Duration::from_millis(round_trip));
         tasks.spawn(driver.run(|_| pending()));
-        connection.suspect().await;
+        while !connection.is_suspect() {
+            advance(Duration::from_millis(100)).await;
+        }
         assert_eq!(connection.silence().as_secs(), suspect_after);
         assert_eq!(connection.call(Bytes::new()).await, Err(CallError::Unknown));
         assert_eq!(tasks.join_all().await, [WireError::Silent]);
