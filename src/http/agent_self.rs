@@ -10,10 +10,11 @@ use axum::http::header::USER_AGENT;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+use super::agent_members::wan_members;
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::wire::{CoordinateJson, MemberJson};
-use crate::client::ClusterStatus;
+use crate::client::{ClusterStatus, Links as _};
 use crate::model::{CONSUL_VERSION, CheckKind, Member, MemberStatus, host_port};
 
 /// `GET /v1/agent/version`.
@@ -153,21 +154,19 @@ fn stats(call: &Call, status: Option<&ClusterStatus>, members: &[Arc<Member>]) -
     let mut stats = json!({
         "agent": registration_stats(call),
         "build": {"prerelease": "", "revision": "", "version": CONSUL_VERSION},
-        "consul": status.map_or_else(|| client_stats(members), server_stats),
+        "consul": status.map_or_else(|| client_stats(members), |status| server_stats(call, status)),
         "runtime": runtime_stats(),
-        "serf_lan": serf_stats(call, &members.iter().collect::<Vec<_>>()),
+        "serf_lan": serf_stats(call, &members.iter().map(Arc::as_ref).collect::<Vec<_>>()),
     });
     if let Some(status) = status {
         stats["raft"] = raft_stats(status);
-        // The WAN pool consists of the servers of all data centers, and there is one data center.
-        let servers = members.iter().filter(|member| member.server_port > 0);
-        stats["serf_wan"] = serf_stats(call, &servers.collect::<Vec<_>>());
+        stats["serf_wan"] = serf_stats(call, &wan_members(call).iter().collect::<Vec<_>>());
     }
     stats
 }
 
 /// Statistics of gossip among these members.
-fn serf_stats(call: &Call, members: &[&Arc<Member>]) -> Value {
+fn serf_stats(call: &Call, members: &[&Member]) -> Value {
     let count = |status| members.iter().filter(|it| it.status == status).count().to_string();
     json!({
         "encrypted": call.backends.gossip.is_encrypted().to_string(),
@@ -179,11 +178,13 @@ fn serf_stats(call: &Call, members: &[&Arc<Member>]) -> Value {
 }
 
 /// Statistics about the cluster, if this agent is a server.
-fn server_stats(status: &ClusterStatus) -> Value {
+fn server_stats(call: &Call, status: &ClusterStatus) -> Value {
+    let others =
+        call.common.guards.datacenters.as_ref().map_or(0, |links| links.datacenters().len());
     json!({
         "acl": "disabled",
         "bootstrap": (status.servers.len() == 1).to_string(),
-        "known_datacenters": "1",
+        "known_datacenters": (others + 1).to_string(),
         "known_servers": status.servers.len().to_string(),
         "leader": status.is_leader.to_string(),
         "leader_addr": status.leader.clone().unwrap_or_default(),

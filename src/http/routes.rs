@@ -431,7 +431,7 @@ static ROUTES: &[Route] = &[
     operator(
         PUT,
         "/v1/agent/force-leave/",
-        Immediate(agent_members::force_leave),
+        Async(|call| Box::pin(agent_members::force_leave(call))),
         "removes a failed member",
     ),
     agent(

@@ -279,13 +279,17 @@ const AGENT: &[Request] = &[
         "/v1/agent/join/<address>",
         "/v1/agent/join/127.0.0.1",
         "Joins the cluster that the address belongs to.",
-    ),
+    )
+    .with(&[("wan", "links this datacenter to that of the server at the address")]),
     put(
         "/v1/agent/force-leave/<node>",
         "/v1/agent/force-leave/h7",
         "Makes a member that failed leave the cluster at once. An unknown name is an error.",
     )
-    .with(&[("prune", "removes it from the list of members too")])
+    .with(&[
+        ("prune", "removes it from the list of members too"),
+        ("wan", "takes the name only as `NODE.DATACENTER`"),
+    ])
     .completion(Completion::Status(500)),
     put(
         "/v1/agent/maintenance",
@@ -332,7 +336,7 @@ const CATALOG: &[Request] = &[
         r#"{"Node":"h9","Address":"10.0.0.9","Service":{"ID":"db1","Service":"db","Port":5432},
  "Check":{"Name":"db alive","Status":"passing","ServiceID":"db1"}}"#,
     ),
-    get("/v1/catalog/datacenters", "/v1/catalog/datacenters", "Lists the datacenters."),
+    get("/v1/catalog/datacenters", "/v1/catalog/datacenters", "Lists the datacenters, the nearest first."),
     read("/v1/catalog/nodes", "/v1/catalog/nodes", "Lists the nodes.").with(&[FILTER, NEAR, META]),
     read("/v1/catalog/services", "/v1/catalog/services", "Lists the names of services with their tags.")
         .with(&[FILTER, META]),
@@ -434,7 +438,7 @@ const QUERIES: &[Request] = &[
 ];
 
 const COORDINATES: &[Request] = &[
-    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the coordinates of the servers."),
+    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the coordinates of the servers of all datacenters. Only the distances from this datacenter are measured."),
     read("/v1/coordinate/nodes", "/v1/coordinate/nodes", "Lists the coordinates of all nodes."),
     put("/v1/coordinate/update", "/v1/coordinate/update", "Writes the coordinates of a node.").body(
         r#"{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#,

@@ -26,6 +26,7 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 
 /// What is added to a response and does not come from the handler's outcome.
 #[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(in crate::http) struct Extras {
     /// The client that reads for a token. It knows whether the answer lacks something.
     pub(in crate::http) acting: Option<Client>,

@@ -46,15 +46,17 @@ impl<'a> MemberJson<'a> {
         }
     }
 
-    /// Converts a server as a member of Consul's WAN cluster: its name is `node.datacenter`, and
-    /// `port` is its Serf WAN port.
-    pub(in crate::http) fn of_wan(member: &'a Member, port: Option<u16>) -> Self {
-        let name = format!("{}.{}", member.name, member.datacenter);
-        let mut shown = Self { name, ..Self::of(member) };
-        shown.port = port.unwrap_or_default();
+    /// Converts a server as a member of Consul's WAN cluster.
+    pub(in crate::http) fn of_wan(member: &'a Member) -> Self {
+        let mut shown = Self { name: wan_name(member), ..Self::of(member) };
         shown.tags.remove("wan_join_port");
         shown
     }
+}
+
+/// The name of a server among those of all datacenters.
+pub(in crate::http) fn wan_name(server: &Member) -> String {
+    format!("{}.{}", server.name, server.datacenter)
 }
 
 /// Returns the member's own tags, and adds the tags of a Consul agent that the member doesn't set.
@@ -116,7 +118,8 @@ mod tests {
             )
         );
         let agent = Member { server_port: 0, ..member };
-        let shown = MemberJson::of_wan(&agent, Some(8302));
+        let agent = Member { port: 8302, ..agent };
+        let shown = MemberJson::of_wan(&agent);
         assert_eq!((shown.name.as_str(), shown.tags["role"].as_str()), ("n.dc1", "node"));
         assert_eq!(shown.port, 8302);
     }

@@ -22,7 +22,7 @@ pub(super) use check::{CheckJson, duration};
 pub(super) use coordinate::{CoordinateJson, DatacenterCoordinatesJson, NodeCoordinateJson};
 pub(super) use event::EventJson;
 pub(super) use kv::KvListJson;
-pub(super) use member::MemberJson;
+pub(super) use member::{MemberJson, wan_name};
 pub(super) use prepared::{
     ExecutionJson, ExplainedJson, NAME_PREFIX_MATCH, PreparedJson, ReadInfoJson,
 };
