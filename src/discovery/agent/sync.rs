@@ -145,7 +145,9 @@ fn same_node(mine: &Node, other: &Node) -> bool {
     let parts = |node: &Node| {
         (node.id.clone(), node.address.clone(), node.tagged_addresses.clone(), node.meta.clone())
     };
-    mine.name.eq_ignore_ascii_case(&other.name) && parts(mine) == parts(other)
+    mine.name.eq_ignore_ascii_case(&other.name)
+        && mine.datacenter == other.datacenter
+        && parts(mine) == parts(other)
 }
 
 /// Whether two services are equal except for their tags.
