@@ -84,6 +84,7 @@ pub(super) async fn own(call: Call) -> Outcome {
     if !warnings.is_empty() {
         shown["Problems"]["Certificates"] = json!(warnings);
     }
+    super::links::describe_port(&call, &mut shown);
     describe_etcd(&call, &mut shown);
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {

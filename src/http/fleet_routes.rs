@@ -6,7 +6,7 @@ use axum::http::Method;
 use super::caller::Right;
 use super::routes::Handler::{self, Async, Immediate};
 use super::routes::Route;
-use super::{compose, engines, nodes};
+use super::{compose, engines, links, nodes};
 
 const GET: Method = Method::GET;
 const PUT: Method = Method::PUT;
@@ -110,6 +110,24 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "/v1/internal/join-line",
         Async(|call| Box::pin(nodes::join_line(call, true))),
         "replaces the join secret",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/datacenter-invite",
+        Async(|call| Box::pin(links::invite(call))),
+        "an invitation for another datacenter",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/datacenter-link",
+        Async(|call| Box::pin(links::link(call))),
+        "makes a link with an invitation",
+    ),
+    fleet(
+        DELETE,
+        "/v1/internal/datacenter/",
+        Async(|call| Box::pin(links::unlink(call))),
+        "removes a link",
     ),
     project(
         GET,

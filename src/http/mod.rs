@@ -35,6 +35,7 @@ mod json;
 mod keyring;
 mod keyring_links;
 mod kv;
+mod links;
 mod load;
 mod metrics;
 mod monitor;

@@ -20,8 +20,8 @@ use super::caller::Right;
 use super::fleet_routes::FLEET_ROUTES;
 use super::{
     agent_health, agent_host, agent_members, agent_registrations, agent_self, autopilot, catalog,
-    coordinate, event, health, keyring, kv, metrics, monitor, network, operator, prepared, session,
-    snapshot, status, txn, unsupported, web,
+    coordinate, event, health, keyring, kv, links, metrics, monitor, network, operator, prepared,
+    session, snapshot, status, txn, unsupported, web,
 };
 use crate::gossip::KeyringOperation;
 
@@ -619,6 +619,12 @@ static ROUTES: &[Route] = &[
         "/v1/snapshot",
         Async(|call| Box::pin(snapshot::restore(call))),
         "restores everything",
+    ),
+    operator(
+        GET,
+        "/v1/internal/datacenters",
+        Async(|call| Box::pin(links::list(call))),
+        "the state of the other datacenters",
     ),
     operator(
         GET,

@@ -17,7 +17,8 @@ use requests::REQUESTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
-const OWN_ROUTES: [&str; 3] = ["/metrics", "/ui/", "/v1/internal/state"];
+const OWN_ROUTES: [&str; 4] =
+    ["/metrics", "/ui/", "/v1/internal/datacenters", "/v1/internal/state"];
 /// The routes of the networks. Consul doesn't have them either, but they have requests.
 const NETWORK_ROUTES: [&str; 5] = [
     "/v1/internal/network/",
@@ -27,7 +28,7 @@ const NETWORK_ROUTES: [&str; 5] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 25] = [
+pub(crate) const FLEET_ROUTES: [&str; 28] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -39,6 +40,9 @@ pub(crate) const FLEET_ROUTES: [&str; 25] = [
     "/v1/internal/secure-local-users",
     "/v1/internal/secure-traffic",
     "/v1/internal/join-line",
+    "/v1/internal/datacenter-invite",
+    "/v1/internal/datacenter-link",
+    "/v1/internal/datacenter/",
     "/v1/internal/compose/volumes",
     "/v1/internal/compose/alerts",
     "/v1/internal/compose/backups",

@@ -1,0 +1,88 @@
+//! The routes that make, list and remove the links to other datacenters. Consul has none of them.
+
+use axum::http::StatusCode;
+use datacenters::{Datacenters, LinkError};
+use serde_json::{Value, json};
+use status::DatacenterView;
+
+use super::call::{Call, Outcome};
+use super::error::Failure;
+use super::json::{self, Fields};
+
+/// Maximum length of a body with a line or with addresses, in bytes.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// `GET /v1/internal/datacenters`: the other datacenters, the nearest first.
+pub(super) async fn list(call: Call) -> Outcome {
+    let all = call.backends.client.datacenters().await?;
+    Ok(call.json(&all.into_iter().map(DatacenterView::from).collect::<Vec<_>>()))
+}
+
+/// `PUT /v1/internal/datacenter-invite`. The body may have `Addresses`.
+pub(super) async fn invite(mut call: Call) -> Outcome {
+    let body = read_body(&mut call).await?;
+    let mut fields = Fields::of(&body, "Invitation").map_err(Failure::decode)?;
+    let addresses = fields.strings("Addresses").map_err(Failure::decode)?.unwrap_or_default();
+    fields.finish().map_err(Failure::decode)?;
+    let invitation = links(&call)?.invite(&addresses).await.map_err(failure)?;
+    Ok(call.json(&json!({
+        "Line": invitation.line,
+        "Addresses": invitation.addresses,
+        "ValidSeconds": invitation.valid_for.as_secs(),
+        "Datacenter": call.options.datacenter,
+        "RequiresTokens": requires_tokens(&call),
+    })))
+}
+
+/// `PUT /v1/internal/datacenter-link`. The body has the `Line` of an invitation.
+pub(super) async fn link(mut call: Call) -> Outcome {
+    let body = read_body(&mut call).await?;
+    let mut fields = Fields::of(&body, "Link").map_err(Failure::decode)?;
+    let line = fields.string("Line").map_err(Failure::decode)?;
+    fields.finish().map_err(Failure::decode)?;
+    let name = links(&call)?.link(&line).await.map_err(failure)?;
+    Ok(call.json(&json!({
+        "Name": name,
+        "Datacenter": call.options.datacenter,
+        "RequiresTokens": requires_tokens(&call),
+    })))
+}
+
+/// `DELETE /v1/internal/datacenter/<name>`.
+pub(super) async fn unlink(call: Call) -> Outcome {
+    links(&call)?.unlink(call.required("Missing datacenter name")?).await.map_err(failure)?;
+    Ok(call.json(&true))
+}
+
+/// Adds to `agent/self` why other datacenters can't connect to this server. A cluster without links needs no port.
+pub(super) fn describe_port(call: &Call, shown: &mut Value) {
+    let Ok(links) = links(call) else { return };
+    let is_needed = call.options.serf_wan_port.is_some() && !links.links().is_empty();
+    if let Some(why) = links.port_problem().filter(|_| is_needed) {
+        shown["Problems"]["Links"] =
+            json!([format!("other datacenters can't connect to this server: {why}")]);
+    }
+}
+
+async fn read_body(call: &mut Call) -> Result<Value, Failure> {
+    let body = call.body(BODY_BYTES_MAX, "limits").await?;
+    if body.is_empty() { Ok(json!({})) } else { json::parse(&body).map_err(Failure::decode) }
+}
+
+fn links(call: &Call) -> Result<&Datacenters, Failure> {
+    let links = call.common.guards.datacenters.as_ref();
+    links.ok_or_else(|| Failure::new(StatusCode::CONFLICT, "This server runs without links"))
+}
+
+fn requires_tokens(call: &Call) -> bool {
+    call.common.guards.acl.as_ref().is_some_and(|acl| acl.mode().denies)
+}
+
+fn failure(error: LinkError) -> Failure {
+    match error {
+        LinkError::Unavailable(error) => error.into(),
+        LinkError::UnknownDatacenter(_) => Failure::new(StatusCode::NOT_FOUND, error.to_string()),
+        _ if error.is_callers_fault() => Failure::bad(error.to_string()),
+        _ => Failure::new(StatusCode::CONFLICT, error.to_string()),
+    }
+}
