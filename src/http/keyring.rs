@@ -99,7 +99,7 @@ async fn carry_out(
                 pools.push(Pool { is_wan: false, datacenter, outcome: found.members });
             }
             Err(why) => {
-                failures.push(format!("{datacenter} (LAN) error: {}", Failure::from(why).text))
+                failures.push(format!("{datacenter} (LAN) error: {}", Failure::from(why).text));
             }
         }
     }

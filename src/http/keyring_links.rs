@@ -3,6 +3,7 @@
 
 use access::Stage;
 use client::{Client, Secret};
+use datacenters::{Datacenters, LinkKind};
 use futures::future::join_all;
 use uuid::Uuid;
 
@@ -30,16 +31,25 @@ pub(super) async fn ask_all(
         return Vec::new();
     }
     let client = &call.backends.client.on_behalf_of(call.remote_credential());
-    let asked = joined(call).await.into_iter().map(|name| async move {
+    let asked = joined(call).into_iter().map(|name| async move {
         let outcome = ask(client, &name, keys, operation).await.transpose()?;
         Some((name, outcome))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-async fn joined(call: &Call) -> Vec<String> {
-    let all = call.backends.client.datacenters().await.unwrap_or_default();
-    all.into_iter().map(|datacenter| datacenter.name).collect()
+/// The datacenters whose way doesn't begin with an invited link. Such a link needs no gossip key, so neither a
+/// change of keys nor an outage there should affect the other side.
+fn joined(call: &Call) -> Vec<String> {
+    let all = call.common.guards.datacenters.as_ref().map(Datacenters::links).unwrap_or_default();
+    let is_joined = |name: &String| {
+        all.iter().any(|link| link.datacenter.name == *name && link.kind == Some(LinkKind::Joined))
+    };
+    let asked = all.iter().filter(|link| match link.kind {
+        Some(_) => is_joined(&link.datacenter.name),
+        None => link.datacenter.via.as_ref().is_some_and(is_joined),
+    });
+    asked.map(|link| link.datacenter.name.clone()).collect()
 }
 
 async fn ask(

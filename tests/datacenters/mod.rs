@@ -5,6 +5,7 @@ mod api;
 mod cut;
 mod distance;
 mod dns;
+mod gossip;
 mod internet;
 mod joining;
 mod queries;

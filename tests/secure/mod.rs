@@ -5,6 +5,7 @@ mod alerts;
 mod backup;
 mod engines;
 mod fleet;
+mod links;
 mod mistakes;
 mod pages;
 mod peer;

@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::fleet::Member;
+use crate::harness::Agent;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The kinds of frames. Source: `raft::peer::frame`.
@@ -31,6 +32,16 @@ pub(super) struct Peer {
 impl Peer {
     /// It has the gossip `key`, and a copy of the certificate of `host`.
     pub(super) async fn new(server: &Member, key: Option<&str>, host: Option<&Member>) -> Self {
+        Self::in_datacenter("dc1", &server.agent, key, host).await
+    }
+
+    /// The same for a server of any datacenter.
+    pub(super) async fn in_datacenter(
+        name: &str,
+        server: &Agent,
+        key: Option<&str>,
+        host: Option<&Member>,
+    ) -> Self {
         let folder = TempDir::new().unwrap();
         let mut id = String::new();
         if let Some(member @ Member { agent, .. }) = host {
@@ -57,12 +68,12 @@ impl Peer {
         let identity = identity.unwrap();
         let options = ServerClientOptions {
             number: 4711,
-            datacenter: "dc1".to_owned(),
+            datacenter: name.to_owned(),
             patience: PATIENCE,
             streams: streams.clone(),
         };
         Self {
-            address: format!("{}:8300", server.agent.address()),
+            address: format!("{}:8300", server.address()),
             client: ServerClient::with_identity(&options, &identity),
             wire: Wire::new(identity, streams),
             _folder: folder,

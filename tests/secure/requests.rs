@@ -12,7 +12,7 @@ use base::model::{
     SessionSpec, Space, SpaceOperation, TxnOp,
 };
 use bytes::Bytes;
-use client::{Credential, Request, Response};
+use client::{Credential, Forwarded, LinkCall, Request, Response};
 use portolan::lifecycle::Tasks;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncReadExt as _;
@@ -26,7 +26,7 @@ use crate::harness::{command, is_consul, until};
 
 /// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+pub(super) enum Rank {
     /// It has no key of this cluster.
     Stranger,
     Removed,
@@ -35,14 +35,14 @@ enum Rank {
     Host,
     /// The host `a1`, whose records the requests name.
     Owner,
-    /// No caller over the network.
+    /// No caller over the network, but for the request that servers send to each other.
     Nobody,
 }
 use Rank::{Guest, Host, Nobody, Owner, Removed, Stranger};
 
 /// The purposes of connections are replication, control, snapshot, that of agents, and that of callbacks.
 const RAFT_PURPOSES: u32 = 3;
-const CALLBACK: u32 = 4;
+pub(super) const CALLBACK: u32 = 4;
 const AUTHORITY: &str = "\0access/cluster";
 
 #[tokio::test]
@@ -84,7 +84,10 @@ async fn each_certificate_gives_only_its_rights() {
         // The owner comes last, because it may end the lease.
         for (name, rank, peer) in callers.iter().filter(|it| it.1 != Owner).chain([&callers[7]]) {
             let answer = peer.send(&request).await;
-            if answer.as_ref().is_err_and(|why| is_refusal(why)) != (*rank < needed) {
+            let is_between_servers = *name == "a server" && matches!(request, Request::Holder(_));
+            if answer.as_ref().is_err_and(|why| is_refusal(why))
+                != (*rank < needed && !is_between_servers)
+            {
                 wrong.push(format!("{name}: {request:?}: {answer:?}"));
             }
             assert!(!format!("{answer:?}").contains("\\0access"), "{name} reads: {answer:?}");
@@ -175,7 +178,9 @@ fn is_refusal(why: &str) -> bool {
 }
 
 /// Each request, with the lowest rank that may send it.
-fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
+pub(super) fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
+    let (datacenter, credential) = ("dc2".to_owned(), Credential::Anonymous);
+    let forwarded = Forwarded { datacenter, credential, call: LinkCall::Status };
     let mut all = vec![
         (Removed, Request::Enrol(Box::default())),
         (Guest, Request::Status),
@@ -187,6 +192,9 @@ fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
         (Owner, Request::Renew(lease)),
         (Owner, Request::Post("a1".to_owned(), Bytes::new())),
         (Nobody, Request::Posts(0)),
+        (Guest, Request::Datacenters),
+        (Guest, Request::Forward(Box::new(forwarded))),
+        (Nobody, Request::Holder(Bytes::new())),
     ];
     all.extend(complete(commands(lease)).iter().map(|(rank, command)| (*rank, write(command))));
     for (rank, query) in complete(queries()) {
@@ -226,6 +234,8 @@ fn commands(lease: SessionId) -> Vec<(Rank, Command)> {
         (Nobody, Command::Kv(operation("\0host/", KvVerb::DeleteTree))),
         (Nobody, Command::Kv(operation("\0", KvVerb::DeleteTree))),
         (Nobody, Command::Kv(set("\0access/host/x"))),
+        (Nobody, Command::Kv(set("\0acl/token/x"))),
+        (Nobody, Command::Kv(set("\0datacenters/link/x"))),
         (Nobody, Command::Kv(set("\0of-a-later-version"))),
         (Owner, Command::Kv(set("\0sched/status/a1/shop"))),
         (Nobody, Command::Kv(set("\0sched/assign/a1/shop"))),
@@ -274,6 +284,8 @@ fn queries() -> Vec<(Rank, Query)> {
     let mut all = Vec::new();
     let keys = [(Guest, "a"), (Host, "\0host/"), (Nobody, "\0"), (Nobody, AUTHORITY)];
     for (rank, key) in keys.into_iter().chain([
+        (Nobody, "\0acl/"),
+        (Nobody, "\0datacenters/key"),
         (Nobody, "\0sched/"),
         (Nobody, "\0sched/project/shop"),
         (Guest, ""),
@@ -346,12 +358,12 @@ pub(super) fn operation(key: &str, verb: KvVerb) -> KvOp {
     KvOp { key: key.to_owned(), verb }
 }
 
-fn entry(key: &str) -> KvEntry {
+pub(super) fn entry(key: &str) -> KvEntry {
     let (key, value, index) = (key.into(), Bytes::new(), Index(1));
     KvEntry { key, value, flags: 0, session: None, lock_index: 0, create: index, modify: index }
 }
 
-fn session(id: SessionId) -> SessionSpec {
+pub(super) fn session(id: SessionId) -> SessionSpec {
     SessionSpec {
         id,
         name: "test".to_owned(),

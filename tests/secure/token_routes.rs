@@ -1,11 +1,13 @@
-//! Every route with no token, a wrong one, one for a project, a reading, a writing and a managing one.
+//! Every route with no token, a wrong one, one for a project, a reading, a writing and a managing one. Each
+//! comes to a host, and over a link from another datacenter.
 
 use portolan::http::{RouteText, routes};
 use serde_json::json;
 
 use super::fleet::Member;
+use crate::datacenters::sites::Site;
 use crate::endpoints::FLEET_ROUTES;
-use crate::harness::is_consul;
+use crate::harness::{Agent, is_consul};
 
 /// The kinds of callers. Each one may do all that those before it may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +54,7 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
         // It needs the right to use Docker, which the user of this test has.
         _ if is(&["/v1/internal/network-attach/"]) => Wrong,
         "OPTIONS" => Wrong,
+        _ if is(&["/v1/internal/datacenters"]) => Reading,
         _ if is(&of_the_mesh)
             || is(&["/ui/", "/v1/status/", "/v1/agent/version", "/v1/acl/replication"])
             || path.ends_with("/datacenters") =>
@@ -145,8 +148,11 @@ async fn each_token_gives_only_its_rights_on_each_route() {
     }
     let server = Member::create("s1").await;
     let line = server.line().await;
-    let (agent, other) =
-        tokio::join!(Member::join("a1", &line, &[]), Member::join("a2", &line, &[]));
+    let (agent, other, far) = tokio::join!(
+        Member::join("a1", &line, &[]),
+        Member::join("a2", &line, &[]),
+        Site::start("far", &[])
+    );
     let managing = server.ask("PUT", "/v1/acl/bootstrap", &json!({})).await;
     let callers = [
         (Wrong, "0b7f2a4e-58c1-4c7e-9d0a-3f6e1b2c4d5e".to_owned()),
@@ -156,7 +162,6 @@ async fn each_token_gives_only_its_rights_on_each_route() {
         (Writing, server.token("writing", &rules("write")).await.secret),
         (Managing, managing["SecretID"].as_str().unwrap().to_owned()),
     ];
-    server.run(&["secure", "-acl", "-yes"]).await;
 
     let mut all: Vec<_> = routes().collect();
     // What removes a record comes after its other routes, and the agent ends after the last one.
@@ -165,7 +170,12 @@ async fn each_token_gives_only_its_rights_on_each_route() {
         let is_service = it.path == "/v1/agent/service/deregister/";
         (it.path == "/v1/agent/leave", is_service, removes || it.method == "DELETE")
     });
-    let mut wrong = Vec::new();
+    far.run(&["datacenter", "link", &server.invitation().await]).await;
+    far.wait_until_reaches("dc1").await;
+    let mut wrong = link_without_tokens(&server, far.server(), &all).await;
+    server.run(&["secure", "-acl", "-yes"]).await;
+    wrong.extend(link_with_tokens(&server, far.server(), &all, &callers).await);
+    server.run(&["datacenter", "unlink", "far"]).await;
     // The last caller of each host stops it.
     for (member, last) in [(&other, Writing), (&agent, Managing), (&server, Managing)] {
         member.wait_for_deny().await;
@@ -176,13 +186,8 @@ async fn each_token_gives_only_its_rights_on_each_route() {
             if route.path == "/v1/agent/leave" && *rank >= Writing && *rank != last {
                 continue;
             }
-            let (status, text) = send(member, token, route, fixture.request(route)).await;
-            let is_refused = status == 403 || (route.path == "/v1/txn" && status == 409);
-            // These routes have no data, and say so to each caller that has any token.
-            let is_absent =
-                route.path.starts_with("/v1/acl/") && (matches!(status, 410 | 501) || text == "[]");
-            let shows_too_much = *rank < Reading && status == 200 && text.contains(WORD);
-            if (is_refused != (*rank < needed(route)) && !is_absent) || shows_too_much {
+            let (status, text) = send(&member.agent, token, route, fixture.request(route)).await;
+            if !is_right(route, *rank, status, &text) {
                 wrong.push(format!(
                     "{} {rank:?} {} {}: {status} {text}",
                     member.agent.name(),
@@ -190,20 +195,100 @@ async fn each_token_gives_only_its_rights_on_each_route() {
                     route.path
                 ));
             }
-            assert!(!is_refused || token.is_empty() || !text.contains(token), "{text}");
+            assert!(status == 200 || token.is_empty() || !text.contains(token), "{text}");
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
+fn is_right(route: &RouteText, rank: Rank, status: u16, text: &str) -> bool {
+    let is_refused = status == 403 || (route.path == "/v1/txn" && status == 409);
+    // These routes have no data, and say so to each caller that has any token.
+    let is_absent =
+        route.path.starts_with("/v1/acl/") && (matches!(status, 410 | 501) || text == "[]");
+    let shows_too_much = rank < Reading && status == 200 && text.contains(WORD);
+    (is_refused == (rank < needed(route)) || is_absent) && !shows_too_much
+}
+
+/// Sends a request for `dc1` to an agent of another datacenter. Returns `None` for a route that ignores `dc`, and
+/// for one that rightly refuses to leave its datacenter.
+async fn send_over_link(
+    far: &Agent,
+    token: &str,
+    route: &RouteText,
+    fixture: &Fixture,
+) -> Option<(u16, String)> {
+    let is = |all: &[&str]| all.iter().any(|start| route.path.starts_with(start));
+    if route.method == "OPTIONS"
+        || !is(&["/v1/"])
+        || is(&["/v1/agent/", "/v1/event/list", "/v1/operator/keyring"])
+    {
+        return None;
+    }
+    let (path, mut body) = fixture.request(route);
+    let path = format!("{}?dc=dc1", path.trim_end_matches("?enable=false"));
+    let path = if is(&["/v1/operator/raft/peer"]) {
+        format!("{path}&address=192.0.2.1:8300")
+    } else {
+        path
+    };
+    if route.method == "PUT" && is(&["/v1/catalog/"]) {
+        body = body.replacen('{', r#"{"Datacenter": "dc1","#, 1);
+    }
+    let (status, text) = send(far, token, route, (path, body)).await;
+    if is(&["/v1/internal/"]) && !is(&["/v1/internal/acl/", "/v1/internal/ui/"]) {
+        assert!(matches!(status, 400 | 403), "{} crosses a link: {status} {text}", route.path);
+        return None;
+    }
+    Some((status, text))
+}
+
+/// While tokens don't count, a link has the rights of a local user. Returns the answers that differ.
+async fn link_without_tokens(server: &Member, far: &Agent, all: &[RouteText]) -> Vec<String> {
+    let (fixture, mut wrong) = (Fixture::make(server, server, "open").await, Vec::new());
+    for route @ RouteText { method, path, .. } in all {
+        let Some((status, text)) = send_over_link(far, "", route, &fixture).await else { continue };
+        let is_of_operators =
+            *method != "GET" && (path.starts_with("/v1/operator/") || *path == "/v1/snapshot");
+        let is_right = if is_of_operators || (path.contains("/acl/") && needed(route) > Wrong) {
+            status != 200 || text == "[]"
+        } else {
+            status != 403
+        };
+        wrong.extend((!is_right).then(|| format!("link {method} {path}: {status} {text}")));
+    }
+    wrong
+}
+
+/// Tokens don't count at `far`, so only `server` can refuse. Returns the wrong answers.
+async fn link_with_tokens(
+    server: &Member,
+    far: &Agent,
+    all: &[RouteText],
+    callers: &[(Rank, String)],
+) -> Vec<String> {
+    let (fixture, mut wrong) = (Fixture::make(server, server, "link").await, Vec::new());
+    for route @ RouteText { method, path, .. } in all {
+        for (rank, token) in callers {
+            let Some((status, text)) = send_over_link(far, token, route, &fixture).await else {
+                continue;
+            };
+            if !is_right(route, *rank, status, &text) {
+                wrong.push(format!("link {rank:?} {method} {path}: {status} {text}"));
+            }
+        }
+    }
+    wrong
+}
+
 /// Returns the status, and the body unless it has no end.
 async fn send(
-    member: &Member,
+    agent: &Agent,
     token: &str,
     route: &RouteText,
     (path, body): (String, String),
 ) -> (u16, String) {
-    let url = format!("http://{}{path}", member.agent.http().address());
+    let url = format!("http://{}{path}", agent.http().address());
     let client = base::http_client::builder().build().unwrap();
     let request = client.request(route.method.parse().unwrap(), url).bearer_auth(token).body(body);
     let answer = request.send().await.expect(&path);

@@ -314,3 +314,20 @@ async fn the_fence_rises_with_each_leader_and_after_a_restore() {
     assert!(matches!(it.counters.lead("leader", &value, &one).await, Err(LeaseError::Ended)));
     it.server.end().await;
 }
+
+#[tokio::test]
+async fn an_older_server_does_not_count_as_one_in_a_linked_cluster() {
+    let version = Feature::Datacenters.version();
+    let fixture = Fixture::start(version).await;
+    let key = Collection::new(&fixture.client, "datacenters/").set("key", &Counter::default());
+    fixture.apply(key).await;
+    let own = Arc::clone(&fixture.server.members.borrow()[0]);
+    let (id, name) = ("old".to_owned(), "old".to_owned());
+    let mut old = Member { id, name, raft: own.raft + 1, ..Member::clone(&own) };
+    old.tags.insert(VERSION_TAG.to_owned(), (version - 1).to_string());
+    fixture.server.members.send_replace([own, Arc::new(old)].into());
+    let members = fixture.server.replica.inner.members();
+    assert_eq!(members.iter().map(|member| member.is_server()).collect::<Vec<_>>(), [true, false]);
+    assert!(fixture.client.supports(Feature::Datacenters));
+    fixture.server.end().await;
+}

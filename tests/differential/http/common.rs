@@ -105,10 +105,7 @@ fn known_differences(
         }
         ("POST", "/v1/query") if body == "null" => &[&QUERY_PANICS],
         ("PUT", "/v1/coordinate/update") if ["null", "{}"].contains(&body) => &[&PANICS],
-        ("PUT", "/v1/catalog/register" | "/v1/catalog/deregister")
-        | (_, "/v1/operator/keyring")
-            if query == "dc=nowhere" =>
-        {
+        ("PUT", "/v1/catalog/register" | "/v1/catalog/deregister") if query == "dc=nowhere" => {
             &[&OTHER_DATACENTER]
         }
         ("PUT", "/v1/snapshot") if query.is_empty() && body.is_empty() => &[&ARCHIVE_ERROR_TEXT],
