@@ -169,6 +169,10 @@ fn close_unlinked(state: &mut State) {
 impl SiteState {
     /// Records the present route. If the datacenter `is_gone`, no takeover is expected.
     fn observe(&mut self, name: &str, route: Option<Route>, is_gone: bool, now: Instant) -> Target {
+        if self.lost.is_none() && route.is_none() {
+            // Attempts to improve on the lost connection must not delay its takeover.
+            (self.needed, self.next_dial) = (None, self.next_dial.and(Some(now)));
+        }
         self.lost = self.lost.or(Some(now)).filter(|_| route.is_none());
         let is_recent = self.lost.is_some_and(|lost| now - lost < TAKEOVER_MAX);
         let (target, is_up) = match route {
