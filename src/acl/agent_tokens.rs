@@ -24,6 +24,8 @@ pub enum AgentToken {
     Recovery,
     /// DNS.
     Dns,
+    /// Copying tokens from the primary datacenter.
+    Replication,
 }
 
 /// Some of an agent's tokens. An empty secret means that there is none.
@@ -41,9 +43,26 @@ pub(super) struct Saved {
     pub(super) limits_local_users: bool,
     /// The tokens that were set through the HTTP API. They overrule those of the configuration.
     pub(super) tokens: AgentTokens,
+    /// One more of them. An earlier release could not read the file if it were in `tokens`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replication_token: Option<Secret>,
 }
 
 impl Saved {
+    pub(super) fn all_tokens(&self) -> AgentTokens {
+        let replication =
+            self.replication_token.clone().map(|secret| (AgentToken::Replication, secret));
+        self.tokens.clone().into_iter().chain(replication).collect()
+    }
+
+    pub(super) fn set_token(&mut self, kind: AgentToken, secret: Secret) {
+        if kind == AgentToken::Replication {
+            self.replication_token = Some(secret);
+        } else {
+            self.tokens.insert(kind, secret);
+        }
+    }
+
     pub(super) fn read(path: &Path) -> io::Result<Self> {
         match std::fs::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),

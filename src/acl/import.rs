@@ -6,16 +6,16 @@ use base::limits::{BACKUP_PART_BYTES, TXN_OPS_MAX};
 use base::model::{ACL_PREFIX, KvEntry, KvOp, KvVerb};
 
 use super::manage::touch;
-use super::records::{DNS_ID, EPOCH, POLICIES, ROLES, TOKENS, VERSION};
+use super::records::{COPIES, DNS_ID, EPOCH, POLICIES, ROLES, TOKENS, VERSION};
 use super::table::Table;
 
 /// The transactions that replace the tokens, policies and roles with `entries`. They remove the others last, so
-/// a token that is in both never fails. The token for DNS stays.
+/// a token that is in both never fails. The token for DNS and the copies from a primary datacenter stay.
 pub fn import(table: &Table, entries: &[KvEntry]) -> Vec<Vec<KvOp>> {
     let key = |kind: &str, id: &str| [ACL_PREFIX, kind, id].concat();
-    let tokens = table.tokens.keys().filter(|id| *id != DNS_ID).map(|id| key(TOKENS, id));
-    let present = tokens.chain(table.policies.keys().map(|id| key(POLICIES, id)));
-    let present = present.chain(table.roles.keys().map(|id| key(ROLES, id)));
+    let tokens = table.own.tokens.keys().filter(|id| *id != DNS_ID).map(|id| key(TOKENS, id));
+    let present = tokens.chain(table.own.policies.keys().map(|id| key(POLICIES, id)));
+    let present = present.chain(table.own.roles.keys().map(|id| key(ROLES, id)));
     let imported: BTreeSet<&str> = entries.iter().map(|entry| &*entry.key).collect();
     let gone =
         present.filter(|key| !imported.contains(key.as_str())).map(|key| (key, KvVerb::Delete));
@@ -24,7 +24,9 @@ pub fn import(table: &Table, entries: &[KvEntry]) -> Vec<Vec<KvOp>> {
     let marks = [EPOCH, VERSION].map(|name| (key(name, ""), touch()));
 
     let (mut all, mut bytes) = (Vec::<Vec<KvOp>>::new(), 0);
-    for (key, verb) in entries.iter().map(set).chain(gone).chain(marks) {
+    let copies = key(COPIES, "");
+    let own = entries.iter().filter(|entry| !entry.key.starts_with(&copies));
+    for (key, verb) in own.map(set).chain(gone).chain(marks) {
         if bytes > BACKUP_PART_BYTES || all.last().is_none_or(|last| last.len() == TXN_OPS_MAX) {
             all.push(Vec::new());
             bytes = 0;

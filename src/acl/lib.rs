@@ -9,7 +9,9 @@
 //! | both | `rules`, `parse`, `rights` | the rules of one policy; their text; those of one token together |
 //! | | `records`, `messages` | what is stored, and what agents and servers tell each other |
 //! | | `filter` | removes from an answer what a token may not read |
-//! | servers | `table`, `lookup` | the decoded records, and questions about them |
+//! | servers | `table`, `record_set`, `merged`, `lookup` | the decoded records, own and copied, and questions about them |
+//! | | `collect`, `trust` | the rights of a token; which tokens may deploy once there are several datacenters |
+//! | | `replication` | the copies from the primary datacenter |
 //! | | `check` | whether a token, or a host without one, may send a request |
 //! | | `manage`, `grants`, `import` | plans for changes of the records |
 //! | agents | `resolver`, `agent_tokens` | the rights of tokens, also without servers; the agent's own tokens |
@@ -28,21 +30,26 @@
 mod agent_tokens;
 mod callers;
 mod check;
+mod collect;
 mod filter;
 mod grants;
 mod import;
 mod lookup;
 mod manage;
+mod merged;
 mod messages;
 mod parse;
 mod projects;
+mod record_set;
 mod records;
+mod replication;
 mod resolver;
 mod rights;
 mod rules;
 mod table;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 pub use agent_tokens::{AgentToken, AgentTokens};
 pub use callers::{Seen, Sighting};
@@ -56,6 +63,9 @@ pub use parse::{names_projects, rules_error};
 pub use records::{ANONYMOUS_ID, ANONYMOUS_SECRET, DNS_ID, HIDDEN, MANAGEMENT_ID};
 pub use records::{Entry, Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity, Stamped};
 pub use records::{Templated, Token, entry};
+pub use replication::{
+    Batch, Comparison, CopyError, CopyRequest, Destination, Lookup, Replication, Update,
+};
 pub use resolver::{DownPolicy, Resolver, Settings};
 pub use rights::{Denied, Rights};
 pub use rules::{Level, Resource};

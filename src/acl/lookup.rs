@@ -20,7 +20,9 @@ pub fn look_up(
     let sees_secrets = rights.is_none_or(|it| it.allows(Resource::Acl, "", Level::Write));
     let shown = |token: &Stamped<Token>| {
         let mut token = table.with_present_links(token.clone());
-        if !sees_secrets && *question != Question::OwnToken {
+        let is_kept = rights.is_some_and(Rights::is_confined)
+            && table.is_kept_from_links(&token.record.secret.0);
+        if (!sees_secrets || is_kept) && *question != Question::OwnToken {
             HIDDEN.clone_into(&mut token.record.secret.0);
         }
         token
@@ -31,9 +33,7 @@ pub fn look_up(
         role
     };
     let has = |links: &[Link], id: &str| id.is_empty() || links.iter().any(|it| it.id == id);
-    if !matches!(question, Question::Mode(_) | Question::Rights(_) | Question::OwnToken) {
-        rights.map_or(Ok(()), |it| it.require(Resource::Acl, "", Level::Read))?;
-    }
+    rights.map_or(Ok(()), |rights| question.check(rights))?;
     Ok(match question {
         Question::Mode(_) => Told::Mode(table.mode(now)),
         Question::Rights(_) => {
@@ -52,24 +52,39 @@ pub fn look_up(
                     && (service.is_empty()
                         || record.grants.services.iter().any(|it| it.name == *service))
             };
-            Told::Tokens(
-                table.tokens.values().map(|it| &it.stored).filter(is_wanted).map(shown).collect(),
-            )
+            Told::Tokens(table.tokens().filter(is_wanted).map(shown).collect())
         }
         Question::Policy(selector) => {
             Told::Policies(table.policy(selector).into_iter().cloned().collect())
         }
-        Question::Policies => {
-            Told::Policies(table.policies.values().map(|it| it.0.clone()).collect())
-        }
+        Question::Policies => Told::Policies(table.policies().cloned().collect()),
         Question::Role(selector) => {
             Told::Roles(table.role(selector).map(role).into_iter().collect())
         }
         Question::Roles(policy) => {
-            let all = table.roles.values().filter(|it| has(&it.record.grants.policies, policy));
+            let all = table.roles().filter(|it| has(&it.record.grants.policies, policy));
             Told::Roles(all.map(role).collect())
         }
+        Question::Copies(request) => table.answer_secondary(request),
+        Question::Replication => Told::Replication(table.replication(None, false)),
+        Question::FromSecondary(question) => look_up(table, rights, question, now)?,
     })
+}
+
+impl Question {
+    /// Decides whether a caller with these rights may ask this.
+    ///
+    /// # Errors
+    ///
+    /// If it may not.
+    pub fn check(&self, rights: &Rights) -> Result<(), Denied> {
+        let needed = match self {
+            Self::Mode(_) | Self::Rights(_) | Self::OwnToken | Self::Replication => None,
+            Self::Copies(request) => request.needs(),
+            _ => Some(Level::Read),
+        };
+        needed.map_or(Ok(()), |level| rights.require(Resource::Acl, "", level))
+    }
 }
 
 impl Table {
@@ -86,7 +101,7 @@ impl Table {
 
     /// The tokens that may manage tokens or deploy, with their secrets.
     pub fn powerful(&self, now: u64) -> impl Iterator<Item = &Token> {
-        let all = self.tokens.keys().filter_map(move |id| Some(&self.token(id, now)?.record));
+        let all = self.own.tokens.keys().filter_map(move |id| Some(&self.token(id, now)?.record));
         all.filter(|token| {
             let rights = self.rights(token);
             rights.allows(Resource::Acl, "", Level::Write) || rights.has_projects()

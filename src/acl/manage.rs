@@ -11,12 +11,14 @@ use uuid::Uuid;
 use super::grants::{DNS, NAME_BYTES_MAX, is_name};
 use super::messages::{Change, Question, Selector, TokenDraft};
 use super::parse::{Parsed, parse};
+use super::record_set::Author;
 use super::records::{ANONYMOUS_ID, ANONYMOUS_SECRET, DNS_ID, MANAGEMENT_ID, MANAGEMENT_RULES};
-use super::records::{EPOCH, POLICIES, ROLES, SEEN, SURVEY, TOKENS, VERSION};
+use super::records::{COPIES, EPOCH, LINKED, POLICIES, ROLES, SEEN, SURVEY, TOKENS, VERSION};
 use super::records::{Entry, Grants, Link, Policy, Role, Templated, Token};
 use super::rights::{Denied, Rights};
 use super::rules::{Level, Resource};
 use super::table::Table;
+use super::trust::{Linked, TokenMarks};
 
 /// Ids that begin like this are for built-in records. Source: Consul.
 const RESERVED_IDS: &str = "00000000-0000-0000-0000-0000000000";
@@ -72,8 +74,15 @@ pub fn plan(table: &Table, actor: Actor<'_>, change: &Change, now: u64) -> Resul
         }
         (_, Actor::Token(rights) | Actor::Host(_, rights)) => {
             rights.require(Resource::Acl, "", Level::Write)?;
+            table.confine(rights, change)?;
         }
     }
+    if table.changes_copy(change) {
+        let why = "This is a copy from another datacenter, which primary_datacenter of this server doesn't name";
+        return Ok(Plan::Invalid(why.to_owned()));
+    }
+    // The first token is trusted, although its caller has no rights.
+    let actor = if matches!(change, Change::Bootstrap(_)) { Actor::Server } else { actor };
     let mut planner = Planner { table, actor, now, operations: Vec::new() };
     Ok(match planner.change(change.clone()) {
         Ok(question) => planner.finish(question),
@@ -98,7 +107,7 @@ impl Planner<'_> {
                 self.first_token(secret, "Bootstrap Token (Global Management)")
             }
             Change::Prepare(secret) => self.prepare(secret),
-            Change::PrepareDns if self.table.tokens.contains_key(DNS_ID) => Ok(None),
+            Change::PrepareDns if self.table.own.tokens.contains_key(DNS_ID) => Ok(None),
             Change::PrepareDns => {
                 let templated =
                     vec![Templated { template: DNS.to_owned(), ..Templated::default() }];
@@ -132,6 +141,12 @@ impl Planner<'_> {
             Change::DeletePolicy(id) if id == MANAGEMENT_ID => {
                 Err(format!("Delete operation not permitted on the builtin {MANAGEMENT} policy"))
             }
+            Change::DeletePolicy(id) if self.table.copies.is_orphan(POLICIES, &id) => {
+                self.delete(&[COPIES, POLICIES].concat(), Some(&id))
+            }
+            Change::DeleteRole(id) if self.table.copies.is_orphan(ROLES, &id) => {
+                self.delete(&[COPIES, ROLES].concat(), Some(&id))
+            }
             Change::DeletePolicy(id) => {
                 let found = self.table.policy(&Selector::Id(id));
                 self.delete(POLICIES, found.map(|it| &it.record.id))
@@ -150,6 +165,7 @@ impl Planner<'_> {
                 let name = if let Actor::Host(Some(own), _) = self.actor { own } else { &name };
                 self.set(&[SEEN, name].concat(), seen.encode(None)).map(|()| None)
             }
+            Change::FromSecondary(_) => Err("A change is passed on only once".to_owned()),
         }
     }
 
@@ -157,8 +173,7 @@ impl Planner<'_> {
         let is_seen = |it: &KvOp| it.key.trim_start_matches(ACL_PREFIX).starts_with(SEEN);
         // All hosts answer a survey at once, and must not make each other begin anew.
         if !self.operations.iter().all(is_seen) {
-            let (value, flags, index) = (Bytes::new(), time::random(), self.table.version);
-            self.push(VERSION, KvVerb::Cas { value, flags, index });
+            self.operations.push(unless_changed(self.table));
         }
         Plan::Write(self.operations, question)
     }
@@ -180,8 +195,20 @@ impl Planner<'_> {
     }
 
     fn put(&mut self, entry: &Entry) -> Result<(), String> {
-        let (name, value) = entry.encode();
+        let (name, value) = match entry {
+            Entry::Token(token) if self.confines(token) => {
+                entry.encode_with(&TokenMarks { is_confined: true })
+            }
+            _ => entry.encode(),
+        };
         self.set(&name, value)
+    }
+
+    /// A token stays confined once a confined caller has got its secret.
+    fn confines(&self, token: &Token) -> bool {
+        let old = self.table.own.tokens.get(&token.accessor);
+        old.is_some_and(|old| old.author == Author::Confined)
+            || matches!(self.actor, Actor::Token(rights) | Actor::Host(_, rights) if rights.is_confined())
     }
 
     /// Makes all agents forget the rights that they have cached.
@@ -199,7 +226,14 @@ impl Planner<'_> {
     }
 
     fn prepare(&mut self, first: Option<Secret>) -> Planned {
-        if !self.table.policies.contains_key(MANAGEMENT_ID) {
+        if self.table.is_newly_linked() {
+            let global = self.table.trusted_tokens().filter(|token| !token.is_local);
+            let deployers = global.map(|token| token.accessor.clone()).collect();
+            let value = Linked { lineage: time::random(), deployers }.encode(None);
+            self.push(LINKED, KvVerb::Set { value, flags: 0 });
+            self.revoke(); // a secondary waits for a new epoch
+        }
+        if !self.table.own.policies.contains_key(MANAGEMENT_ID) {
             self.put(&Entry::Policy(Policy {
                 id: MANAGEMENT_ID.to_owned(),
                 name: MANAGEMENT.to_owned(),
@@ -208,7 +242,7 @@ impl Planner<'_> {
                 datacenters: Vec::new(),
             }))?;
         }
-        if !self.table.tokens.contains_key(ANONYMOUS_ID) {
+        if !self.table.own.tokens.contains_key(ANONYMOUS_ID) {
             self.add_token(Token {
                 accessor: ANONYMOUS_ID.to_owned(),
                 secret: Secret(ANONYMOUS_SECRET.to_owned()),
@@ -240,7 +274,7 @@ impl Planner<'_> {
         let question = Question::Token(token.accessor.clone());
         self.put(&Entry::Token(Token { created: self.now, ..token }))?;
         let (table, now) = (self.table, self.now);
-        let old = table.expiries.iter().take_while(|(at, _)| at + EXPIRED_KEPT < now);
+        let old = table.own.expiries.iter().take_while(|(at, _)| at + EXPIRED_KEPT < now);
         for (_, accessor) in old.take(REAPED_MAX) {
             self.push(&[TOKENS, accessor].concat(), KvVerb::Delete);
         }
@@ -326,7 +360,7 @@ impl Planner<'_> {
         } else if matches!(self.actor, Actor::Token(own) if own.accessor == accessor) {
             return Err("Deletion of the request's authorization token is not permitted".to_owned());
         }
-        self.delete(TOKENS, self.table.tokens.get_key_value(accessor).map(|(id, _)| id))
+        self.delete(TOKENS, self.table.own.tokens.get_key_value(accessor).map(|(id, _)| id))
     }
 
     fn link_token(&self, token: &mut Token) -> Result<(), String> {
@@ -351,10 +385,14 @@ impl Planner<'_> {
 
     fn put_policy(&mut self, mut policy: Policy) -> Planned {
         let find = |it: &Selector| self.table.policy(it).map(|it| &it.record.id);
+        // A name is unique among the own records, because the primary datacenter can take any name later.
+        let find = |selector: &Selector| {
+            find(selector).filter(|id| self.table.own.policies.contains_key(*id))
+        };
         let is_new = policy.id.is_empty();
         policy.id = own_id("Policy", (policy.id, &policy.name), POLICY_NAME_BYTES_MAX, find)?;
         if let Some((old, _)) =
-            self.table.policies.get(MANAGEMENT_ID).filter(|_| policy.id == MANAGEMENT_ID)
+            self.table.own.policies.get(MANAGEMENT_ID).filter(|_| policy.id == MANAGEMENT_ID)
         {
             let changed = if policy.datacenters.is_empty() { "Rules" } else { "Datacenters" };
             if !policy.datacenters.is_empty() || policy.rules != old.record.rules {
@@ -374,6 +412,9 @@ impl Planner<'_> {
 
     fn put_role(&mut self, mut role: Role) -> Planned {
         let find = |it: &Selector| self.table.role(it).map(|it| &it.record.id);
+        let find = |selector: &Selector| {
+            find(selector).filter(|id| self.table.own.roles.contains_key(*id))
+        };
         let is_new = role.id.is_empty();
         role.id = own_id("Role", (role.id, &role.name), NAME_BYTES_MAX, find)?;
         self.link_grants(&mut role.grants, "role")?;
@@ -441,6 +482,12 @@ fn link<'a>(
         }
     }
     Ok(())
+}
+
+/// The operation that refuses a transaction if another change came after the state of `table`.
+pub(super) fn unless_changed(table: &Table) -> KvOp {
+    let verb = KvVerb::Cas { value: Bytes::new(), flags: time::random(), index: table.version };
+    KvOp { key: [ACL_PREFIX, VERSION].concat(), verb }
 }
 
 /// Gives a key without a value a new index.

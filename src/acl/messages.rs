@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::callers::Seen;
 use super::records::{Policy, Role, Stamped, Token};
+use super::replication::{Batch, CopyRequest, Replication};
 use super::rights::Rights;
 
 /// What each agent follows.
@@ -79,6 +80,12 @@ pub enum Question {
     Role(Selector),
     /// The roles with the policy that has this id; all roles if it is empty.
     Roles(String),
+    /// Records for a secondary datacenter.
+    Copies(CopyRequest),
+    /// How the copying from the primary datacenter goes.
+    Replication,
+    /// A question that a secondary datacenter passes on to its primary, and that goes no further.
+    FromSecondary(Box<Question>),
 }
 
 /// A token as a client describes it. Empty ids are chosen by the server.
@@ -125,6 +132,8 @@ pub enum Change {
     Survey(bool),
     /// A host's answer to the survey. A server takes the name from the host's identity if there is one.
     Seen(String, Vec<Seen>),
+    /// A change that a secondary datacenter passes on to its primary, and that goes no further.
+    FromSecondary(Box<Change>),
 }
 
 /// The content of an answer.
@@ -144,6 +153,12 @@ pub enum Told {
     Done,
     /// The change is invalid, for this reason.
     Invalid(String),
+    /// Records for a secondary datacenter.
+    Copies(Batch),
+    /// The result of [`Change::FromSecondary`], and the records that it concerns.
+    Changed(Box<Told>, Batch),
+    /// How the copying from the primary datacenter goes.
+    Replication(Replication),
 }
 
 /// An answer.

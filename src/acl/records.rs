@@ -6,12 +6,17 @@
 //! | `version` | none. Each change rewrites it, on the condition that it is unchanged |
 //! | `epoch` | none. Each change that may take a right away rewrites it |
 //! | `bootstrap` | none. It exists once there has been a first token |
+//! | `linked` | the global tokens that have deployed before the first link to another datacenter |
+//! | `copy/token/ACCESSOR`, `copy/policy/ID`, `copy/role/ID` | the same as above, from the primary datacenter |
+//! | `copy/source`, `copy/progress` | the name of that datacenter, and how the copying goes |
 //! | `survey`, `seen/HOST` | none, and the answers of the hosts while `portolan secure -acl` asks for their callers |
 
 use base::model::{ACL_PREFIX, Index, KvEntry};
 use bytes::Bytes;
-use client::{Record as _, Secret};
+use client::Secret;
 use serde::{Deserialize, Serialize};
+
+use super::messages::Selector;
 
 /// The id of the policy `global-management`.
 pub const MANAGEMENT_ID: &str = "00000000-0000-0000-0000-000000000001";
@@ -58,6 +63,8 @@ pub(super) const ROLES: &str = "role/";
 pub(super) const VERSION: &str = "version";
 pub(super) const EPOCH: &str = "epoch";
 pub(super) const BOOTSTRAP: &str = "bootstrap";
+pub(super) const LINKED: &str = "linked";
+pub(super) const COPIES: &str = "copy/";
 pub(super) const SURVEY: &str = "survey";
 pub(super) const SEEN: &str = "seen/";
 
@@ -75,12 +82,18 @@ pub struct Token {
     pub grants: Grants,
     /// Its roles.
     pub roles: Vec<Link>,
-    /// Whether it counts only in this datacenter, which is the only one.
+    /// Whether it counts only in this datacenter.
     pub is_local: bool,
     /// When it was made, in milliseconds since 1970.
     pub created: u64,
     /// When it expires, likewise.
     pub expires: Option<u64>,
+}
+
+impl Token {
+    pub(super) fn has_grants(&self) -> bool {
+        self.grants != Grants::default() || !self.roles.is_empty()
+    }
 }
 
 /// A named set of rules.
@@ -137,6 +150,26 @@ pub struct Link {
     pub name: String,
 }
 
+impl Link {
+    /// A link in a request may have only a name.
+    pub(super) fn selector(&self) -> Selector {
+        if self.id.is_empty() {
+            Selector::Name(self.name.clone())
+        } else {
+            Selector::Id(self.id.clone())
+        }
+    }
+
+    /// Whether this refers to a record with this id and name.
+    pub(super) fn names(&self, id: &str, name: &str) -> bool {
+        if self.id.is_empty() {
+            self.name.eq_ignore_ascii_case(name)
+        } else {
+            self.id.eq_ignore_ascii_case(id)
+        }
+    }
+}
+
 /// May register one service, and read the catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -181,7 +214,7 @@ pub struct Stamped<T> {
 }
 
 /// A record of any kind.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
     /// A token.
     Token(Token),
@@ -196,12 +229,35 @@ pub enum Entry {
 impl Entry {
     /// The key below the prefix, and the value.
     pub(super) fn encode(&self) -> (String, Bytes) {
+        self.encode_with(&())
+    }
+
+    /// The same, with the fields of `marks` beside those of the record.
+    pub(super) fn encode_with(&self, marks: &impl Serialize) -> (String, Bytes) {
         match self {
-            Self::Token(it) => ([TOKENS, &it.accessor].concat(), it.encode(None)),
-            Self::Policy(it) => ([POLICIES, &it.id].concat(), it.encode(None)),
-            Self::Role(it) => ([ROLES, &it.id].concat(), it.encode(None)),
+            Self::Token(record) => {
+                ([TOKENS, &record.accessor].concat(), Marked { record, marks }.json())
+            }
+            Self::Policy(record) => {
+                ([POLICIES, &record.id].concat(), Marked { record, marks }.json())
+            }
+            Self::Role(record) => ([ROLES, &record.id].concat(), Marked { record, marks }.json()),
             Self::Bootstrap => (BOOTSTRAP.to_owned(), Bytes::new()),
         }
+    }
+}
+
+#[derive(Serialize)]
+struct Marked<T, M> {
+    #[serde(flatten)]
+    record: T,
+    #[serde(flatten)]
+    marks: M,
+}
+
+impl<T: Serialize, M: Serialize> Marked<T, M> {
+    fn json(&self) -> Bytes {
+        serde_json::to_vec(self).expect("a record can be JSON").into()
     }
 }
 

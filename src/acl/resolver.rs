@@ -154,7 +154,7 @@ impl Resolver {
                 ..Mode::default()
             },
             configured: settings.tokens.clone(),
-            set: if settings.keeps_tokens { saved.tokens.clone() } else { AgentTokens::new() },
+            set: if settings.keeps_tokens { saved.all_tokens() } else { AgentTokens::new() },
             ..Known::default()
         };
         Ok(Self(Arc::new(Inner {
@@ -260,7 +260,7 @@ impl Resolver {
         let mut saved = self.0.saved.lock().await;
         if self.0.settings.keeps_tokens {
             let mut new = saved.clone();
-            new.tokens.insert(kind, secret.clone());
+            new.set_token(kind, secret.clone());
             self.save(&mut saved, new).await?;
         }
         self.0.known.send_modify(|known| drop(known.set.insert(kind, secret)));

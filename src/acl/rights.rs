@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::records::ANONYMOUS_ID;
 use super::rules::{Level, Named, Reach, Resource, Rules};
+use super::trust::Trust;
 
 /// Why a request is refused. The text never has a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,6 +48,8 @@ pub struct Rights {
     pub(super) expires: Option<u64>,
     /// Sentences on why the token has fewer rights than its owner may expect.
     pub(super) notes: Vec<String>,
+    #[serde(default)]
+    pub(super) trust: Trust,
 }
 
 impl Rights {

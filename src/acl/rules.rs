@@ -145,6 +145,19 @@ impl Rules {
     pub(super) fn of(&self, resource: Resource) -> Option<&Named> {
         self.0.get(&resource)
     }
+
+    /// Whether these rules give a right to projects.
+    pub(super) fn deploys(&self) -> bool {
+        self.of(Resource::Deploy).is_some_and(|named| !named.denies)
+    }
+
+    /// Removes the rules for a resource that allow something.
+    pub(super) fn keep_denials(&mut self, resource: Resource) {
+        if let Some(named) = self.0.get_mut(&resource) {
+            named.exact.retain(|_, level| *level == Level::Deny);
+            named.prefixes.retain(|_, level| *level == Level::Deny);
+        }
+    }
 }
 
 impl Named {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::model::{Answer, Index, KvEntry, KvVerb, Query};
+use base::model::{Answer, Index, KvEntry, KvOp, KvVerb, Query};
 use client::{Credential, Secret};
 
 use super::Level::{List, Read, Write};
@@ -11,7 +11,7 @@ use super::parse::{Parsed, parse};
 use super::rules::{Reach, Rules};
 use super::*;
 
-const NOW: u64 = 1_000_000_000;
+pub(super) const NOW: u64 = 1_000_000_000;
 
 fn rights(policies: &[&str]) -> Rights {
     let policies = policies.iter().map(|text| Arc::new(parse(text).unwrap().whole().unwrap()));
@@ -116,23 +116,29 @@ fn a_folder_is_listed_only_if_a_key_in_it_may_be_read() {
     assert_eq!(shown, Ok(Some(names(&["p/a/"]))));
 }
 
-struct Store {
-    table: Table,
-    index: u64,
+pub(super) struct Store {
+    pub(super) table: Table,
+    pub(super) index: u64,
 }
 
 impl Store {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let settings =
             Settings { is_enabled: true, denies_by_default: true, ..Settings::default() };
         Self { table: Table::new(settings), index: 0 }
     }
 
-    fn apply(&mut self, change: &Change, now: u64) -> Told {
+    pub(super) fn apply(&mut self, change: &Change, now: u64) -> Told {
         let (operations, question) = match plan(&self.table, Actor::Server, change, now).unwrap() {
             Plan::Write(operations, question) => (operations, question),
             Plan::Invalid(why) => return Told::Invalid(why),
         };
+        self.write(operations);
+        question.map_or(Told::Done, |it| look_up(&self.table, None, &it, now).unwrap())
+    }
+
+    pub(super) fn write(&mut self, operations: Vec<KvOp>) {
+        assert!(operations.len() <= base::limits::TXN_OPS_MAX);
         self.index += 1;
         for operation in operations {
             let entry = match operation.verb {
@@ -143,10 +149,9 @@ impl Store {
             };
             self.table.update(&operation.key, entry.as_ref());
         }
-        question.map_or(Told::Done, |it| look_up(&self.table, None, &it, now).unwrap())
     }
 
-    fn token(&mut self, policy: &str, ttl: i64, now: u64) -> Token {
+    pub(super) fn token(&mut self, policy: &str, ttl: i64, now: u64) -> Token {
         let policies = vec![Link { name: policy.to_owned(), ..Link::default() }];
         let token = Token { grants: Grants { policies, ..Grants::default() }, ..Token::default() };
         let Told::Tokens(mut made) =
@@ -157,7 +162,7 @@ impl Store {
         made.remove(0).record
     }
 
-    fn policy(&mut self, name: &str, rules: &str) -> String {
+    pub(super) fn policy(&mut self, name: &str, rules: &str) -> String {
         let policy = Policy { name: name.to_owned(), rules: rules.to_owned(), ..Policy::default() };
         let Told::Policies(mut made) = self.apply(&Change::PutPolicy(policy), NOW) else {
             panic!("no policy")

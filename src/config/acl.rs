@@ -12,7 +12,7 @@ use crate::limits::TOKEN_BYTES_MAX;
 const TOKEN_TTL: Duration = Duration::from_secs(30);
 
 /// The keys of each token, the newest name first.
-const AGENT_TOKENS: [(AgentToken, &[&str]); 4] = [
+const AGENT_TOKENS: [(AgentToken, &[&str]); 5] = [
     (AgentToken::Default, &["acl.tokens.default", "acl_token"]),
     (AgentToken::Agent, &["acl.tokens.agent", "acl_agent_token"]),
     (
@@ -20,6 +20,7 @@ const AGENT_TOKENS: [(AgentToken, &[&str]); 4] = [
         &["acl.tokens.agent_recovery", "acl.tokens.agent_master", "acl_agent_master_token"],
     ),
     (AgentToken::Dns, &["acl.tokens.dns"]),
+    (AgentToken::Replication, &["acl.tokens.replication", "acl_replication_token"]),
 ];
 const FIRST_TOKEN: &[&str] =
     &["acl.tokens.initial_management", "acl.tokens.master", "acl_master_token"];
@@ -74,6 +75,15 @@ pub(super) fn read_acl(
         first_token: secret(FIRST_TOKEN)?,
         tokens,
     })
+}
+
+/// Whether all global tokens are copied. As in Consul, the oldest name of the token turns that on.
+pub(super) fn copies_tokens(layer: &Layer) -> bool {
+    let mut keys = ["acl.enable_token_replication", "enable_acl_replication"].into_iter();
+    match keys.find(|key| layer.get(key).is_some()) {
+        Some(key) => layer.switch(key),
+        None => !layer.text("acl_replication_token").is_empty(),
+    }
 }
 
 #[cfg(test)]

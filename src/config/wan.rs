@@ -15,6 +15,8 @@ use super::layer::{ConfigError, Layer};
 pub struct WanOptions {
     /// The datacenter that has the global tokens; this one if none is configured.
     pub primary_datacenter: String,
+    /// True if all its global tokens are copied, and not only those that are used here.
+    pub copies_tokens: bool,
     /// True if nodes and services of other datacenters are shown with their address of the tag `wan`.
     pub translates_addresses: bool,
     /// Address at which a server listens for links, if it is not `bind_addr`.
@@ -53,6 +55,7 @@ pub(super) fn read_wan(
     });
     Ok(WanOptions {
         primary_datacenter: read_primary(layer, datacenter)?,
+        copies_tokens: super::acl::copies_tokens(layer),
         translates_addresses: layer.switch("translate_wan_addrs"),
         bind_addr: read_address(layer, "serf_wan")?,
         allowed_networks: networks.collect::<Result<_, _>>()?,

@@ -117,9 +117,10 @@ fn with_warnings(output: Output, warnings: [Option<&str>; 2]) -> Output {
 }
 
 /// The replica, if the caller is no administrator of a secure cluster, but has a token that may write all tokens.
-/// The route has checked that.
+/// The route has checked that. A token that other datacenters know must not reach those that deploy.
 fn keeper_of_tokens(call: &Call) -> Option<&Replica> {
-    call.common.guards.replica.as_ref().filter(|_| call.rights.is_some() && is_limited(call))
+    let has_all = call.rights.as_ref().is_some_and(|rights| !rights.is_confined());
+    call.common.guards.replica.as_ref().filter(|_| has_all && is_limited(call))
 }
 
 /// The warning for a caller that is no administrator. Consul's clients don't show it, so the log has it too.
@@ -130,7 +131,11 @@ fn limits_of(call: &Call) -> &'static str {
     if keeper_of_tokens(call).is_some() {
         return WITH_TOKENS;
     }
-    if call.rights.is_some() {
+    if call.rights.as_ref().is_some_and(|rights| rights.is_confined()) {
+        tracing::warn!(
+            "this snapshot has no tokens; with several datacenters, use a token made with sudo and -local"
+        );
+    } else if call.rights.is_some() {
         tracing::warn!("a snapshot through an agent has no tokens; ask a server for it");
     }
     ONLY_CONSULS_DATA

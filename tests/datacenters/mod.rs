@@ -10,4 +10,5 @@ mod internet;
 mod joining;
 mod queries;
 pub(crate) mod sites;
+mod tokens;
 mod upgrade;

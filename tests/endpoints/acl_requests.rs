@@ -69,7 +69,7 @@ pub(super) const ACCESS: &[Request] = &[
         "Sets a token of this agent: `default`, `dns`, `agent` or `agent_recovery`. An empty one removes it.",
     )
     .body(r#"{"Token":""}"#),
-    get("/v1/acl/replication", "/v1/acl/replication", "Says that nothing is replicated from another datacenter."),
+    get("/v1/acl/replication", "/v1/acl/replication", "Says how tokens are copied from the primary datacenter. `LastErrorMessage` names a present problem."),
     request(
         "DELETE",
         "/v1/acl/token/<accessor>",

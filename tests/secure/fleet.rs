@@ -19,9 +19,9 @@ pub(super) struct Token {
 }
 
 /// An agent with its configuration folder.
-pub(super) struct Member {
-    pub(super) agent: Agent,
-    pub(super) config: TempDir,
+pub(crate) struct Member {
+    pub(crate) agent: Agent,
+    pub(crate) config: TempDir,
 }
 
 impl Member {
@@ -41,7 +41,7 @@ impl Member {
     }
 
     /// Runs `portolan cluster WORDS`, without starting the agent.
-    pub(super) async fn prepare(name: &str, words: &[&str], fragments: &[&str]) -> Self {
+    pub(crate) async fn prepare(name: &str, words: &[&str], fragments: &[&str]) -> Self {
         let config = TempDir::with_prefix("portolan-config-").unwrap();
         let agent = Agent::new(name, free_address(), &Role::Client { join: Vec::new() }, fragments);
         let own =
@@ -58,7 +58,7 @@ impl Member {
         Self { agent: agent.with_file(&config.path().join("cluster.hcl")), config }
     }
 
-    pub(super) fn started(mut self) -> Self {
+    pub(crate) fn started(mut self) -> Self {
         self.agent.start();
         self
     }
@@ -73,7 +73,7 @@ impl Member {
     }
 
     /// Like [`Self::admin`], for a command that must succeed.
-    pub(super) async fn run(&self, words: &[&str]) -> String {
+    pub(crate) async fn run(&self, words: &[&str]) -> String {
         let (code, text) = self.admin(words).await;
         assert_eq!(code, 0, "{words:?}: {text}");
         text
@@ -85,7 +85,7 @@ impl Member {
     }
 
     /// Repeats a command through the admin socket until it prints the text. Returns its exit code.
-    pub(super) async fn wait_for(&self, words: &[&str], text: &str) -> i32 {
+    pub(crate) async fn wait_for(&self, words: &[&str], text: &str) -> i32 {
         let probe = || async { Some(self.admin(words).await).filter(|(_, it)| it.contains(text)) };
         match within(LIMIT, probe).await {
             Some((code, _)) => code,

@@ -4,7 +4,7 @@
 mod alerts;
 mod backup;
 mod engines;
-mod fleet;
+pub(crate) mod fleet;
 mod links;
 mod mistakes;
 mod pages;

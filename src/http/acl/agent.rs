@@ -1,35 +1,58 @@
 //! What this agent answers about access control by itself.
 
+use std::time::Duration;
+
 use access::Stage;
-use acl::{AgentToken, Level, Resolver, Resource, Rights};
+use acl::{AgentToken, Level, Question, Replication, Resolver, Resource, Rights, Told};
 use axum::http::StatusCode;
 use base::go_format::quoted;
 use serde_json::{Value, json};
 
-use super::decode;
-use crate::client::Secret;
+use super::{decode, encode, records};
+use crate::client::{Client, Secret};
 use crate::http::call::{Call, Outcome, Output};
 use crate::http::error::Failure;
 use crate::limits::TOKEN_BYTES_MAX;
+use crate::model::{Consistency, Feature, Index, ReadOptions};
 
 /// Maximum number of questions in one request to `authorize`. Source: Consul.
 const QUESTIONS_MAX: usize = 64;
+/// How long `status` waits for a server, because it has to answer quickly without one too.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// `GET /v1/acl/replication`.
-pub(super) fn replication(call: &Call) -> Outcome {
-    call.check_datacenter()?;
-    let never = "0001-01-01T00:00:00Z";
-    Ok(call.json(&json!({
-        "Enabled": false,
-        "Running": false,
-        "SourceDatacenter": "",
-        "ReplicationType": "",
-        "ReplicatedIndex": 0,
-        "ReplicatedRoleIndex": 0,
-        "ReplicatedTokenIndex": 0,
-        "LastSuccess": never,
-        "LastError": never,
-    })))
+pub(super) async fn replication(call: Call) -> Outcome {
+    let state = replication_state(call.client()).await?;
+    let moment = |at: Option<u64>| {
+        at.map_or_else(|| json!("0001-01-01T00:00:00Z"), |at| encode::moment(at - at % 1000))
+    };
+    let kind = if state.copies_tokens { "tokens" } else { "policies" };
+    let mut shown = json!({
+        "Enabled": state.is_enabled,
+        "Running": state.is_running,
+        "SourceDatacenter": state.source,
+        "ReplicationType": if state.is_enabled { kind } else { "" },
+        "ReplicatedIndex": state.index.0,
+        "ReplicatedRoleIndex": state.index.0,
+        "ReplicatedTokenIndex": if state.copies_tokens { state.index.0 } else { 0 },
+        "LastSuccess": moment(state.last_success),
+        "LastError": moment(state.last_error),
+    });
+    if let Some(problem) = state.problem {
+        shown["LastErrorMessage"] = problem.into();
+    }
+    Ok(call.json(&shown))
+}
+
+async fn replication_state(client: &Client) -> Result<Replication, Failure> {
+    if client.datacenter().is_none() && !client.supports(Feature::Datacenters) {
+        return Ok(Replication::default());
+    }
+    let options = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+    match acl::ask(client, &Question::Replication, options).await?.told {
+        Told::Replication(state) => Ok(state),
+        _ => Err(records::unexpected()),
+    }
 }
 
 /// `PUT /v1/agent/token/<kind>`.
@@ -45,7 +68,8 @@ pub(super) async fn set_token(mut call: Call) -> Outcome {
         "acl_agent_token" | "agent" => AgentToken::Agent,
         "acl_agent_master_token" | "agent_master" | "agent_recovery" => AgentToken::Recovery,
         "dns" => AgentToken::Dns,
-        "acl_replication_token" | "replication" | "config_file_service_registration" => {
+        "acl_replication_token" | "replication" => AgentToken::Replication,
+        "config_file_service_registration" => {
             return Ok(
                 Output::empty().warning("This agent needs no such token, and has not stored it")
             );
@@ -72,6 +96,11 @@ pub(super) async fn set_token(mut call: Call) -> Outcome {
 /// `POST /v1/internal/acl/authorize`: answers each question with whether the caller may do that.
 pub(super) async fn authorize(mut call: Call) -> Outcome {
     call.refresh_rights().await?;
+    if call.is_remote() {
+        let answered = records::ask(&call, call.client(), Question::Rights(Index(0))).await?;
+        let Told::Rights(rights) = answered.told else { return Err(records::unexpected()) };
+        call.rights = Some(rights);
+    }
     let body = call.json_body().await?;
     let questions = body.as_array().filter(|all| all.len() <= QUESTIONS_MAX);
     let questions = questions.ok_or_else(|| {
@@ -119,7 +148,8 @@ pub(in crate::http) async fn describe(call: &Call, acl: &Resolver, shown: &mut V
             "acl.enabled has no effect on this agent, because the servers don't have it".to_owned(),
         );
     }
-    problems.extend(dns_problem(acl).await);
+    let (dns, copying) = tokio::join!(dns_problem(acl), copying_problem(call, acl));
+    problems.extend(dns.into_iter().chain(copying));
     let sees_all = |it: &Rights| {
         [Resource::Node, Resource::Service, Resource::Operator]
             .iter()
@@ -133,10 +163,17 @@ pub(in crate::http) async fn describe(call: &Call, acl: &Resolver, shown: &mut V
     }
 }
 
+async fn copying_problem(call: &Call, acl: &Resolver) -> Option<String> {
+    if let Some(replica) = &call.common.guards.replica {
+        return replica.token_replication().problem;
+    }
+    let client = acl.mode().is_on.then_some(&call.backends.client)?;
+    tokio::time::timeout(PATIENCE, replication_state(client)).await.ok()?.ok()?.problem
+}
+
 async fn dns_problem(acl: &Resolver) -> Option<String> {
-    // `status` has to answer quickly without servers too.
-    let (credential, patience) = (acl.dns_credential()?, std::time::Duration::from_secs(1));
-    let why = match tokio::time::timeout(patience, acl.rights(&credential)).await.ok()? {
+    let credential = acl.dns_credential()?;
+    let why = match tokio::time::timeout(PATIENCE, acl.rights(&credential)).await.ok()? {
         Ok(rights) if rights.accessor.is_empty() || rights.knows(Resource::Service) => return None,
         Ok(_) => "may read none".to_owned(),
         Err(denied) => format!("is refused ({denied})"),

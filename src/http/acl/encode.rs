@@ -53,7 +53,7 @@ fn stamped<T>(mut shown: Value, id: &str, record: &Stamped<T>) -> Value {
     shown
 }
 
-fn moment(millis: u64) -> Value {
+pub(super) fn moment(millis: u64) -> Value {
     let at =
         i64::try_from(millis).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default();
     at.to_rfc3339_opts(SecondsFormat::AutoSi, true).into()

@@ -8,16 +8,19 @@ use serde_json::Value;
 
 use super::{decode, encode};
 use crate::client::{Client, Credential, Secret};
-use crate::http::call::{Call, Discovery, Outcome, Output, wrong_answer};
+use crate::http::call::{Call, Discovery, Outcome, Output};
 use crate::http::error::Failure;
 use crate::http::json;
 use crate::http::load::offload;
 use crate::limits::ACL_RECORD_BYTES_MAX;
 
 /// Reads. At the shutdown signal, a blocking read returns the current answer.
-async fn ask(call: &Call, client: &Client, question: Question) -> Result<Answered, Failure> {
+pub(super) async fn ask(
+    call: &Call,
+    client: &Client,
+    question: Question,
+) -> Result<Answered, Failure> {
     let options = call.read_plan(Discovery::No)?.options;
-    call.check_datacenter().map_err(Failure::indexed)?;
     let mut stopping = call.backends.stopping.clone();
     let answered = tokio::select! {
         answered = acl::ask(client, &question, options) => answered,
@@ -27,7 +30,6 @@ async fn ask(call: &Call, client: &Client, question: Question) -> Result<Answere
 }
 
 async fn change(call: &Call, client: &Client, change: Change) -> Result<Told, Failure> {
-    call.check_datacenter()?;
     let told = acl::change(client, &change).await?.told;
     let is_new =
         matches!(change, Change::Bootstrap(_) | Change::CreateToken(_) | Change::CloneToken { .. });
@@ -37,13 +39,18 @@ async fn change(call: &Call, client: &Client, change: Change) -> Result<Told, Fa
     if let Told::Invalid(why) = told { Err(Failure::internal(why)) } else { Ok(told) }
 }
 
-fn records(told: &Told) -> Vec<Value> {
-    match told {
+fn records(told: &Told) -> Result<Vec<Value>, Failure> {
+    Ok(match told {
         Told::Tokens(all) => all.iter().map(encode::token).collect(),
         Told::Policies(all) => all.iter().map(encode::policy).collect(),
         Told::Roles(all) => all.iter().map(encode::role).collect(),
-        Told::Mode(_) | Told::Rights(_) | Told::Done | Told::Invalid(_) => wrong_answer(),
-    }
+        _ => return Err(unexpected()),
+    })
+}
+
+/// An answer may come from another datacenter, so one of the wrong kind is no bug of this program.
+pub(super) fn unexpected() -> Failure {
+    Failure::internal("A server has answered another question")
 }
 
 fn not_found() -> Failure {
@@ -59,7 +66,7 @@ async fn one(call: &Call, client: &Client, question: Question) -> Outcome {
 }
 
 fn first(call: &Call, answered: &Answered) -> Outcome {
-    let output = match (records(&answered.told).first(), &answered.told) {
+    let output = match (records(&answered.told)?.first(), &answered.told) {
         (Some(record), _) => call.json(record),
         (None, Told::Roles(_)) => Output::empty().status(StatusCode::NOT_FOUND),
         (None, _) => return Err(not_found().indexed()),
@@ -70,7 +77,7 @@ fn first(call: &Call, answered: &Answered) -> Outcome {
 async fn list(call: &Call, question: Question) -> Outcome {
     let answered = ask(call, call.client(), question).await?;
     offload::costly().await; // there may be many thousands
-    let mut all = records(&answered.told);
+    let mut all = records(&answered.told)?;
     if matches!(answered.told, Told::Policies(_)) {
         all.iter_mut().for_each(encode::shorten_policy);
     }
@@ -79,7 +86,7 @@ async fn list(call: &Call, question: Question) -> Outcome {
 
 async fn put(call: &Call, wanted: Change) -> Outcome {
     let told = change(call, call.client(), wanted).await?;
-    records(&told).first().map(|record| call.json(record)).ok_or_else(not_found)
+    records(&told)?.first().map(|record| call.json(record)).ok_or_else(not_found)
 }
 
 async fn delete(call: &Call, wanted: Change) -> Outcome {
@@ -137,11 +144,11 @@ fn written_id(call: &Call, kind: &str, in_body: &str) -> Result<String, Failure>
 pub(super) async fn bootstrap(mut call: Call) -> Outcome {
     let secret =
         decode::field(&optional_body(&mut call, "Request").await?, "Request", "BootstrapSecret")?;
-    let anonymous =
-        call.acting.as_ref().map(|_| call.backends.client.on_behalf_of(Credential::Anonymous));
+    let anonymous = (call.acting.is_some() || call.is_remote())
+        .then(|| call.client().on_behalf_of(Credential::Anonymous));
     let client = anonymous.as_ref().unwrap_or(call.client());
     let told = change(&call, client, Change::Bootstrap(Secret(secret))).await?;
-    let token = records(&told).pop().ok_or_else(not_found)?;
+    let token = records(&told)?.pop().ok_or_else(not_found)?;
     Ok(call.json(&encode::with_legacy_id(token)))
 }
 
@@ -158,8 +165,7 @@ pub(super) async fn tokens(call: Call) -> Outcome {
 pub(super) async fn own_token(call: Call) -> Outcome {
     let credential = call.common.guards.acl.as_ref().map(|acl| acl.credential(call.token()));
     let credential = credential.filter(|it| *it != Credential::Anonymous);
-    let client =
-        call.backends.client.on_behalf_of(credential.ok_or_else(|| not_found().indexed())?);
+    let client = call.client().on_behalf_of(credential.ok_or_else(|| not_found().indexed())?);
     let mut answered = ask(&call, &client, Question::OwnToken).await?;
     if let (Told::Tokens(own), true) = (&mut answered.told, call.lacks_secret()) {
         for token in own {

@@ -32,8 +32,8 @@ pub(in crate::http) static ACL_ROUTES: &[Route] = &[
     acl(
         GET,
         "/v1/acl/replication",
-        Immediate(agent::replication),
-        "says that there is one datacenter",
+        Async(|call| Box::pin(agent::replication(call))),
+        "how tokens are copied from the primary datacenter",
     ),
     acl(GET, "/v1/acl/tokens", Async(|call| Box::pin(records::tokens(call))), "all tokens"),
     acl(PUT, "/v1/acl/token", Async(|call| Box::pin(records::put_token(call))), "a new token"),

@@ -56,6 +56,15 @@ impl Wan {
         let host = Arc::<Server>::clone(&server);
         let links = Datacenters::start(options, core.role.client(), core.members.clone(), host);
         replica.set_links(Some(Arc::new(links.clone())));
+        let mut primary = links.direct_client();
+        if config.wan.primary_datacenter != config.datacenter {
+            primary = primary.in_datacenter(&config.wan.primary_datacenter);
+        }
+        tasks.spawn_until_shutdown(replica.copy_tokens(
+            primary,
+            core.acl.clone(),
+            config.wan.copies_tokens,
+        ));
         port.serve(&links, tasks);
 
         let measured = links.clone();

@@ -16,7 +16,7 @@ pub(super) fn checked(
     call: &LinkCall,
     answer: Result<Response, Unavailable>,
 ) -> Result<Response, Unavailable> {
-    let mut error = match answer {
+    let error = match answer {
         Ok(response) if belongs_to(call, &response) => return Ok(response),
         Ok(Response::Unavailable(error)) | Err(error) => error,
         Ok(Response::Stopping) => Unavailable::NotApplied(STOPPING.to_owned()),
@@ -24,6 +24,11 @@ pub(super) fn checked(
             Unavailable::Unknown("the other datacenter sent a wrong kind of answer".to_owned())
         }
     };
+    Err(cleaned(error))
+}
+
+/// A foreign error with a text that is safe to show.
+pub(super) fn cleaned(mut error: Unavailable) -> Unavailable {
     if let Unavailable::NotApplied(text)
     | Unavailable::Unknown(text)
     | Unavailable::TooMany(text)
@@ -36,7 +41,7 @@ pub(super) fn checked(
             terminal::escaped(&text.chars().take(ERROR_CHARS_MAX).collect::<String>())
         };
     }
-    Err(error)
+    error
 }
 
 fn belongs_to(call: &LinkCall, response: &Response) -> bool {

@@ -101,12 +101,3 @@ pub(super) const TAKEOVER: KnownDifference = KnownDifference {
     ours: "",
     theirs: "",
 };
-
-/// The token for replication.
-pub(super) const NO_REPLICATION: KnownDifference = KnownDifference {
-    name: "no token for replication",
-    reason: "there is one datacenter",
-    locations: &["header/x-portolan-warning"],
-    ours: "",
-    theirs: "",
-};

@@ -193,7 +193,6 @@ async fn acl_rights() {
         &LOCAL_CHECKS,
         &LEADER,
         &SHARED_CACHE,
-        &NO_REPLICATION,
     ];
     let Some(mut pair) = prepared("acl_rights", global, &[DENY_BY_DEFAULT]).await else { return };
     // The first round fills the caches with answers that no later caller may get.

@@ -4,10 +4,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Actor, Change, Denied, Question, Rights};
-use base::model::{
-    Answer, Consistency, Query, Read, ReadOptions, Reply, TxnError, Unavailable, Written,
-};
+use acl::{Denied, Level, Resource, Rights};
+use base::model::{Answer, Consistency, Query, Read, Reply, TxnError, Unavailable, Written};
 use base::time;
 use client::{Action, Credential, Response, Secret};
 
@@ -31,7 +29,7 @@ pub(in crate::replica) enum Origin {
 
 /// A credential, and the host that sends it.
 pub(in crate::replica) struct Sender {
-    origin: Origin,
+    pub(super) origin: Origin,
     pub(super) credential: Credential,
 }
 
@@ -46,7 +44,7 @@ impl Sender {
         Self { origin, credential }
     }
 
-    fn is_server(&self) -> bool {
+    pub(super) fn is_server(&self) -> bool {
         matches!((&self.origin, &self.credential), (Origin::Server, Credential::Host))
     }
 }
@@ -144,7 +142,7 @@ impl Replica {
         }
         let wider = rights.as_ref().and_then(|rights| acl::unabridged(rights, query));
         let asked = wider.as_ref().unwrap_or(query);
-        let read = if options.after.is_none() {
+        let mut read = if options.after.is_none() {
             Box::pin(inner.read_now(asked, options.consistency)).await?
         } else {
             // Both branches are cancel safe, because they change nothing.
@@ -166,9 +164,16 @@ impl Replica {
                 without_tokens(read)
             }));
         };
+        if matches!(*read.answer, Answer::Backup(_) | Answer::Prepared(_) | Answer::Resolved(_))
+            && rights.is_confined()
+            && rights.allows(Resource::Acl, "", Level::Write)
+        {
+            inner.hide_local_secrets(&mut read.answer)?;
+        }
         let rights = match &*read.answer {
             Answer::Executed(Ok(found)) if !found.query.token.is_empty() => {
-                inner.rights(&Credential::Token(Secret(found.query.token.clone())))?
+                let token = Credential::Token(Secret(found.query.token.clone()));
+                Box::pin(inner.fresh_rights(&token)).await?
             }
             _ => rights,
         };
@@ -190,14 +195,14 @@ pub(in crate::replica) fn without_tokens(mut read: Read) -> Read {
 }
 
 impl Inner {
-    fn rights(&self, credential: &Credential) -> Result<Arc<Rights>, Denied> {
+    pub(super) fn rights(&self, credential: &Credential) -> Result<Arc<Rights>, Denied> {
         let rights = self.access.tokens.table.read().resolve(credential, time::wall_millis())?;
         // The gossip key is enough to act as the anonymous token.
         let is_limited = rights.is_anonymous() && self.access.registry.borrow().cluster().is_some();
         Ok(if is_limited { rights.harmless() } else { rights })
     }
 
-    /// The same, after this server has caught up if it doesn't know the token.
+    /// The same, after this server has caught up and asked the primary datacenter if it doesn't know the token.
     pub(super) async fn fresh_rights(
         self: &Arc<Self>,
         credential: &Credential,
@@ -209,6 +214,9 @@ impl Inner {
             self.prepare_tokens().await?;
         }
         self.barrier().await?;
+        if let Credential::Token(secret) = credential {
+            Box::pin(self.fetch_token(secret)).await;
+        }
         Ok(self.rights(credential)?)
     }
 
@@ -263,7 +271,12 @@ impl Inner {
     }
 
     /// Ends when the sender may no longer do what it waits for. `rights` are those with which it has begun.
-    async fn revoked(&self, sender: &Sender, action: &Action, rights: Option<&Rights>) -> Denied {
+    pub(super) async fn revoked(
+        &self,
+        sender: &Sender,
+        action: &Action,
+        rights: Option<&Rights>,
+    ) -> Denied {
         let mut modes = self.access.tokens.mode.subscribe();
         loop {
             if let Err(denied) = self.decide(sender, action) {
@@ -282,70 +295,5 @@ impl Inner {
                 None => drop(modes.changed().await), // `self` holds the sender
             }
         }
-    }
-
-    async fn ask_as(
-        self: &Arc<Self>,
-        sender: &Sender,
-        question: &Secret,
-        options: ReadOptions,
-    ) -> Result<Response, Unavailable> {
-        let question = Question::decode(question)?;
-        let is_about_records = !matches!(question, Question::Mode(_) | Question::Rights(_));
-        if is_about_records {
-            self.may_manage(sender).await?;
-        }
-        if sender.is_server() || matches!(question, Question::Mode(_)) {
-            self.wait_for_news(&question, options).await?;
-            return Ok(Response::Acl(self.tell(None, &question)?.encode()));
-        }
-        let rights = self.fresh_rights(&sender.credential).await?;
-        if options.after.is_some() {
-            self.tell(Some(&rights), &question)?;
-        }
-        let action = Action::Ask(Secret::default(), options);
-        // Both branches are cancel safe, because they change nothing.
-        tokio::select! {
-            biased;
-            waited = self.wait_for_news(&question, options) => waited?,
-            denied = self.revoked(sender, &action, Some(&rights)) => return Err(denied.into()),
-        }
-        let rights = self.rights(&sender.credential)?;
-        Ok(Response::Acl(self.tell(Some(&rights), &question)?.encode()))
-    }
-
-    async fn manage_as(
-        self: &Arc<Self>,
-        sender: &Sender,
-        change: &Secret,
-    ) -> Result<Response, Unavailable> {
-        let change = Change::decode(change)?;
-        if !matches!(change, Change::Seen(..)) {
-            self.may_manage(sender).await?;
-        }
-        if sender.is_server() {
-            return Ok(Response::Acl(self.change_tokens(Actor::Server, &change).await?.encode()));
-        }
-        if matches!(change, Change::Bootstrap(_))
-            && self.access.registry.borrow().cluster().is_some()
-        {
-            let why = "Permission denied: in a secure cluster, run \"portolan acl bootstrap\" with sudo on a server";
-            return Err(Unavailable::Denied(why.to_owned()));
-        }
-        self.barrier().await?;
-        let rights = self.rights(&sender.credential)?;
-        let actor = match (&sender.origin, &sender.credential) {
-            (Origin::Host(name), Credential::Host) => Actor::Host(name.as_deref(), &rights),
-            _ => Actor::Token(&rights),
-        };
-        Ok(Response::Acl(self.change_tokens(actor, &change).await?.encode()))
-    }
-
-    /// While tokens don't count, only an administrator reaches the records, to prepare them.
-    async fn may_manage(self: &Arc<Self>, sender: &Sender) -> Result<(), Unavailable> {
-        if !sender.is_server() && !self.access.tokens.is_on() {
-            return Err(Unavailable::Denied("ACL support disabled".to_owned()));
-        }
-        self.prepare_tokens().await
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use access::{InputLimits, LinkPolicy};
-use acl::{ANONYMOUS_SECRET, HIDDEN, Level, Question, Resource, Told};
+use acl::{ANONYMOUS_SECRET, HIDDEN, Level, Resource};
+use base::codec;
 use base::limits::{ARCHIVE_WAIT_MAX, COMMAND_BYTES_MAX};
 use base::model::{Answer, Command, Consistency, PreparedQuery, Query, Unavailable};
-use base::{codec, time};
 use bytes::Bytes;
-use client::{Action, Credential, LinkCall, Response, Secret};
+use client::{Action, Credential, LinkCall, Response};
 
 use super::acting::{Origin, Sender, WRITE_AGE_MAX};
 use crate::replica::handle::{Inner, Replica};
@@ -88,11 +88,7 @@ impl Inner {
 
     /// Whether this is the secret of a token that no other datacenter may learn.
     fn stays_here(&self, secret: &str) -> bool {
-        let (table, now) = (self.access.tokens.table.read(), time::wall_millis());
-        let rights = table.resolve(&Credential::Token(Secret(secret.to_owned())), now);
-        let own =
-            rights.and_then(|rights| acl::look_up(&table, Some(&rights), &Question::OwnToken, now));
-        matches!(own, Ok(Told::Tokens(found)) if found.iter().any(|token| token.record.is_local))
+        self.access.tokens.table.read().stays_here(secret)
     }
 
     /// Returns the action to carry out, if a link may send it.
@@ -121,6 +117,17 @@ impl Inner {
 
     /// Removes the reserved keys, and the secrets of tokens that stay here.
     fn remove_secrets(&self, answer: &mut Arc<Answer>) -> Result<(), Unavailable> {
+        self.hide_local_secrets(answer)?;
+        if matches!(**answer, Answer::Backup(_))
+            && let Answer::Backup(backup) = Arc::make_mut(answer)
+        {
+            backup.remove_reserved();
+        }
+        Ok(())
+    }
+
+    /// Removes the secrets of tokens that stay here from prepared queries.
+    pub(super) fn hide_local_secrets(&self, answer: &mut Arc<Answer>) -> Result<(), Unavailable> {
         let has_secret = |query: &PreparedQuery| self.stays_here(&query.token);
         if !matches!(
             **answer,
@@ -132,12 +139,8 @@ impl Inner {
             // Without its token, the query would be broken after a restore.
             Answer::Backup(backup) if backup.prepared.iter().any(has_secret) => {
                 let why = "Permission denied: a prepared query has a token that stays in its datacenter, so save \
-                           the snapshot there";
+                           the snapshot there, with sudo on a server";
                 return Err(Unavailable::Denied(why.to_owned()));
-            }
-            Answer::Backup(backup) => {
-                backup.remove_reserved();
-                return Ok(());
             }
             Answer::Prepared(found) => found.as_mut_slice(),
             Answer::Resolved(Ok(found)) => std::slice::from_mut(found),

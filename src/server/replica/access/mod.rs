@@ -7,6 +7,8 @@
 //! - `manage` is what an administrator does. No request from the network leads there.
 //! - `duties` is what the leader does by itself.
 //! - `tokens` keeps the decoded tokens equal to the store, and changes them.
+//! - `token_requests` carries out the requests about tokens.
+//! - `primary` asks the primary datacenter for them, and `copying` keeps their copies current.
 //! - `acting` runs a request with the rights of a token.
 //! - `link_calls` carries out the requests of other datacenters.
 //! - `failover` tries other datacenters for a prepared query, with the right token.
@@ -14,12 +16,15 @@
 mod acting;
 mod callbacks;
 mod callers;
+mod copying;
 mod duties;
 mod enrol;
 mod failover;
 mod link_calls;
 mod manage;
+mod primary;
 mod records;
+mod token_requests;
 mod tokens;
 
 pub(super) use acting::{Origin, Sender, without_tokens};

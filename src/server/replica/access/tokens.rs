@@ -1,8 +1,8 @@
 //! This server's copy of the tokens, and the requests that read and change them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use access::Edit;
@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::sleep;
 
+use super::primary::Primary;
 use super::records::ATTEMPTS_MAX;
 use crate::replica::handle::{Inner, Replica};
 use crate::store::View;
@@ -30,6 +31,9 @@ const EXPIRY_ROUND: Duration = Duration::from_secs(30);
 /// How long the hosts have to answer a survey, and how often their answers are counted.
 const SURVEY_MAX: Duration = Duration::from_secs(5);
 const SURVEY_ROUND: Duration = Duration::from_millis(100);
+
+/// A key with this prefix exists for each datacenter to which this one has a direct link.
+const LINKS_PREFIX: &str = "\0datacenters/link/";
 
 /// What a server knows about tokens.
 pub(in crate::replica) struct Tokens {
@@ -41,7 +45,9 @@ pub(in crate::replica) struct Tokens {
     /// Whether the configured first token was looked for since the start, or since the last restore.
     has_first_token: AtomicBool,
     /// This server makes one change at a time, because each one would make the others begin anew.
-    turn: Mutex<()>,
+    pub(super) turn: Mutex<()>,
+    /// It leads back to the replica, so the task that copies owns it.
+    pub(super) primary: parking_lot::Mutex<Weak<Primary>>,
     changes: Semaphore,
     waits: Semaphore,
 }
@@ -54,6 +60,7 @@ impl Tokens {
             index: watch::Sender::default(),
             has_first_token: AtomicBool::new(false),
             turn: Mutex::default(),
+            primary: parking_lot::Mutex::default(),
             changes: Semaphore::new(ACL_CHANGES_WAITING_MAX),
             waits: Semaphore::new(ACL_WAITS_MAX),
         }
@@ -68,10 +75,17 @@ impl Tokens {
             _ => None,
         });
         let keys: Vec<_> = keys.collect();
-        if !is_all && keys.is_empty() && self.table.read().is_enforced() == is_enforced {
+        let is_link =
+            |topic: &Topic| matches!(topic, Topic::Key(key) if key.starts_with(LINKS_PREFIX));
+        let links = (is_all || changes.iter().any(is_link)).then(|| view.entries(LINKS_PREFIX));
+        if links.is_none() && keys.is_empty() && self.table.read().is_enforced() == is_enforced {
             return;
         }
         let mut table = self.table.write();
+        if let Some(links) = links {
+            let names = links.iter().filter_map(|link| link.key.strip_prefix(LINKS_PREFIX));
+            table.set_links(names.map(str::to_owned).collect(), view.index());
+        }
         if is_all {
             table.reload(view.entries(ACL_PREFIX), view.index());
             self.has_first_token.store(false, Ordering::Relaxed);
@@ -101,8 +115,23 @@ impl Tokens {
         self.table.read().is_on()
     }
 
+    /// Ends when a condition on the table holds.
+    pub(super) async fn until(&self, holds: impl Fn() -> bool) {
+        let (mut modes, mut indexes) = (self.mode.subscribe(), self.index.subscribe());
+        while !holds() {
+            // `self` holds both senders.
+            tokio::select! {
+                _ = modes.changed() => {}
+                _ = indexes.changed() => {}
+            }
+        }
+    }
+
     /// Ends when the answer to a question may differ from the one that the caller has.
     async fn news(&self, question: &Question, after: Index) {
+        if let Question::Copies(request) = question {
+            return Box::pin(self.until(|| self.table.read().has_news_for(request))).await;
+        }
         let Question::Mode(Some(known)) = question else {
             return drop(self.index.subscribe().wait_for(|index| *index > after).await);
         };
@@ -155,7 +184,7 @@ impl Inner {
         Ok(self.answered(told))
     }
 
-    fn answered(&self, told: Told) -> Answered {
+    pub(super) fn answered(&self, told: Told) -> Answered {
         Answered {
             told,
             index: self.access.tokens.table.read().index(),
@@ -168,7 +197,7 @@ impl Inner {
     pub(super) async fn prepare_tokens(self: &Arc<Self>) -> Result<(), Unavailable> {
         let tokens = &self.access.tokens;
         let is_done = tokens.has_first_token.load(Ordering::Relaxed);
-        if is_done {
+        if is_done && !tokens.table.read().is_newly_linked() {
             return Ok(());
         }
         let first = {
@@ -220,7 +249,10 @@ impl Inner {
     }
 
     /// `Ok(false)` means that the transaction was refused.
-    async fn transact(self: &Arc<Self>, operations: Vec<KvOp>) -> Result<bool, Unavailable> {
+    pub(super) async fn transact(
+        self: &Arc<Self>,
+        operations: Vec<KvOp>,
+    ) -> Result<bool, Unavailable> {
         if operations.is_empty() {
             return Ok(true);
         }
