@@ -8,6 +8,7 @@ mod dns;
 mod gossip;
 mod internet;
 mod joining;
+mod links;
 mod queries;
 pub(crate) mod sites;
 mod tokens;
