@@ -2,6 +2,7 @@
 //! compares them with Consul's.
 
 mod api;
+mod commands;
 mod cut;
 mod distance;
 mod dns;

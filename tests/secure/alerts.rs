@@ -11,10 +11,10 @@ use super::fleet::{LIMIT, Member};
 use crate::etcd::harness::{ETCD_PORT, Endpoint};
 use crate::harness::{is_consul, until};
 
-type Alerts = Arc<Mutex<Vec<Value>>>;
+pub(crate) type Alerts = Arc<Mutex<Vec<Value>>>;
 
 /// Returns the URL of a webhook that adds the alerts of each message to `alerts`.
-async fn start_webhook(alerts: Alerts, tasks: &Tasks) -> String {
+pub(crate) async fn start_webhook(alerts: Alerts, tasks: &Tasks) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/hook", listener.local_addr().unwrap());
     let webhook = axum::Router::new().fallback(move |body: String| {

@@ -20,4 +20,5 @@ mod token_projects;
 mod token_routes;
 mod tokens;
 
+pub(crate) use alerts::{Alerts, start_webhook};
 pub(crate) use engines::link_to_engines;

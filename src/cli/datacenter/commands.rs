@@ -30,7 +30,7 @@ pub(in crate::cli) struct Invite {
     #[command(flatten)]
     target: Target,
     /// Where the other datacenter reaches a server of this one; may be repeated. By default, the
-    /// addresses of all servers. The default port is 8302.
+    /// addresses of all servers. The default port is ports.serf_wan.
     #[arg(long, value_name = "host[:port]")]
     address: Vec<String>,
     #[arg(hide = true)]
