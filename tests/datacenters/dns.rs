@@ -141,9 +141,14 @@ fn a_container_finds_a_service_of_another_datacenter() {
         engine.put(&Container { name, sandbox, ..Container::default() }, "start");
 
         let role = Role::Server { expect: 1, join: Vec::new() };
-        let near = Agent::on_host("near", near, &role, &["docker { register = true }"]);
+        let server = |name: &str, host: &Host| {
+            let agent = Agent::on_host(name, host, &role, &[]);
+            let socket = format!("admin_socket = \"{}/admin.sock\"", agent.data_dir().display());
+            agent.with_fragment(&socket)
+        };
+        let near = server("near", near).with_fragment("docker { register = true }");
         let dc1 = Site::of("dc1", vec![near.with_variable("DOCKER_HOST", engine.address())]);
-        let dc2 = Site::of("dc2", vec![Agent::on_host("far", far, &role, &[])]);
+        let dc2 = Site::of("dc2", vec![server("far", far)]);
         let (dc1, dc2) = tokio::join!(dc1.started(), dc2.started());
         dc1.link(&dc2).await;
         dc1.register("web", "10.1.0.1", "passing").await;

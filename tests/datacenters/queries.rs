@@ -16,8 +16,8 @@ const READER: &str = "bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb";
 
 /// Stores a query, and returns its path.
 async fn create(http: &Http, parameters: &str, query: Value) -> String {
-    let reply =
-        http.send_bytes("POST", &format!("/v1/query{parameters}"), query.to_string().into()).await;
+    let (path, body) = (format!("/v1/query{parameters}"), query.to_string());
+    let reply = http.send("POST", &path, &[], &body).await.expect("the agent answers");
     assert_eq!(reply.status, 200, "{}", reply.text());
     format!("/v1/query/{}{parameters}", reply.json()["ID"].as_str().expect("an id"))
 }
