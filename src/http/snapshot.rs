@@ -15,7 +15,8 @@ use super::snapshot_spaces::{RestoredSpaces, WITHOUT_ETCD};
 use crate::gossip::Gossip;
 use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
 use crate::model::{
-    ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, KvEntry, Query, RESERVED_PREFIX, Read, Unavailable,
+    ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, Command, KvEntry, Query, RESERVED_PREFIX, Read,
+    Unavailable,
 };
 use crate::replica::Replica;
 use crate::snapshot::{self, Peers, SPACE_BYTES_MAX, SavedSpace, Unpacked, files_in_use};
@@ -178,6 +179,7 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     if call.params.has("stale") {
         return Err(Failure::internal("stale not allowed for restore"));
     }
+    require_remote_right(&call).await?;
     let more_max = admin(&call).map_or(0, |_| SPACE_BYTES_MAX);
     let body = call.body(ARCHIVE_BYTES_MAX.max(more_max), "limits").await?;
     let _permit = archive_permit(archives(&call)).await?;
@@ -237,6 +239,15 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let left_out = left_out.to_string();
     tracing::warn!(not_imported = left_out, "some records of the snapshot were not imported");
     Ok(output.header(NOT_IMPORTED, &left_out))
+}
+
+/// Asks the other datacenter whether the caller may restore, because anybody could otherwise make this agent unpack
+/// an archive. No restore has that many parts, so the command changes nothing.
+async fn require_remote_right(call: &Call) -> Result<(), Unavailable> {
+    if call.is_remote() {
+        call.client().write(Command::RestoreParts { id: 0, parts: u32::MAX }).await?;
+    }
+    Ok(())
 }
 
 /// When dropped, makes all agents sync their local registrations to the catalog, because the

@@ -227,11 +227,7 @@ async fn send_over_link(
     }
     let (path, mut body) = fixture.request(route);
     let path = format!("{}?dc=dc1", path.trim_end_matches("?enable=false"));
-    let path = if is(&["/v1/operator/raft/peer"]) {
-        format!("{path}&address=192.0.2.1:8300")
-    } else {
-        path
-    };
+    let path = if is(&["/v1/operator/raft/peer"]) { format!("{path}&id=unknown") } else { path };
     if route.method == "PUT" && is(&["/v1/catalog/"]) {
         body = body.replacen('{', r#"{"Datacenter": "dc1","#, 1);
     }
@@ -250,7 +246,9 @@ async fn link_without_tokens(server: &Member, far: &Agent, all: &[RouteText]) ->
         let Some((status, text)) = send_over_link(far, "", route, &fixture).await else { continue };
         let is_of_operators =
             *method != "GET" && (path.starts_with("/v1/operator/") || *path == "/v1/snapshot");
-        let is_right = if is_of_operators || (path.contains("/acl/") && needed(route) > Wrong) {
+        let is_right = if is_of_operators {
+            status == 403
+        } else if path.contains("/acl/") && needed(route) > Wrong {
             status != 200 || text == "[]"
         } else {
             status != 403
