@@ -160,8 +160,7 @@ impl Node {
         let core = Core::start(local, ports.peers, ports.gossip).await?;
         definitions.register(&core.agent, &local.data_dir).await?;
 
-        let (client, api_tasks) = (core.client.clone(), Tasks::new());
-        let networks = directory(&core);
+        let (client, networks, api_tasks) = (core.client.clone(), directory(&core), Tasks::new());
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
         let backends = Backends {

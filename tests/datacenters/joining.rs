@@ -94,6 +94,7 @@ async fn a_server_without_the_port_joins_one_that_opens_it_late_and_forgets_it_w
     let own = Site::start("dc1", &[&options]).await;
     drop(taken);
     late.wait_until_reaches("dc1").await;
+    own.wait_until_reaches("dc2").await;
     TcpListener::bind((own.server().address(), 8302)).expect("the port is off");
 
     late.kill().await;
