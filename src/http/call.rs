@@ -86,20 +86,6 @@ impl Call {
         if self.rest.is_empty() { Err(Failure::bad(missing)) } else { Ok(&self.rest) }
     }
 
-    /// Fails if `named` is another data center than this node's. An empty name means this node's
-    /// data center.
-    pub(super) fn own_datacenter(&self, named: &str) -> Result<(), Failure> {
-        if named.is_empty() || named == self.options.datacenter {
-            return Ok(());
-        }
-        Err(Failure::no_path())
-    }
-
-    /// Fails if the parameter `dc` names another data center than this node's.
-    pub(super) fn check_datacenter(&self) -> Result<(), Failure> {
-        self.own_datacenter(self.params.get("dc").unwrap_or_default())
-    }
-
     /// How the client wants to read: consistency, wait and cache.
     pub(super) fn read_plan(&self, discovery: Discovery) -> Result<ReadPlan, Failure> {
         let defaults = ReadDefaults {

@@ -218,6 +218,6 @@ async fn the_target_decides_about_a_token_that_means_nothing_here() {
 
     let token = read(&there.http().with_token(Some(READER)), "/v1/acl/token/self").await;
     let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
-    assert_eq!(there.http().send_bytes("DELETE", &path, Vec::new()).await.status, 200);
+    assert_eq!(there.http().send("DELETE", &path, &[], "").await.unwrap().status, 200);
     until_text(&reader, cached, "ACL not found").await;
 }

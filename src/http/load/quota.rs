@@ -276,3 +276,18 @@ impl AsRef<[u8]> for Sent {
         &self.bytes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remote_requests_leave_the_local_memory_free() {
+        let amounts = Amounts::of_one().with(Resource::Answers, UNIT);
+        let local =
+            Arc::new(Quota::new([127, 0, 0, 1].into(), amounts, Arc::new(Share::new(&amounts))));
+        let _moved = local.answer_now(UNIT).unwrap().moved_to(&local.for_remote()).unwrap();
+        assert!(local.for_remote().for_remote().answer_now(UNIT).is_none());
+        assert!(local.answer_now(UNIT).is_some());
+    }
+}
