@@ -83,8 +83,8 @@ async fn start_waiting(http: &Http, datacenter: &str) -> Vec<TcpStream> {
 async fn wait_for_waiting(http: &Http, datacenter: &str, count: usize) {
     let wanted = format!("portolan_datacenter_waiting{{remote=\"{datacenter}\"}} {count}");
     let probe = || async {
-        let metrics = http.get("/v1/agent/metrics?format=prometheus").await.text();
-        metrics.lines().any(|line| line.trim_end_matches(".0") == wanted).then_some(())
+        let metrics = http.get("/metrics").await.text();
+        metrics.lines().any(|line| line == wanted).then_some(())
     };
     until(&wanted, LIMIT, probe).await;
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, interval};
 
 use crate::harness::{
     Agent, Host, Http, Reply, Role, Transport, dns_query, is_benchmark, is_consul, on_network,
-    report_time, until,
+    until,
 };
 
 use super::cut::{local_reads_during_cuts, percentile};
@@ -79,10 +79,11 @@ fn distant_sites_answer_fail_over_and_outlive_their_holders() {
         let (lost, packets) = world.internet.losses();
         println!("{lost} of {packets} packets were lost by chance");
         assert!(lost > 0);
-        world.times.sort_by_key(|(_, took, limit)| took > limit);
         for (what, took, limit) in &world.times {
-            report_time(what, *took, *limit);
+            println!("{what}: {took:.1?}, the limit is {limit:.1?}");
         }
+        world.times.retain(|(_, took, limit)| is_benchmark() && took > limit);
+        assert!(world.times.is_empty(), "above their limits: {:?}", world.times);
     });
 }
 

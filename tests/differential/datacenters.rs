@@ -34,17 +34,81 @@ const DOWN_TEXT: KnownDifference = KnownDifference {
     theirs: "rpc error",
 };
 
+const OWN_TAGS: KnownDifference = KnownDifference {
+    name: "tags of servers",
+    reason: "we add the id of the cluster and the versions of our formats",
+    locations: &[
+        "body/*/Tags/build",
+        "body/*/Tags/cluster",
+        "body/*/Tags/commands",
+        "body/*/Tags/identity",
+        "body/*/Tags/networks",
+        "body/*/Tags/portolan",
+        "body/*/Tags/server_vsn",
+    ],
+    ours: "",
+    theirs: "",
+};
+
+const JOIN_TEXT: KnownDifference = KnownDifference {
+    name: "error text of a refused connection",
+    reason: "Go and Rust describe the same error differently",
+    locations: &["body/1"],
+    ours: ":8302: Connection refused",
+    theirs: "connection refused",
+};
+
+const EVENT_FLAG: KnownDifference = KnownDifference {
+    name: "event -datacenter",
+    reason: "the route has ?dc=, but the command of 1.8 lacks the flag",
+    locations: &["status", "body"],
+    ours: "Event ID",
+    theirs: "not defined: -datacenter",
+};
+
+const UNKNOWN_PTR: KnownDifference = KnownDifference {
+    name: "reverse lookup of an address in another datacenter",
+    reason: "both look only here; 1.8 then returns SERVFAIL, and later versions NXDOMAIN",
+    locations: &["body/Code"],
+    ours: "NXDOMAIN",
+    theirs: "SERVFAIL",
+};
+
+const KV_CAUSE: KnownDifference = KnownDifference {
+    name: "error text of kv get",
+    reason: "we print the cause, which Consul's client drops",
+    locations: &["body/0"],
+    ours: "500 (No path to datacenter)",
+    theirs: "500",
+};
+
+const REGISTER_PARAMETER: KnownDifference = KnownDifference {
+    name: "?dc= of a registration",
+    reason: "1.8 ignores the parameter, and registers the node in its own datacenter",
+    locations: &["body"],
+    ours: "10.0.0.8",
+    theirs: "null",
+};
+
+const FORCE_LEAVE: KnownDifference = KnownDifference {
+    name: "force-leave of a server in another datacenter",
+    reason: "1.8 looks only at local members, so a site that is gone stays in its list",
+    locations: &["status", "body"],
+    ours: "[]",
+    theirs: "No node found",
+};
+
 #[rustfmt::skip]
 const MEMBERS: &[Request] = &[
     // On one machine, chance decides which of the other two is nearer.
     get("/v1/catalog/datacenters").unordered().saves("nearest", "/0"),
     get("/v1/status/leader?dc={nearest}"),
     run("catalog datacenters").unordered(),
-    get("/v1/agent/members?wan=1").unordered(),
+    get("/v1/agent/members?wan=1").unordered().differs(&[&OWN_TAGS]),
     run("members -wan"),
     run("join -wan {dc2}"), run("join -wan {dc1}"),
     // An agent without a server has no port for other datacenters.
-    run("join -wan {agent}"),
+    run("join -wan {agent}").differs(&[&JOIN_TEXT]),
     get("/v1/coordinate/datacenters").unordered().masking(&["Vec", "Error", "Adjustment", "Height"]).eventually(),
     run("rtt -wan s2.dc2"), run("rtt -wan s2.dc2 s3.dc3"), run("rtt -wan s2"), run("rtt -wan s9.dc2"),
     get("/v1/operator/keyring").unordered(),
@@ -84,7 +148,7 @@ const WRITES: &[Request] = &[
     put("/v1/query/{query}?dc=dc2", r#"{"Name":"there","Service":{"Service":"db","Failover":{"Datacenters":["dc3"]}}}"#),
     get("/v1/query/{query}?dc=dc2"), get("/v1/query/{query}"),
     put("/v1/event/fire/e?dc=dc2", "x"), put("/v1/event/fire/e?dc=nowhere", "x"),
-    run("event -datacenter=dc3 -name=f"),
+    run("event -datacenter=dc3 -name=f").differs(&[&EVENT_FLAG]),
     run("operator autopilot set-config -datacenter=dc2 -max-trailing-logs=77"),
 ];
 
@@ -114,12 +178,12 @@ const READS: &[Request] = &[
     dns("A n.node.dc2.consul"), dns("A l.node.dc1.consul"), dns("A c633640c.addr.dc2.consul"),
     dns("A web.service.nowhere.consul"), dns("A n.node.nowhere.consul"), dns("A listed.query.nowhere.consul"),
     dns("SRV listed.query.consul"), dns("SRV nearest.query.consul"), dns("SRV there.query.dc2.consul"), dns("A none.query.consul"),
-    dns("PTR 1.0.0.10.in-addr.arpa"), dns("PTR 2.0.0.10.in-addr.arpa"),
+    dns("PTR 1.0.0.10.in-addr.arpa"), dns("PTR 2.0.0.10.in-addr.arpa").masking(&["Authority"]).differs(&[&UNKNOWN_PTR]),
 ];
 
 #[rustfmt::skip]
 const COMMANDS: &[Request] = &[
-    run("kv get -datacenter=dc2 a"), run("kv get -datacenter=nowhere a"), run("kv export -datacenter=dc3"),
+    run("kv get -datacenter=dc2 a"), run("kv get -datacenter=nowhere a").differs(&[&KV_CAUSE]), run("kv export -datacenter=dc3"),
     run("catalog nodes -datacenter=dc2"), run("catalog services -datacenter=dc3"),
     run("operator raft list-peers -datacenter=dc2"),
     run("watch -datacenter=dc3 -type=key -key=c"),
@@ -140,6 +204,9 @@ const WITHOUT_DC2: &[Request] = &[
     dns("A web.service.dc2.consul"), dns("A n.node.dc2.consul"), dns("A there.query.dc2.consul"),
     get("/v1/kv/a?dc=dc3"),
     get("/v1/query/listed/execute"), get("/v1/query/nearest/execute").masking(&["Failovers"]), dns("SRV listed.query.consul"),
+    put("/v1/catalog/register?dc=dc3", r#"{"Node":"p","Address":"10.0.0.8"}"#),
+    get("/v1/catalog/node/p?dc=dc3").differs(&[&REGISTER_PARAMETER]),
+    run("force-leave s2.dc2").differs(&[&FORCE_LEAVE]),
 ];
 
 /// Returns the three servers and the agent of `dc1`, each with the addresses of all by name.
