@@ -123,8 +123,7 @@ impl Invite {
         console.print(format_args!("portolan datacenter link {}", line.0))?;
         console.flush()?;
         console.print_error(format_args!(
-            "\n{} {} by TCP. -address names other addresses.",
-            pasted::NOTE,
+            "\nIts servers must reach {} by TCP. -address names other addresses.",
             addresses.join(" or ")
         ))?;
         if !requires_tokens {

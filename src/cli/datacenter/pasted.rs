@@ -11,8 +11,6 @@ const INPUT_BYTES_MAX: u64 = 64 * 1024;
 
 /// The words in front of the line, in what `invite` prints.
 const COMMAND: &str = "datacenter link";
-/// The words behind it.
-pub(super) const NOTE: &str = "Its servers must reach";
 
 /// Reads all of standard input, or one line of a terminal.
 pub(super) fn read(console: &mut Console<'_>) -> Result<String> {
@@ -30,12 +28,13 @@ pub(super) fn read(console: &mut Console<'_>) -> Result<String> {
 /// wrapped or quoted it.
 pub(super) fn line_in(text: &str) -> Option<String> {
     let text = text.split_once(COMMAND).map_or(text, |(_, rest)| rest);
-    let text = text.split_once(NOTE).map_or(text, |(line, _)| line);
-    let is_own = |sign: &char| sign.is_ascii_graphic() && !"\"'`>\\".contains(*sign);
-    let parts = text.lines().map(|part| part.chars().filter(is_own).collect::<String>());
-    let line: String =
-        parts.skip_while(String::is_empty).take_while(|part| !part.is_empty()).collect();
-    (!line.is_empty()).then_some(line)
+    let is_own = |sign: &char| sign.is_ascii() && !"\"'`>\\".contains(*sign);
+    let text: String = text.chars().filter(is_own).collect();
+    let mut rows = text.trim_start().lines().map(str::trim);
+    let first = rows.next()?.split_whitespace();
+    // An empty row or a sentence ends it.
+    let wrapped = rows.take_while(|row| !row.is_empty() && !row.contains(' '));
+    Some(first.chain(wrapped).collect())
 }
 
 #[cfg(test)]
