@@ -48,7 +48,7 @@ async fn while_waiting(from: &Site, to: &Site, change: impl Future<Output = ()>)
     let index = to.http().get("/v1/kv/key").await.index();
     let (http, path) = (from.http(), format!("/v1/kv/key?raw&dc={}&index={index}", to.name));
     let waiting = || async {
-        let metrics = http.get("/v1/agent/metrics?format=prometheus").await.text();
+        let metrics = http.get("/metrics").await.text();
         let line = format!("portolan_datacenter_waiting{{remote=\"{}\"}} 1", to.name);
         metrics.contains(&line).then_some(())
     };
