@@ -137,7 +137,8 @@ async fn copies_follow_the_primary_outlast_it_and_end_with_the_link() {
     let snapshot = dc1.http().get("/v1/snapshot").await.body;
     let new = create(&dc1, ROOT, &global("app")).await;
     assert!(reads(&dc2, &new.secret, "a").await);
-    assert_eq!(dc1.http().send_bytes("PUT", "/v1/snapshot", snapshot).await.status, 200);
+    let restore = format!("/v1/snapshot?token={ROOT}");
+    assert_eq!(dc1.http().send_bytes("PUT", &restore, snapshot).await.status, 200);
     wait_for_right(&dc2, &new.secret, "a", false).await;
 
     dc1.kill().await;
@@ -162,7 +163,7 @@ async fn without_replication_a_token_is_copied_on_use_and_a_new_leader_revokes_i
         return;
     }
     let (dc1, mut dc2) = start(3, &[SECONDARY]).await;
-    dc2.join_wan(&dc1).await;
+    dc1.join_wan(&dc2).await;
     let mut scoped = reading("there", "a");
     scoped["Datacenters"] = json!(["dc2"]);
     put(&dc1, ROOT, "acl/policy", &scoped).await;
@@ -185,6 +186,11 @@ async fn without_replication_a_token_is_copied_on_use_and_a_new_leader_revokes_i
         Duration::from_secs(1),
     );
 
+    let all_vote = || async {
+        let servers = send(&dc2, ROOT, "GET", "/v1/operator/raft/configuration").await.text();
+        (servers.matches(r#""Voter":true"#).count() == 3).then_some(())
+    };
+    until("all servers vote", LIMIT, all_vote).await;
     let leader = dc2.cluster.leader().await;
     dc2.cluster.servers[leader].kill().await;
     delete(&dc1, &token).await;
@@ -275,7 +281,8 @@ async fn nothing_that_another_datacenter_knows_leads_to_a_deployment() {
                 && !snapshot_has(site, &manager, deployer).await
         );
 
-        let query = json!({"Token": deployer.secret, "Service": {"Service": "web"}}).to_string();
+        let query = json!({"Name": "q", "Token": deployer.secret, "Service": {"Service": "web"}})
+            .to_string();
         site.http()
             .send("POST", "/v1/query", &[("X-Consul-Token", &trusted.secret)], &query)
             .await
