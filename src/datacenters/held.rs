@@ -14,6 +14,7 @@ use crate::bounds::Bounds;
 use crate::handshake::Contact;
 use crate::limits::{CONNECTIONS_MAX, REQUEST_TIME_MAX};
 use crate::messages::{Failure, LinkMessage, Outcome, decode_answer, to_json};
+use crate::records::Link;
 use crate::routes::{Offer, Way};
 use crate::state::Inner;
 use crate::takeover;
@@ -230,7 +231,8 @@ impl Inner {
         {
             return Ok(());
         }
-        let stored = self.edit_link(name, &held.key, |link| link.set_directory(&directory)).await;
-        stored.map_err(|_unavailable| Failure::NotSent)
+        let edit =
+            |link: &mut Link| link.set_directory(&directory, self.records().topology.next_rank());
+        self.edit_link(name, &held.key, edit).await.map_err(|_unavailable| Failure::NotSent)
     }
 }

@@ -75,6 +75,8 @@ pub(crate) struct Link {
     pub(crate) is_refused: bool,
     /// What the other side has last announced.
     pub(crate) directory: Directory,
+    /// The order in which the datacenters in the directories of all links have appeared, by name.
+    pub(crate) ranks: BTreeMap<String, u64>,
     /// The servers after `force-leave`, by `NODE.DATACENTER`.
     pub(crate) dismissed: BTreeMap<String, Dismissal>,
 }

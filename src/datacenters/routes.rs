@@ -80,8 +80,8 @@ pub(crate) fn choose_route(
     })
 }
 
-/// A relay sees the tokens in requests. So it stands in for a link that is down only among joined datacenters,
-/// which share their secrets anyway.
+/// A relay sees the tokens in requests. So it must be on the way by which the datacenter is known. Only joined
+/// datacenters, which share their secrets anyway, stand in for each other and for a link that is down.
 fn may_relay(topology: &Topology, relay: &str, name: &str) -> bool {
     let (Some(link), Some(site)) = (topology.links.get(relay), topology.sites.get(name)) else {
         return false;
@@ -89,6 +89,7 @@ fn may_relay(topology: &Topology, relay: &str, name: &str) -> bool {
     link.directory.sites.get(name).is_some_and(|announced| {
         let are_joined = site.is_joined && announced.is_joined && link.kind == LinkKind::Joined;
         announced.key == site.key
-            && topology.links.get(name).is_none_or(|direct| are_joined && !direct.is_refused)
+            && !topology.is_refused(name)
+            && (are_joined || site.via.iter().any(|hop| hop == relay))
     })
 }

@@ -14,7 +14,8 @@ pub(crate) struct Topology {
     pub(crate) own: String,
     pub(crate) links: BTreeMap<String, Link>,
     pub(crate) unlinked: BTreeMap<String, Unlinked>,
-    /// All other datacenters. A name belongs to its link, or else to the announcement with the fewest hops.
+    /// All other datacenters. A name belongs to its link, or else to the shortest way among joined datacenters,
+    /// or else to the link that has announced it first. An invited datacenter could claim any key and distance.
     pub(crate) sites: BTreeMap<String, Site>,
 }
 
@@ -37,17 +38,23 @@ impl Topology {
                 if topology.allows(&via, other) && topology.bans(other, &site.key).next().is_none()
                 {
                     let is_joined = is_joined && site.is_joined;
-                    relayed.push((other.clone(), Site { via, is_joined, ..site.clone() }));
+                    let rank = (!is_joined).then(|| link.ranks.get(other).copied().unwrap_or(0));
+                    relayed.push((rank, other.clone(), Site { via, is_joined, ..site.clone() }));
                 }
             }
         }
-        relayed.sort_by_key(|(_, site)| site.via.len());
-        for (name, site) in relayed {
+        relayed.sort_by_key(|(rank, _, site)| (*rank, site.via.len()));
+        for (_, name, site) in relayed {
             if topology.sites.len() < DATACENTERS_MAX {
                 topology.sites.entry(name).or_insert(site);
             }
         }
         topology
+    }
+
+    /// The rank of a datacenter that a link announces for the first time.
+    pub(crate) fn next_rank(&self) -> u64 {
+        self.links.values().flat_map(|link| link.ranks.values()).max().map_or(1, |last| last + 1)
     }
 
     /// Whether a path is short enough, has no loop, and avoids the unlinked datacenters.
@@ -130,7 +137,11 @@ impl Topology {
 
 impl Link {
     /// Stores an announcement, and forgets `force-leave` for the servers that are gone or have returned.
-    pub(crate) fn set_directory(&mut self, directory: &Directory) {
+    pub(crate) fn set_directory(&mut self, directory: &Directory, next_rank: u64) {
+        self.ranks.retain(|name, _| directory.sites.contains_key(name));
+        for name in directory.sites.keys() {
+            self.ranks.entry(name.clone()).or_insert(next_rank);
+        }
         let own = directory.servers.iter().filter(|server| server.status != MemberStatus::Alive);
         let relayed = directory.sites.values().flat_map(|site| &site.servers);
         let servers = own.chain(relayed);

@@ -151,6 +151,30 @@ fn routes_take_the_link_or_the_nearest_relay() {
 }
 
 #[test]
+fn a_guest_cannot_take_the_name_or_the_requests_of_a_relayed_site() {
+    let announce = |known: Topology, (name, announced): (String, Link)| {
+        let (rank, mut links) = (known.next_rank(), known.links);
+        links.get_mut(&name).unwrap().set_directory(&announced.directory, rank);
+        topology(links)
+    };
+    for (kind, key) in [(Invited, "x"), (Invited, "forged"), (Joined, "x"), (Joined, "forged")] {
+        let (honest, mut claim) = (link("hub", kind, &["far x"]), link("guest", Invited, &["x"]));
+        claim.1.directory.sites.get_mut("x").unwrap().key = key.to_owned();
+        // A joined way wins even if it comes later.
+        let first = if kind == Joined { claim.clone() } else { honest.clone() };
+        let empty = topology([link("guest", Invited, &[]), link("hub", kind, &[])]);
+        let known = [first, claim, honest].into_iter().fold(empty, announce);
+        assert_eq!((known.source("x"), known.sites["x"].key.as_str()), ("hub", "x"));
+        for (up, expected) in [(&["guest", "hub"][..], Some("hub")), (&["guest"], None)] {
+            let offers = up.iter().map(|name| offer(&known, name, 1)).collect();
+            let route = choose_route(&known, &choose_connections(&known, offers), "x", None);
+            assert_eq!(route.map(|route| route.way.link).as_deref(), expected, "{kind:?} {key}");
+        }
+        assert_eq!(announce(known, link("hub", kind, &[])).source("x"), "guest");
+    }
+}
+
+#[test]
 fn the_newest_connection_wins_unless_it_yields() {
     let topology = topology([link("a", Invited, &[])]);
     let offers = [(2, false), (3, true), (1, false)].map(|(number, is_yielding)| {
