@@ -5,13 +5,15 @@ use std::time::Duration;
 use base::model::{MemberStatus, host_port};
 use base::time;
 use client::Secret;
+use futures::future::join_all;
+use tokio::net::lookup_host;
 
 use crate::admission::Reason;
 use crate::dial::Attempt;
 use crate::error::LinkError;
 use crate::handle::Datacenters;
 use crate::limits::{DATACENTERS_MAX, REQUEST_TIME_MAX, SERVERS_MAX};
-use crate::line::{DEFAULT_PORT, Line, with_port};
+use crate::line::{DEFAULT_PORT, Line, join_targets, with_port};
 use crate::messages::{LinkMessage, to_json};
 use crate::records::{
     Dismissal, Format, INVITATIONS, Invited, LINKS, Link, Records, UNLINKED, Unlinked,
@@ -24,6 +26,8 @@ use crate::wire::{Proof, Refusal};
 const INVITATION_LIFE: Duration = Duration::from_hours(1);
 /// For how long `link` and `join` begin anew while one side has no leader.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// How long `join` waits for the addresses of a name.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Lets one other datacenter link with this one.
@@ -183,6 +187,17 @@ impl Datacenters {
         // Consul accepts the name of the node in front, as in `s2.dc2/10.0.0.2`.
         let address = address.split_once('/').map_or(address, |(_, address)| address);
         let address = with_port(address, DEFAULT_PORT)?;
+        // If the name can't be resolved, the attempt to dial it reports that.
+        let found = tokio::time::timeout(RESOLVE_TIME_MAX, lookup_host(address.clone())).await;
+        let targets = join_targets(address, found.into_iter().flatten().flatten());
+        let joins: Vec<_> =
+            targets.into_iter().map(|target| self.join_one(target, reason.clone())).collect();
+        // As in Consul, one address that answers is enough.
+        let results = join_all(joins).await.into_iter();
+        results.min_by_key(Result::is_err).unwrap_or(Err(LinkError::NoAddress))
+    }
+
+    async fn join_one(&self, address: String, reason: Reason) -> Result<(), LinkError> {
         let is_own = self.own_servers().iter().any(|server| {
             server.status == MemberStatus::Alive
                 && host_port(&server.address, server.port) == address

@@ -61,3 +61,14 @@ pub(crate) fn with_port(text: &str, default: u16) -> Result<String, LinkError> {
     }
     Ok(host_port(host, port))
 }
+
+/// What a join dials for a name with these addresses. They may belong to several datacenters, and the first to
+/// this one. The name itself is dialled too, so that the link stores it.
+pub(crate) fn join_targets(name: String, found: impl Iterator<Item = SocketAddr>) -> Vec<String> {
+    let mut targets: Vec<_> = found.take(SERVERS_MAX).map(|address| address.to_string()).collect();
+    if targets.len() == 1 {
+        targets.clear();
+    }
+    targets.insert(0, name);
+    targets
+}

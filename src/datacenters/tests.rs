@@ -10,7 +10,7 @@ use crate::admission::{Candidate, Reason, admit};
 use crate::announcement::{Announcement, Directory, Path, Site};
 use crate::bounds::Bounds;
 use crate::limits::{ANNOUNCEMENT_BYTES_MAX, DATACENTERS_MAX};
-use crate::line::{Line, with_port};
+use crate::line::{Line, join_targets, with_port};
 use crate::messages::to_json;
 use crate::records::LinkKind::{self, Invited, Joined};
 use crate::records::{Dismissal, Link, Unlinked};
@@ -262,6 +262,15 @@ fn addresses_get_the_default_port() {
     }
     for text in ["", ":9", "host:", "192.0.2.1:0", "host:70000", "a b", "https://host"] {
         assert!(with_port(text, 7).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_join_dials_each_address_of_a_name() {
+    let all = ["wan.example:7", "192.0.2.1:7", "[::1]:7"];
+    for (count, expected) in [(0, &all[..1]), (1, &all[..1]), (2, &all[..])] {
+        let found = all[1..].iter().take(count).map(|text| text.parse().unwrap());
+        assert_eq!(join_targets(all[0].to_owned(), found), expected);
     }
 }
 
