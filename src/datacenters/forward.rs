@@ -46,6 +46,10 @@ impl Inner {
         if self.records().index.is_none() {
             Box::pin(self.refresh()).await?;
         }
+        // The copying of tokens begins as soon as the store has the link, which is before the next round.
+        if ways == Ways::Direct && self.target(&request.datacenter).is_none() {
+            self.update();
+        }
         let traffic = self.traffic(&request.datacenter).ok_or(Unavailable::NoPath)?;
         traffic.requests.fetch_add(1, Ordering::Relaxed);
         let answer = match traffic.outbound.admit(request.call.blocks()) {

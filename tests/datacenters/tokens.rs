@@ -256,9 +256,10 @@ async fn nothing_that_another_datacenter_knows_leads_to_a_deployment() {
     }
     let ((dc1, ci1, _folder1), (dc2, ci2, _folder2)) = tokio::join!(secure("dc1"), secure("dc2"));
     let manager = create(&dc1, SUDO, &global("global-management")).await;
-    dc2.link(&dc1).await;
     put(&dc2, SUDO, "agent/token/replication", &json!({"Token": manager.secret})).await;
+    dc2.link(&dc1).await;
     wait_for_problem(&dc2, None).await;
+    assert!(!dc2.server().log().contains("dc1: No path"), "{}", dc2.server().log());
     let late = create(&dc1, SUDO, &global("ci")).await;
     for (site, other, deployer) in [(&dc1, &dc2, &ci1), (&dc2, &dc1, &ci2)] {
         assert!(deploys(site, deployer).await && !deploys(site, &late).await);
