@@ -8,7 +8,8 @@ use hickory_proto::rr::Name;
 use hickory_proto::rr::RecordType::{self, A, AAAA, PTR, SRV};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::sites::{LIMIT, Site};
@@ -113,6 +114,46 @@ async fn names_lead_to_other_datacenters() {
     assert_eq!(until("a response", LIMIT, probe).await.0, "SERVFAIL");
     assert_eq!(resolved(&client, "0a020009.addr.dc2.consul", A).await, "A 10.2.0.9");
     assert_eq!(resolved(&client, "web.service.consul", A).await, "A 10.1.0.1");
+}
+
+/// A recursor stands in for a silent datacenter, because the test can decide when it answers.
+#[tokio::test]
+async fn waiting_question_does_not_delay_the_next_on_its_connection() {
+    let recursor = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let recursors = format!("recursors = [\"{}\"]", recursor.local_addr().unwrap());
+    let site = Site::start("dc1", &[&recursors, "dns_config { recursor_timeout = \"30s\" }"]).await;
+    let mut stream = TcpStream::connect((site.server().address(), 8600)).await.unwrap();
+    for name in ["slow.example.", "consul.service.consul."] {
+        let mut question = Message::query();
+        question.metadata.recursion_desired = true;
+        question.add_query(Query::query(Name::from_ascii(name).unwrap(), A));
+        send(&mut stream, &question.to_vec().unwrap()).await;
+    }
+    // The end of the questions must not cancel the one that waits.
+    stream.shutdown().await.unwrap();
+    assert_eq!(next_answered_name(&mut stream).await, "consul.service.consul.");
+
+    let (mut asked, _) = timeout(LIMIT, recursor.accept()).await.unwrap().unwrap();
+    let mut message = receive(&mut asked).await;
+    message[2] |= 0x80; // it is a response
+    send(&mut asked, &message).await;
+    assert_eq!(next_answered_name(&mut stream).await, "slow.example.");
+}
+
+async fn send(stream: &mut TcpStream, message: &[u8]) {
+    stream.write_u16(message.len().try_into().unwrap()).await.unwrap();
+    stream.write_all(message).await.unwrap();
+}
+
+async fn receive(stream: &mut TcpStream) -> Vec<u8> {
+    let length = timeout(LIMIT, stream.read_u16()).await.unwrap().unwrap();
+    let mut message = vec![0; length.into()];
+    stream.read_exact(&mut message).await.unwrap();
+    message
+}
+
+async fn next_answered_name(stream: &mut TcpStream) -> String {
+    Message::from_vec(&receive(stream).await).unwrap().queries[0].name.to_ascii()
 }
 
 /// Asks at the address of Docker's resolver, where only the agent answers in this namespace.

@@ -14,7 +14,7 @@ use base::lifecycle::Shutdown;
 use base::limits::CONTAINER_QUESTIONS_MAX;
 use base::netns::Namespace;
 use futures::StreamExt as _;
-use futures::future::{BoxFuture, ready};
+use futures::future::{BoxFuture, pending, ready};
 use futures::stream::FuturesUnordered;
 use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncRead, Interest};
@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use super::permits::{Permits, Pool};
 use super::redirect::{DNS_PORT, OWN_MARK, Substitute};
-use crate::dns::{AddressQuestion, LocalNames, NameQuestion, Transport, frame};
+use crate::dns::{AddressQuestion, LocalNames, NameQuestion, Pipeline, Transport, frame};
 
 /// How long a resolver may take. A client has asked again by then.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -231,28 +231,31 @@ impl Relay {
     /// Serves a TCP connection until either side closes it. The messages for the resolver share one
     /// connection to it.
     async fn serve_connection(&self, mut client: TcpStream) -> io::Result<()> {
-        let (mut questions, answers) = client.split();
-        let answers = Mutex::new(answers);
+        let (questions, answers) = client.split();
+        let answers = &Mutex::new(answers);
         let (sender, connected) = oneshot::channel::<OwnedReadHalf>();
         let forward = async {
-            let (mut sender, mut resolver) = (Some(sender), None);
-            while let Some(question) = read(&mut questions).await? {
+            let upstream = &Mutex::new((Some(sender), None));
+            let answer = move |question: Vec<u8>| async move {
                 let found = self.answers.find(&self.sandbox, &question, Transport::Tcp).await;
                 if let Some(answer) = found {
-                    frame::write(&mut *answers.lock().await, &answer).await?;
-                    continue;
+                    return frame::write(&mut *answers.lock().await, &answer).await;
                 }
+                let mut upstream = upstream.lock().await;
+                let (sender, resolver) = &mut *upstream;
                 if let Some(sender) = sender.take() {
                     let permits = self.permits.take().ok_or(io::ErrorKind::ResourceBusy)?;
                     let (reader, writer) = self.connect().await?.into_split();
                     drop(sender.send(reader)); // the other future waits for it
-                    resolver = Some((writer, permits));
+                    *resolver = Some((writer, permits));
                 }
-                if let Some((resolver, _)) = &mut resolver {
+                if let Some((resolver, _)) = resolver {
                     frame::write(resolver, &question).await?;
                 }
-            }
-            Ok::<_, io::Error>(())
+                Ok::<_, io::Error>(())
+            };
+            let pipeline = Pipeline { request_bytes_max: MESSAGE_BYTES_MAX, idle_max: IDLE_MAX };
+            pipeline.serve(questions, answers, pending(), answer).await
         };
         let back = async {
             let Ok(mut resolver) = connected.await else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! The DNS server. It answers questions about services and nodes over UDP and TCP, as Consul does.
 //!
 //! The life of a request, and a good order to read the files:
-//! 1. `server` receives the request over UDP (`datagrams`) or TCP (`connections`, `frame`).
+//! 1. `server` receives the request over UDP (`datagrams`) or TCP (`connections`, `pipeline`, `frame`).
 //! 2. `resolve` finds the response. If the same request was answered before, `request_cache` has
 //!    the parsed request, and `cache` has the answer, already `encoded`.
 //! 3. Otherwise `name` parses the name, `catalog` reads the data, and `answer` turns it into
@@ -37,6 +37,7 @@ mod local_names;
 mod lru;
 mod name;
 mod options;
+mod pipeline;
 mod records;
 mod recurse;
 mod remote;
@@ -61,5 +62,6 @@ pub use container_questions::{AddressQuestion, NameQuestion};
 pub use encrypted::Encryption;
 pub use local_names::LocalNames;
 pub use options::{ObservedResponse, Observer, Options, RecursorOrder, Soa};
+pub(crate) use pipeline::Pipeline;
 pub use response::Transport;
 pub use server::DnsServer;

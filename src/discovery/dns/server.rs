@@ -10,6 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::lifecycle::{Shutdown, Tasks};
@@ -32,6 +33,7 @@ use super::fair_semaphore::FairSemaphore;
 use super::frame;
 use super::local_names::LocalNames;
 use super::options::{ObservedResponse, Options};
+use super::pipeline::Pipeline;
 use super::resolve::{EncodedResponse, Resolver};
 use super::response::Transport;
 use crate::translation::Scope;
@@ -369,33 +371,34 @@ async fn accept_connections<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-/// Answers one request after the other, until the client closes the connection or is too slow.
+/// Answers requests until the client closes the connection or is too slow.
 async fn serve_connection<C: Catalog>(
     server: &Server<C>,
     (mut stream, from): (TcpStream, SocketAddr),
     mut shutdown: Shutdown,
     slot: Slot,
 ) {
-    loop {
-        // If the read is dropped, the stream can't be used any more. That does no harm, because the
-        // other two branches close the connection.
-        let request = tokio::select! {
-            request = timeout(DNS_TCP_IDLE, frame::read(&mut stream, REQUEST_BYTES_MAX)) => request,
-            () = slot.closed() => return,
-            () = shutdown.wait() => return,
-        };
-        let Ok(Ok(Some(request))) = request else { return };
+    let (reader, writer) = stream.split();
+    let (writer, resolving, slot) = (&tokio::sync::Mutex::new(writer), &AtomicUsize::new(0), &slot);
+    let answer = move |request: Vec<u8>| async move {
+        resolving.fetch_add(1, Ordering::Relaxed);
         slot.client_waits();
         let response = server.respond(&request, Transport::Tcp, from).await;
-        slot.server_waits();
-        // There is no response to a message that is not a request.
-        let Some(response) = response else { continue };
-        let written = tokio::select! {
-            written = timeout(DNS_TCP_IDLE, frame::write(&mut stream, &response)) => written,
-            () = slot.closed() => return,
-        };
-        if !matches!(written, Ok(Ok(()))) {
-            return;
+        if resolving.fetch_sub(1, Ordering::Relaxed) == 1 {
+            slot.server_waits();
         }
+        // There is no response to a message that is not a request.
+        let Some(response) = response else { return Ok(()) };
+        let mut writer = writer.lock().await;
+        timeout(DNS_TCP_IDLE, frame::write(&mut *writer, &response)).await?
+    };
+    let pipeline = Pipeline { request_bytes_max: REQUEST_BYTES_MAX, idle_max: DNS_TCP_IDLE };
+    tokio::select! {
+        ended = pipeline.serve(reader, writer, shutdown.wait(), answer) => {
+            if let Err(error) = ended {
+                tracing::trace!(%from, %error, "a DNS connection has ended");
+            }
+        }
+        () = slot.closed() => {}
     }
 }
