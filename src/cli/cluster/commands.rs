@@ -31,9 +31,9 @@ pub(in crate::cli) enum Cluster {
 pub(in crate::cli) struct Create {
     #[command(flatten)]
     place: Place,
-    /// Name of the datacenter. Clusters that you will link need different names.
-    #[arg(long, value_name = "name", default_value = "dc1")]
-    datacenter: String,
+    /// Name of the datacenter; by default dc1, or the name in the backup. Clusters that you will link need different names.
+    #[arg(long, value_name = "name")]
+    datacenter: Option<String>,
     /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with = "restore")]
     traffic: Option<bool>,
@@ -79,7 +79,7 @@ impl Create {
             return Box::pin(self.rebuild(url, console)).await;
         }
         traffic::check_choice(self.traffic, &self.place)?;
-        let Membership { mut token, bind, .. } = self.create().await?;
+        let Membership { mut token, bind, .. } = self.create(None).await?;
         token.needs_wireguard = traffic::begin(self.traffic, &self.place, console).await?;
         if self.place.no_start {
             return self.place.print_start(console, &token);
@@ -92,7 +92,7 @@ impl Create {
     async fn rebuild(&self, url: &str, console: &mut Console<'_>) -> Result<u8> {
         let backup = ClusterBackup::fetch(url, self.password_file.as_deref(), console).await?;
         if !self.place.file().exists() {
-            self.create().await?;
+            self.create(backup.datacenter.as_deref()).await?;
             if self.place.no_start {
                 let folder = self.place.config_dir.display();
                 console.print(
@@ -103,20 +103,27 @@ impl Create {
                     .map(|()| DONE);
             }
         }
+        let name = self.place.load()?.datacenter;
+        if let Some(former) = backup.datacenter.as_ref().filter(|former| **former != name) {
+            console.print_error(format_args!(
+                "The backup is of the datacenter {former:?}, but this one is called {name:?}. Links to other datacenters need the former name."
+            ))?;
+        }
         await_admission(&self.place.wait_for_leader().await?).await?;
         // Only now is the admin socket surely there.
         backup.restore(&self.place.target.open_local()?, console).await
     }
 
     /// Writes the configuration, and starts the service unless it shall not.
-    async fn create(&self) -> Result<Membership> {
+    async fn create(&self, former_name: Option<&str>) -> Result<Membership> {
         self.place.must_be_free()?;
         let bind = self.place.bind.map_or_else(own_address, Ok);
         let bind = bind.map_err(|why| anyhow!("{why}. Choose one with -bind=ADDRESS"))?;
         if bind.is_unspecified() {
             bail!("-bind must be an address at which other hosts reach this one");
         }
-        let text = format!("{bind},{},{}", self.datacenter, random_key()?);
+        let name = self.datacenter.as_deref().or(former_name).unwrap_or("dc1");
+        let text = format!("{bind},{name},{}", random_key()?);
         let mut token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
         let authority = random_secret();
         let fingerprint = Authority::new(&authority).fingerprint();

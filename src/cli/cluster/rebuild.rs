@@ -22,6 +22,7 @@ use crate::cli::backup::{ask, read_target, recover};
 use crate::cli::console::Console;
 use crate::cli::hosts::remove_all_but;
 use crate::config::decode_text;
+use crate::snapshot::{SPACE_BYTES_MAX, unpack};
 use crate::time::wall_seconds;
 
 /// How long the server may take to get its identity from the restored authority.
@@ -32,6 +33,8 @@ pub(super) struct ClusterBackup {
     target: Target,
     archive: Vec<u8>,
     time: u64,
+    /// The name that the cluster had. Other datacenters, policies and clients know it by this name.
+    pub(super) datacenter: Option<String>,
 }
 
 impl ClusterBackup {
@@ -65,7 +68,8 @@ impl ClusterBackup {
         let read = Box::pin(read).await;
         std::fs::remove_dir_all(folder)?;
         let (archive, time) = read.with_context(|| format!("Error reading {}", target.url))?;
-        Ok(Self { target, archive, time })
+        let datacenter = datacenter_of(&archive).context("Error reading the cluster's state")?;
+        Ok(Self { target, archive, time, datacenter })
     }
 
     pub(super) async fn restore(self, api: &Api, console: &mut Console<'_>) -> Result<u8> {
@@ -126,6 +130,16 @@ impl ClusterBackup {
             .print("\"portolan cluster token\" prints the line with which other hosts join.")
             .map(|()| code)
     }
+}
+
+/// Only the nodes of servers count, because an external node keeps its datacenter when the cluster is renamed.
+fn datacenter_of(archive: &[u8]) -> Result<Option<String>> {
+    let state = unpack(archive, SPACE_BYTES_MAX, || ())?.backup;
+    let servers = state.services.iter().filter(|service| service.id == "consul");
+    let nodes =
+        servers.filter_map(|server| state.nodes.iter().find(|node| node.name == server.node));
+    let newest = nodes.filter(|node| !node.datacenter.is_empty()).max_by_key(|node| node.modify);
+    Ok(newest.map(|node| node.datacenter.clone()))
 }
 
 fn read_password(file: Option<&Path>, console: &mut Console<'_>) -> Result<String> {
