@@ -37,6 +37,11 @@ impl Answer {
         let is_endpoint = !self.body.is_empty() && !self.body.starts_with(NO_ENDPOINT.as_bytes());
         match self.status {
             200 => Ok(self),
+            404 if self.is_unknown_path() && self.url.contains("/v1/internal/datacenter") => {
+                bail!(
+                    "The agent runs a release that can't link datacenters. Upgrade and restart it"
+                )
+            }
             404 if !is_endpoint => Err(self.foreign("there is no such endpoint")),
             // Consul rejects a path with an unprintable character, and gives no reason.
             400 if self.body.is_empty() => {
@@ -160,6 +165,13 @@ mod tests {
         assert_eq!(StatusError::new(400, b"no").to_string(), "Unexpected response code: 400 (no)");
         let error = answer(404, None, "Query not found").expect_ok().unwrap_err().to_string();
         assert_eq!(error, "Unexpected response code: 404 (Query not found)");
+    }
+
+    #[test]
+    fn an_agent_without_links_is_called_too_old() {
+        let url = "http://h/v1/internal/datacenters".to_owned();
+        let error = Answer { url, ..answer(404, None, NO_ENDPOINT) }.expect_ok().unwrap_err();
+        assert!(error.to_string().ends_with("Upgrade and restart it"), "{error}");
     }
 
     #[test]

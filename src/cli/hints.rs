@@ -21,7 +21,7 @@ const NO_MEMBER: &str = "\"portolan members\" lists the names. A node without an
     PUT /v1/catalog/deregister.";
 
 pub(super) const HIDDEN: &str = "Access control may hide results. Pass a token that may read them, or run this \
-    with sudo on a server.";
+    with sudo on a server. In another datacenter, sudo and local tokens give no rights.";
 const STATUS: &str = "\"portolan status\" says what is wrong.";
 const SESSIONS: &str = "\"portolan session list\" shows the ids of all sessions.";
 

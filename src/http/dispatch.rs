@@ -340,8 +340,8 @@ fn start(
         Ok(admitted)
     });
     // As in Consul, a stranger doesn't learn that there is more.
-    extras.acting =
-        call.acting.as_ref().filter(|_| call.token().is_some() || call.is_admin()).cloned();
+    let is_known = || call.token().is_some() || call.common.guards.is_admin_socket;
+    extras.acting = call.acting.as_ref().filter(|_| is_known()).cloned();
     match (admitted, handler) {
         (Err(failure), _) => Dispatched::Outcome(route, extras, Err(failure)),
         (Ok(Admitted::Through(bearer)), _) => Dispatched::Running(

@@ -14,3 +14,4 @@ mod queries;
 pub(crate) mod sites;
 mod tokens;
 mod upgrade;
+mod upkeep;

@@ -126,10 +126,7 @@ impl Invite {
             "\nIts servers must reach {} by TCP. -address names other addresses.",
             addresses.join(" or ")
         ))?;
-        if !requires_tokens {
-            console.print_error(without_tokens(&datacenter, "the other datacenter"))?;
-        }
-        Ok(())
+        console.print_error(rights(&datacenter, "the other datacenter", requires_tokens))
     }
 }
 
@@ -152,16 +149,27 @@ impl Link {
         console.print(format_args!(
             "Linked {datacenter} and {name}. Try \"portolan catalog services -datacenter={name}\"."
         ))?;
-        if !requires_tokens {
-            console.flush()?;
-            console.print_error(without_tokens(&datacenter, &name))?;
-        }
-        Ok(())
+        console.flush()?;
+        console.print_error(rights(&datacenter, &name, requires_tokens))
     }
 }
 
-/// What a link allows while the datacenter `own` requires no token.
-fn without_tokens(own: &str, other: &str) -> String {
+/// What `others` need while this datacenter requires tokens.
+pub(in crate::cli) fn with_tokens(others: &str) -> String {
+    format!(
+        "With tokens required here, clients and DNS in {others} find nothing here without a token that this\n\
+         datacenter knows. Give the agents there one with \"portolan acl set-agent-token dns\". Or run this here,\n\
+         which shows the service web and all nodes to everyone without a token:\n  \
+         portolan acl policy create -name shared -rules 'service \"web\" {{ policy = \"read\" }} node_prefix \"\" {{ policy = \"read\" }}'\n  \
+         portolan acl token update -id anonymous -append-policy-name shared"
+    )
+}
+
+/// What a link allows in the datacenter `own`.
+fn rights(own: &str, other: &str, requires_tokens: bool) -> String {
+    if requires_tokens {
+        return with_tokens(other);
+    }
     format!(
         "{own} requires no token, so every client in {other}, and in those linked to it, can read and change\n\
          the keys, services and sessions of {own}, and fire events here. None can deploy or join.\n\

@@ -3,4 +3,4 @@
 mod commands;
 mod pasted;
 
-pub(super) use commands::Datacenter;
+pub(super) use commands::{Datacenter, with_tokens};

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use acl::Seen;
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
+use status::DatacenterView;
 
 use super::secure::confirm;
 use crate::cli::api::Api;
 use crate::cli::columns::{shown, table};
 use crate::cli::console::{Console, DONE};
+use crate::cli::datacenter::with_tokens;
 
 /// Maximum number of callers on the screen.
 const SHOWN_MAX: usize = 200;
@@ -88,11 +90,27 @@ impl Survey {
     }
 }
 
+/// The survey lacks the callers in other datacenters, because they use no HTTP port of this one.
+async fn print_links(api: &Api, console: &mut Console<'_>) -> Result<()> {
+    let answer = api.send(reqwest::Method::GET, "internal/datacenters", &[], Vec::new()).await?;
+    if answer.is_unknown_path() {
+        return Ok(());
+    }
+    let others: Vec<DatacenterView> = answer.expect_ok()?.json()?;
+    if others.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<_> = others.iter().map(|other| shown(&other.name)).collect();
+    let advice = with_tokens(&names.join(", "));
+    console.print(format_args!("\nCallers in other datacenters are not counted above.\n{advice}"))
+}
+
 pub(super) async fn require(api: &Api, asking: Asking, console: &mut Console<'_>) -> Result<u8> {
     let survey = api.put("internal/secure-survey", &[], Vec::new()).await;
     let survey: Survey = survey.context("Error asking the hosts for their callers")?.json()?;
     if !survey.required || asking.dry_run {
         survey.print(console)?;
+        print_links(api, console).await?;
     }
     if asking.dry_run {
         return if survey.required {

@@ -1,0 +1,70 @@
+//! A linked datacenter begins to require tokens, or is rebuilt from its backup.
+
+use hickory_proto::rr::RecordType::A;
+
+use super::dns::{resolve, resolved};
+use super::sites::{LIMIT, Site};
+use crate::harness::{is_consul, until};
+use crate::secure::fleet::Member;
+
+async fn linked() -> (Member, Site) {
+    let east = Member::prepare("e1", &["create", "-datacenter=east"], &[]).await.started();
+    let west = Site::start("west", &[]).await;
+    east.wait_for(&["node", "ls"], "certified").await;
+    east.run(&["datacenter", "link", &west.invite().await]).await;
+    west.wait_until_reaches("east").await;
+    (east, west)
+}
+
+#[tokio::test]
+async fn users_learn_why_tokens_hide_a_name_and_the_advice_works() {
+    if is_consul() {
+        return;
+    }
+    let ((east, west), name) = (linked().await, "web.service.east.consul");
+    let web = r#"{"Node": "n", "Address": "10.1.0.1", "Service": {"Service": "web"}}"#;
+    east.agent.http().put_ok("/v1/catalog/register", web).await;
+    assert_eq!(resolved(west.server(), name, A).await, "A 10.1.0.1");
+    let warnings = || west.server().logged("access control hides a name from DNS").len();
+    assert_eq!(warnings(), 0);
+
+    let advice = east.run(&["secure", "-acl", "-yes"]).await;
+    assert!(advice.contains("DNS in west find nothing here"), "{advice}");
+    assert!(east.run(&["datacenter", "invite"]).await.contains("find nothing here"));
+    let is_hidden = || async {
+        (resolve(west.server(), name, A).await == "NXDOMAIN" && warnings() > 0).then_some(())
+    };
+    until("the name is hidden, with a warning", LIMIT, is_hidden).await;
+    let list = west.run(&["catalog", "services", "-datacenter=east"]).await;
+    assert!(list.contains("sudo and local tokens give no rights"), "{list}");
+
+    for line in advice.lines().filter_map(|line| line.strip_prefix("  portolan ")) {
+        let mut parts = line.split('\'');
+        let words: Vec<_> = parts.next().unwrap().split_whitespace().chain(parts.next()).collect();
+        east.run(&words).await;
+    }
+    let is_found =
+        || async { (resolve(west.server(), name, A).await == "A 10.1.0.1").then_some(()) };
+    until("the name is found", LIMIT, is_found).await;
+}
+
+#[tokio::test]
+async fn a_rebuilt_datacenter_has_its_former_name() {
+    if is_consul() {
+        return;
+    }
+    let east = Member::prepare("e1", &["create", "-datacenter=east"], &[]).await.started();
+    east.wait_for(&["node", "ls"], "certified").await;
+    east.wait_for(&["catalog", "services"], "consul").await;
+    let folder = tempfile::tempdir().unwrap();
+    let [target, file] =
+        ["target", "password"].map(|name| folder.path().join(name).display().to_string());
+    let text = east.run(&["backup", "target", "set", &target]).await;
+    let password = text.lines().find_map(|line| line.strip_prefix("Password: "));
+    std::fs::write(&file, password.unwrap()).unwrap();
+    east.run(&["backup", "now"]).await;
+
+    let create = ["create", "-restore", &target, "-password-file", &file];
+    let rebuilt = Member::prepare("e2", &create, &[]).await.started();
+    rebuilt.wait_for(&["status"], "east: 1 host").await;
+}
