@@ -33,6 +33,8 @@ use crate::time;
 
 /// How long a background task pauses after its read failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a background read waits in another datacenter. A changed policy shows only in the next answer.
+const REMOTE_WAIT: Duration = Duration::from_secs(30);
 /// The memory of an entry without its answer and its name, in bytes. Most of it belongs to the
 /// background task.
 const ENTRY_BYTES: usize = 2 * 1024;
@@ -347,7 +349,8 @@ async fn keep_fresh(
     loop {
         // After a failure, a read that doesn't wait shows that the answer is current again.
         let waits_for = entry.failing_since.lock().is_none().then_some(after);
-        let options = ReadOptions { consistency: Consistency::Stale, after: waits_for, wait: None };
+        let wait = entry.key.remote.is_some().then_some(REMOTE_WAIT);
+        let options = ReadOptions { consistency: Consistency::Stale, after: waits_for, wait };
         // All three futures may be dropped: the next read finds a change that was missed.
         let read = tokio::select! {
             read = cache.fetch(&entry.key, options) => read,
