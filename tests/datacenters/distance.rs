@@ -196,7 +196,10 @@ fn prepare(site: usize, hosts: &[Host]) -> Site {
     let role = Role::Server { expect: 3, join: hosts.iter().map(Host::address).collect() };
     let fragments = ["limits { http_max_conns_per_client = 10000 }"];
     let server = |(host, number): (&Host, u8)| {
-        Agent::on_host(&format!("{name}-s{number}"), host, &role, &fragments)
+        let server = Agent::on_host(&format!("{name}-s{number}"), host, &role, &fragments);
+        // With an address that is not on loopback, it would take the admin socket of this machine.
+        let socket = format!("admin_socket = \"{}/admin.sock\"", server.data_dir().display());
+        server.with_fragment(&socket)
     };
     Site::of(&name, hosts.iter().zip(1..).map(server).collect())
 }
