@@ -152,7 +152,9 @@ async fn copies_follow_the_primary_outlast_it_and_end_with_the_link() {
     assert!(try_put(&dc2, SUDO, "acl/token", &global("shared")).await.1.contains("-local"));
     let rescue = create(&dc2, SUDO, &local("global-management")).await;
 
-    dc2.run(&["datacenter", "unlink", "dc1"]).await;
+    let (code, text) = dc2.command(&["datacenter", "unlink", "dc1"]).await;
+    assert!(code == 1 && text.contains("dc1 is the primary datacenter"), "{text}");
+    dc2.run(&["datacenter", "unlink", "-yes", "dc1"]).await;
     assert!(!reads(&dc2, ROOT, "a").await && !reads(&dc2, &of_dc2.secret, "b").await);
     assert!(reads(&dc2, &own.secret, "own").await && reads(&dc2, &rescue.secret, "a").await);
 }

@@ -1,9 +1,9 @@
 //! The commands `datacenter invite`, `link`, `ls` and `unlink`.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use base::go_format::format_duration;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use status::DatacenterView;
 
 use super::pasted;
@@ -65,6 +65,9 @@ pub(in crate::cli) struct Ls {
 pub(in crate::cli) struct Unlink {
     #[command(flatten)]
     target: Target,
+    /// Also unlink the primary datacenter, whose tokens then stop working here.
+    #[arg(long)]
+    yes: bool,
     /// The name of the other datacenter.
     #[arg(value_name = "NAME")]
     args: Vec<String>,
@@ -100,11 +103,7 @@ impl Datacenter {
             Self::Invite(invite) => invite.run(console).await?,
             Self::Link(link) => link.run(console).await?,
             Self::Ls(ls) => ls.run(console).await?,
-            Self::Unlink(Unlink { target, args }) => {
-                let name = args.concat();
-                target.open()?.delete(ApiPath::named("internal/datacenter/", &name), &[]).await?;
-                console.print(format_args!("Unlinked {name}. It has no rights here any more."))?;
-            }
+            Self::Unlink(unlink) => unlink.run(console).await?,
         }
         Ok(DONE)
     }
@@ -175,6 +174,25 @@ fn rights(own: &str, other: &str, requires_tokens: bool) -> String {
          the keys, services and sessions of {own}, and fire events here. None can deploy or join.\n\
          \"portolan secure -acl\" requires tokens."
     )
+}
+
+impl Unlink {
+    async fn run(&self, console: &mut Console<'_>) -> Result<()> {
+        let (api, name) = (self.target.open()?, self.args.concat());
+        // The route fails in a datacenter without access control.
+        if !self.yes
+            && let Ok(copying) = api.get_json::<Value>("acl/replication", &[]).await
+            && copying["Running"] == true
+            && copying["SourceDatacenter"] == name.as_str()
+        {
+            bail!(
+                "{name} is the primary datacenter. Its tokens and policies work here while it is down, but not \
+                 without the link.\nGive your clients local tokens first. Then run \"portolan datacenter unlink -yes {name}\""
+            );
+        }
+        api.delete(ApiPath::named("internal/datacenter/", &name), &[]).await?;
+        console.print(format_args!("Unlinked {name}. It has no rights here any more."))
+    }
 }
 
 impl Ls {
