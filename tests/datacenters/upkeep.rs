@@ -49,12 +49,11 @@ async fn users_learn_why_tokens_hide_a_name_and_the_advice_works() {
 }
 
 #[tokio::test]
-async fn a_rebuilt_datacenter_has_its_former_name() {
+async fn a_rebuilt_datacenter_has_its_name_and_its_link_but_not_its_lost_server() {
     if is_consul() {
         return;
     }
-    let east = Member::prepare("e1", &["create", "-datacenter=east"], &[]).await.started();
-    east.wait_for(&["node", "ls"], "certified").await;
+    let (mut east, west) = linked().await;
     east.wait_for(&["catalog", "services"], "consul").await;
     let folder = tempfile::tempdir().unwrap();
     let [target, file] =
@@ -63,8 +62,19 @@ async fn a_rebuilt_datacenter_has_its_former_name() {
     let password = text.lines().find_map(|line| line.strip_prefix("Password: "));
     std::fs::write(&file, password.unwrap()).unwrap();
     east.run(&["backup", "now"]).await;
+    east.agent.kill().await;
 
     let create = ["create", "-restore", &target, "-password-file", &file];
     let rebuilt = Member::prepare("e2", &create, &[]).await.started();
     rebuilt.wait_for(&["status"], "east: 1 host").await;
+    let config = format!("-config-dir={}", rebuilt.config.path().display());
+    let socket = format!("-http-addr=unix://{}/admin.sock", rebuilt.agent.data_dir().display());
+    rebuilt
+        .run(&[&["cluster"][..], &create[..], &[config.as_str(), socket.as_str()][..]].concat())
+        .await;
+    let has_only_the_new_host = || async {
+        let reply = west.http().get("/v1/catalog/nodes?dc=east").await;
+        (reply.status == 200 && reply.json()[0]["Node"] == "e2").then_some(())
+    };
+    until("west sees only the new host", LIMIT, has_only_the_new_host).await;
 }

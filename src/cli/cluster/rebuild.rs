@@ -111,9 +111,14 @@ impl ClusterBackup {
             }
             sleep(PAUSE).await;
         }
-        // A lost host with this one's name would keep it out of the catalog for a while.
+        // A lost host with this one's name would keep it out of the catalog for a while. The restore has
+        // removed the lost servers, but their nodes would stay as critical ones.
+        let servers = api.get_json::<Vec<Value>>("catalog/service/consul", &[]).await?;
         for node in api.get_json::<Vec<Value>>("catalog/nodes", &[]).await? {
-            if node["Node"] == agent["Config"]["NodeName"]
+            let was_server = servers
+                .iter()
+                .any(|server| server["Node"] == node["Node"] && server["ServiceID"] == "consul");
+            if (was_server || node["Node"] == agent["Config"]["NodeName"])
                 && node["ID"] != agent["Config"]["NodeID"]
             {
                 api.put(

@@ -247,6 +247,10 @@ impl Backups {
                 .await
                 .map_err(failure)?;
         }
+        // A cluster without projects needs no Docker.
+        if records.state.projects.is_empty() {
+            return Ok(());
+        }
         let deadline = time::now() + RETURN_MAX;
         while !own.is_ready(&self.read().await?.state) {
             if time::now() > deadline {
