@@ -132,7 +132,10 @@ fn on_hosts(name: &str, hosts: &[Host], fragments: &[&str]) -> Site {
     let role =
         Role::Server { expect: hosts.len(), join: hosts.iter().map(Host::address).collect() };
     let server = |(number, host): (usize, &Host)| {
-        Agent::on_host(&format!("s{number}"), host, &role, fragments)
+        let server = Agent::on_host(&format!("s{number}"), host, &role, fragments);
+        // With an address that is not on loopback, it would take the admin socket of this machine.
+        let socket = format!("admin_socket = \"{}/admin.sock\"", server.data_dir().display());
+        server.with_fragment(&socket)
     };
     Site::of(name, hosts.iter().enumerate().map(server).collect())
 }
