@@ -122,7 +122,11 @@ async fn waiting_question_does_not_delay_the_next_on_its_connection() {
     let recursor = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let recursors = format!("recursors = [\"{}\"]", recursor.local_addr().unwrap());
     let site = Site::start("dc1", &[&recursors, "dns_config { recursor_timeout = \"30s\" }"]).await;
-    let mut stream = TcpStream::connect((site.server().address(), 8600)).await.unwrap();
+    let stream = TcpStream::connect((site.server().address(), 8600)).await.unwrap();
+    assert_local_answer_comes_first(stream, recursor).await;
+}
+
+async fn assert_local_answer_comes_first(mut stream: TcpStream, recursor: TcpListener) {
     for name in ["slow.example.", "consul.service.consul."] {
         let mut question = Message::query();
         question.metadata.recursion_desired = true;
@@ -199,5 +203,12 @@ fn a_container_finds_a_service_of_another_datacenter() {
         {
             assert_eq!(until(name, LIMIT, || resolve_inside(container, name)).await.0, address);
         }
+
+        let resolver = container.inside(|| std::net::TcpListener::bind("127.0.0.11:53")).unwrap();
+        let stream = container.inside(|| std::net::TcpStream::connect("127.0.0.11:53")).unwrap();
+        resolver.set_nonblocking(true).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let resolver = TcpListener::from_std(resolver).unwrap();
+        assert_local_answer_comes_first(TcpStream::from_std(stream).unwrap(), resolver).await;
     });
 }
