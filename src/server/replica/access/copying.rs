@@ -101,6 +101,13 @@ impl Inner {
 
     /// Copies all that the token for replication may read. Never returns.
     async fn follow_all(self: &Arc<Self>, primary: &Primary, needs_lookups: &watch::Sender<bool>) {
+        // The record of a link, and a new leader, come just before the connection.
+        let connected = async {
+            while !self.reaches(primary) {
+                sleep(PACE).await;
+            }
+        };
+        drop(tokio::time::timeout(RETRY_PAUSE, connected).await);
         let mut wait = None;
         loop {
             let result = self.copy_differences(primary, primary.copies_tokens, wait).await;

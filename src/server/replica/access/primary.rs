@@ -97,7 +97,7 @@ impl Inner {
         (table.is_on() && table.has_link(&primary.name)).then_some(primary)
     }
 
-    fn reaches(self: &Arc<Self>, primary: &Primary) -> bool {
+    pub(super) fn reaches(self: &Arc<Self>, primary: &Primary) -> bool {
         let all = Replica { inner: Arc::clone(self) }
             .links()
             .map(|links| links.datacenters())
