@@ -35,7 +35,8 @@ async fn users_learn_why_tokens_hide_a_name_and_the_advice_works() {
         (resolve(west.server(), name, A).await == "NXDOMAIN" && warnings() > 0).then_some(())
     };
     until("the name is hidden, with a warning", LIMIT, is_hidden).await;
-    let list = west.run(&["catalog", "services", "-datacenter=east"]).await;
+    let sudo = format!("-http-addr=unix://{}/admin.sock", west.server().data_dir().display());
+    let list = west.run(&["catalog", "services", "-datacenter=east", &sudo]).await;
     assert!(list.contains("sudo and local tokens give no rights"), "{list}");
 
     for line in advice.lines().filter_map(|line| line.strip_prefix("  portolan ")) {
