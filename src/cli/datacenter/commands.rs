@@ -156,9 +156,10 @@ impl Link {
 /// What `others` need while this datacenter requires tokens.
 pub(in crate::cli) fn with_tokens(others: &str) -> String {
     format!(
-        "With tokens required here, clients and DNS in {others} find nothing here without a token that this\n\
-         datacenter knows. Give the agents there one with \"portolan acl set-agent-token dns\". Or run this here,\n\
-         which shows the service web and all nodes to everyone without a token:\n  \
+        "With tokens required here, clients and DNS in {others} find nothing here without a token that both\n\
+         sides know. Give the agents there one with \"portolan acl set-agent-token dns\". Or run this here,\n\
+         which shows the service web and all nodes to everyone without a token, also in the datacenters\n\
+         that share tokens with this one:\n  \
          portolan acl policy create -name shared -rules 'service \"web\" {{ policy = \"read\" }} node_prefix \"\" {{ policy = \"read\" }}'\n  \
          portolan acl token update -id anonymous -append-policy-name shared"
     )
