@@ -102,7 +102,7 @@ pub(crate) fn is_trail(names: &[String]) -> bool {
     names.len() < HOPS_MAX && names.iter().all(|name| is_name(name))
 }
 
-fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && name.bytes().all(|sign| matches!(sign, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
 }

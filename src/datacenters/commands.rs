@@ -9,6 +9,7 @@ use futures::future::join_all;
 use tokio::net::lookup_host;
 
 use crate::admission::Reason;
+use crate::announcement::is_name;
 use crate::dial::Attempt;
 use crate::error::LinkError;
 use crate::handle::Datacenters;
@@ -43,16 +44,27 @@ pub struct Invitation {
 
 impl Datacenters {
     /// Makes an invitation. Each address is `HOST` or `HOST:PORT`; without any, those of the servers are used.
+    /// It admits only the datacenter `guest`, or else any but the primary.
     ///
     /// # Errors
     ///
-    /// An address is invalid, no server accepts links, or the store is not available.
-    pub async fn invite(&self, addresses: &[String]) -> Result<Invitation, LinkError> {
+    /// The name or an address is invalid, no server accepts links, or the store is not available.
+    pub async fn invite(
+        &self,
+        guest: Option<&str>,
+        addresses: &[String],
+    ) -> Result<Invitation, LinkError> {
+        let guest = guest.map(str::to_ascii_lowercase);
+        if let Some(name) = &guest
+            && (!is_name(name) || *name == self.inner.options.datacenter)
+        {
+            return Err(LinkError::BadName(name.clone()));
+        }
         let (inner, addresses) = (&self.inner, self.public_addresses(addresses)?);
         let key = inner.own_key().await?.public();
         let (now, id) = (time::wall_seconds(), format!("{:016x}", time::random()));
         let (secret, expires) = (access::random_secret(), now + INVITATION_LIFE.as_secs());
-        let record = Invited { format: Format, secret, expires, used_by: None };
+        let record = Invited { format: Format, secret, expires, guest, used_by: None };
         let invitations = inner.collection(INVITATIONS);
         let plan = |records: &Records| {
             let expired =

@@ -34,6 +34,9 @@ pub enum LinkError {
     /// The text is no address.
     #[error("{0:?} is not an address of the form HOST or HOST:PORT")]
     BadAddress(String),
+    /// The name is invalid, or that of this datacenter.
+    #[error("{0:?} can't be the name of another datacenter")]
+    BadName(String),
     /// A limit is reached.
     #[error("there may be at most {most} {what}")]
     TooMany {
@@ -79,6 +82,7 @@ impl LinkError {
                 self,
                 Self::UnknownDatacenter(_)
                     | Self::BadLine
+                    | Self::BadName(_)
                     | Self::BadAddress(_)
                     | Self::TooMany { .. }
                     | Self::Refused(_)

@@ -86,6 +86,7 @@ impl Inner {
             let stored =
                 records.invitations.get(id).filter(|stored| admits(&stored.value, contact));
             let stored = stored.ok_or(Refusal::Invitation)?;
+            self.check_guest(&stored.value, name)?;
             let used =
                 Invited { used_by: Some((name.clone(), key.clone())), ..stored.value.clone() };
             operations.push(self.collection(INVITATIONS).save(id, Some(stored), &used));
@@ -97,6 +98,22 @@ impl Inner {
             operations.push(unlinked.remove(name));
         }
         Ok(operations)
+    }
+
+    /// A guest chooses its own name, and the primary gets the replication token. So an operator has to name that one.
+    fn check_guest(&self, invitation: &Invited, name: &str) -> Result<(), Refusal> {
+        let own = &self.options.datacenter;
+        let why = match &invitation.guest {
+            Some(guest) if guest != name => {
+                format!("the invitation is for {guest}. To link {name}")
+            }
+            None if name == self.options.primary => format!(
+                "{name} is the name of the primary datacenter of {own}, which must be invited by name. \
+                 If this is another cluster, rename it. If it is the primary"
+            ),
+            _ => return Ok(()),
+        };
+        Err(Refusal::Other(format!("{why}, run \"portolan datacenter invite {name}\" in {own}")))
     }
 
     pub(crate) async fn store_link(&self, contact: &Contact) -> Result<(), LinkError> {

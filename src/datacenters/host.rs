@@ -18,6 +18,8 @@ pub const ADDRESS_TAG: &str = "wan_addr";
 pub struct Options {
     /// The name of this datacenter.
     pub datacenter: String,
+    /// The datacenter from which this one copies tokens, or else its own name.
+    pub primary: String,
     /// The name of this server.
     pub node: String,
     /// What another datacenter must share with this one to join it without an invitation.

@@ -106,6 +106,8 @@ pub(crate) struct Invited {
     pub(crate) secret: Secret,
     /// Seconds since 1970.
     pub(crate) expires: u64,
+    /// The only name that it admits; `None` for any but that of the primary datacenter.
+    pub(crate) guest: Option<String>,
     /// The name and key that have used it. They may repeat that, because the answer can get lost.
     pub(crate) used_by: Option<(String, String)>,
 }

@@ -64,7 +64,7 @@ pub(super) async fn join(call: Call) -> Outcome {
         links.join(&address).await.map_err(|why| why.to_string())
     } else {
         let joined = call.backends.gossip.join(std::slice::from_ref(&address)).await;
-        joined.map(drop).map_err(|why| why.to_string())
+        joined.map(drop)
     };
     match joined {
         Ok(()) => Ok(Output::empty()),

@@ -18,13 +18,15 @@ pub(super) async fn list(call: Call) -> Outcome {
     Ok(call.json(&all.into_iter().map(DatacenterView::from).collect::<Vec<_>>()))
 }
 
-/// `PUT /v1/internal/datacenter-invite`. The body may have `Addresses`.
+/// `PUT /v1/internal/datacenter-invite`. The body may have the `Name` of the guest, and `Addresses`.
 pub(super) async fn invite(mut call: Call) -> Outcome {
     let body = read_body(&mut call).await?;
     let mut fields = Fields::of(&body, "Invitation").map_err(Failure::decode)?;
+    let name = fields.string("Name").map_err(Failure::decode)?;
+    let guest = (!name.is_empty()).then_some(name.as_str());
     let addresses = fields.strings("Addresses").map_err(Failure::decode)?.unwrap_or_default();
     fields.finish().map_err(Failure::decode)?;
-    let invitation = links(&call)?.invite(&addresses).await.map_err(failure)?;
+    let invitation = links(&call)?.invite(guest, &addresses).await.map_err(failure)?;
     Ok(call.json(&json!({
         "Line": invitation.line,
         "Addresses": invitation.addresses,

@@ -122,9 +122,12 @@ async fn only_administrators_link_and_one_of_two_with_the_same_name_is_renamed()
         }
     }
     for (words, why) in [
-        (["link", &link[2][..link[2].len() - 5]], "not a whole invitation"),
+        (["link", link[2].split_at(link[2].len() - 5).0], "not a whole invitation"),
         (["link", ""], "There is no line"),
         (["invite", "-address=a:b:c"], "a:b:c"),
+        (["invite", "a/b"], "can't be the name"),
+        (["invite", "dc1"], "can't be the name"),
+        (["invite", ""], "is empty"),
         (["unlink", "north"], "north"),
         (["link", link[2]], "stop all its agents"),
     ] {

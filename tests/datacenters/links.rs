@@ -62,6 +62,23 @@ async fn while_waiting(from: &Site, to: &Site, change: impl Future<Output = ()>)
 }
 
 #[tokio::test]
+async fn the_primary_must_be_invited_by_name() {
+    if is_consul() {
+        return;
+    }
+    let secondary = [r#"primary_datacenter = "dc1""#];
+    let (dc1, dc2) = tokio::join!(Site::start("dc1", &[]), Site::start("dc2", &secondary));
+    let advice = r#"run "portolan datacenter invite dc1" in dc2"#;
+    assert_refused(&dc1, &["datacenter", "link", &dc2.invite().await], advice).await;
+    let for_other = dc2.invite_with(&["dc3"]).await;
+    assert_refused(&dc1, &["datacenter", "link", &for_other], "is for dc3").await;
+    assert_eq!(row(&dc2.http(), "dc1").await, Value::Null);
+
+    dc1.run(&["datacenter", "link", &dc2.invite_with(&["DC1"]).await]).await;
+    assert_passes(&dc2, "dc1").await;
+}
+
+#[tokio::test]
 async fn an_invitation_admits_one_site_and_unlink_takes_its_rights() {
     if is_consul() {
         return;

@@ -117,14 +117,19 @@ impl Site {
 
     /// Returns the argument for `datacenter link` at another site.
     pub(crate) async fn invite(&self) -> String {
-        let text = self.run(&["datacenter", "invite"]).await;
+        self.invite_with(&[]).await
+    }
+
+    /// The same with arguments, such as the name of the guest.
+    pub(crate) async fn invite_with(&self, arguments: &[&str]) -> String {
+        let text = self.run(&[&["datacenter", "invite"][..], arguments].concat()).await;
         let line = text.lines().find_map(|line| line.strip_prefix("portolan datacenter link "));
         line.unwrap_or_else(|| panic!("no invitation in: {text}")).to_owned()
     }
 
     /// Links this site with an invitation of the other, and waits until requests pass in both directions.
     pub(crate) async fn link(&self, inviter: &Self) {
-        self.run(&["datacenter", "link", &inviter.invite().await]).await;
+        self.run(&["datacenter", "link", &inviter.invite_with(&[&self.name]).await]).await;
         self.wait_until_reaches(&inviter.name).await;
         inviter.wait_until_reaches(&self.name).await;
     }

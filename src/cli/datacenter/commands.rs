@@ -33,7 +33,8 @@ pub(in crate::cli) struct Invite {
     /// addresses of all servers. The default port is ports.serf_wan.
     #[arg(long, value_name = "host[:port]")]
     address: Vec<String>,
-    #[arg(hide = true)]
+    /// The only datacenter that may use the invitation. By default, any but the primary datacenter.
+    #[arg(value_name = "NAME")]
     args: Vec<String>,
 }
 
@@ -94,7 +95,10 @@ struct Linked {
 impl Datacenter {
     pub(in crate::cli) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
         match self {
-            Self::Invite(Invite { args, .. }) | Self::Ls(Ls { args, .. }) if !args.is_empty() => {
+            Self::Invite(Invite { args, .. }) if args.len() > 1 => {
+                return console.wrong_number_of_arguments(1, args.len());
+            }
+            Self::Ls(Ls { args, .. }) if !args.is_empty() => {
                 return console.wrong_number_of_arguments(0, args.len());
             }
             Self::Unlink(Unlink { args, .. }) if args.len() != 1 => {
@@ -112,7 +116,11 @@ impl Datacenter {
 impl Invite {
     /// Only the command goes to standard output, so that it can be piped to `link`.
     async fn run(&self, console: &mut Console<'_>) -> Result<()> {
-        let body = serde_json::to_vec(&json!({"Addresses": self.address}))?;
+        if self.args == [""] {
+            bail!("The name of the datacenter is empty");
+        }
+        let name = self.args.first().map_or("", String::as_str);
+        let body = serde_json::to_vec(&json!({"Name": name, "Addresses": self.address}))?;
         let Invitation { line, datacenter, addresses, valid_seconds, requires_tokens } =
             self.target.open()?.put("internal/datacenter-invite", &[], body).await?.json()?;
         let valid = format_duration(valid_seconds.saturating_mul(1000)).replace("h0m0s", "h");

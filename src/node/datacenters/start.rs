@@ -41,6 +41,7 @@ impl Wan {
         let (replica, config) = (core.role.replica()?.clone(), &local.config);
         let options = Options {
             datacenter: config.datacenter.clone(),
+            primary: config.wan.primary_datacenter.clone(),
             node: config.node_name.clone(),
             shared: Shared {
                 identity: Some(local.identity.clone()),
