@@ -99,8 +99,7 @@ pub struct PreparedService {
     pub connect: bool,
 }
 
-/// Where to search if this data center has no matching instance. It is stored and returned, but has
-/// no effect: there is only one data center.
+/// Where to search if this data center has no matching instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failover {
     /// How many of the nearest data centers to ask first.

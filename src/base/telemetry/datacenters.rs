@@ -41,7 +41,7 @@ const WAITING: MetricDescription = text(
     "consul.datacenter.waiting",
     &["remote"],
     "requests",
-    "requests of this server that wait for the other datacenter, including blocking reads",
+    "blocking reads of this server that wait at the other datacenter",
 );
 
 /// The label is not called `datacenter`, which Prometheus is often set up to add for the scraped server.
@@ -61,7 +61,7 @@ pub struct DatacenterFigures {
     pub requests: u64,
     /// Those that it did not answer.
     pub failures: u64,
-    /// Those that wait for their answer.
+    /// The blocking reads that still wait.
     pub waiting: u64,
 }
 
