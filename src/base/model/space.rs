@@ -12,6 +12,8 @@ impl Space {
     pub const ETCD: Self = Self(1);
     /// The tree of etcd's v2 API.
     pub const ETCD_V2: Self = Self(2);
+    /// The nodes and sessions of ZooKeeper.
+    pub const ZOOKEEPER: Self = Self(3);
 }
 
 /// The name of a row and its value.

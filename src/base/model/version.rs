@@ -6,9 +6,10 @@
 
 use super::command::Command;
 use super::member::{Member, MemberStatus};
+use super::space::Space;
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 8;
+pub const SERVER_VERSION: u32 = 9;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -37,6 +38,8 @@ pub enum Feature {
     Spaces,
     /// Links to other datacenters, and the requests for these.
     Datacenters,
+    /// The keyspace of ZooKeeper.
+    ZooKeeper,
 }
 
 impl Feature {
@@ -51,6 +54,7 @@ impl Feature {
             Self::Hardening => 6,
             Self::Spaces => 7,
             Self::Datacenters => 8,
+            Self::ZooKeeper => 9,
         }
     }
 
@@ -71,6 +75,13 @@ impl Member {
     }
 }
 
+impl Space {
+    /// What a server needs to apply the commands of this keyspace.
+    pub fn needs(self) -> Feature {
+        if self == Self::ZOOKEEPER { Feature::ZooKeeper } else { Feature::Spaces }
+    }
+}
+
 impl Command {
     /// What a server needs to read this command, with all its fields. `None` if every release can.
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -79,7 +90,7 @@ impl Command {
             Self::ClusterId(_) => Some(Feature::ClusterId),
             Self::RestoreAll { .. } => Some(Feature::Identities),
             Self::SessionCreate(spec) if spec.id.is_lease() => Some(Feature::Identities),
-            Self::Space { .. } => Some(Feature::Spaces),
+            Self::Space { space, .. } => Some(space.needs()),
             Self::Tick
             | Self::Kv(_)
             | Self::Txn(_)
