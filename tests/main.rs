@@ -96,3 +96,5 @@ mod tls;
 mod tokens;
 #[cfg(test)]
 mod web;
+#[cfg(test)]
+mod zookeeper;

@@ -1,0 +1,4 @@
+//! Tests of ZooKeeper's protocol, with its real clients and beside the real ZooKeeper.
+
+pub(crate) mod ensemble;
+pub(crate) mod real;
