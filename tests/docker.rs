@@ -14,6 +14,7 @@ use tokio::process::Command;
 use crate::etcd::harness::{ETCD_PORT, Endpoint};
 use crate::harness::{Agent, Cluster, Role, is_consul, skip, until};
 use crate::real_clients::peers;
+use crate::zookeeper::ensemble::{ZOOKEEPER_PORT, address_of, wait_for_port};
 
 /// Where the servers listen, as the engines see them.
 const SERVERS: [Ipv4Addr; 3] =
@@ -98,18 +99,43 @@ async fn containers_connect_through_etcd_although_the_leader_is_killed() {
             return skip("containers_connect_through_etcd_although_the_leader_is_killed", &why);
         }
     };
-    let role = Role::Server { expect: SERVERS.len(), join: SERVERS.to_vec() };
-    let servers = SERVERS.iter().zip(["c1", "c2", "c3"]).map(|(address, name)| {
-        let listen = format!(r#"addresses {{ etcd = "{address}" }}"#);
-        Agent::new(name, *address, &role, &[ETCD_PORT, &listen])
-    });
-    let mut cluster = Cluster::start_all(servers.collect()).await;
+    let mut cluster = start_with_port("etcd", ETCD_PORT).await;
     let endpoints = SERVERS.map(Endpoint::at);
     for endpoint in endpoints {
         endpoint.wait_until_ready().await;
     }
     let store = format!("etcd://{}", endpoints.map(|endpoint| endpoint.0.to_string()).join(","));
     connect_and_kill_leader(&hosts, &mut cluster, &store).await;
+}
+
+#[tokio::test]
+async fn containers_connect_through_zookeeper_although_the_leader_is_killed() {
+    let hosts = match Hosts::create().await {
+        Ok(hosts) => hosts,
+        Err(why) => {
+            return skip(
+                "containers_connect_through_zookeeper_although_the_leader_is_killed",
+                &why,
+            );
+        }
+    };
+    let mut cluster = start_with_port("zookeeper", ZOOKEEPER_PORT).await;
+    let mut addresses = Vec::new();
+    for address in cluster.servers.iter().map(address_of) {
+        wait_for_port(address).await;
+        addresses.push(address.to_string());
+    }
+    connect_and_kill_leader(&hosts, &mut cluster, &format!("zk://{}", addresses.join(","))).await;
+}
+
+/// Starts the servers with another protocol's port, at the addresses that the engines reach.
+async fn start_with_port(protocol: &str, port: &str) -> Cluster {
+    let role = Role::Server { expect: SERVERS.len(), join: SERVERS.to_vec() };
+    let servers = SERVERS.iter().zip(["c1", "c2", "c3"]).map(|(address, name)| {
+        let listen = format!(r#"addresses {{ {protocol} = "{address}" }}"#);
+        Agent::new(name, *address, &role, &[port, &listen])
+    });
+    Cluster::start_all(servers.collect()).await
 }
 
 /// Runs the script, and kills the leader between the starts of the two containers.

@@ -1,4 +1,5 @@
 //! Tests of ZooKeeper's protocol, with its real clients and beside the real ZooKeeper.
 
+mod clients;
 pub(crate) mod ensemble;
 pub(crate) mod real;

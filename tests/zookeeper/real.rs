@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::process::Command;
-use tokio::time::timeout;
 
+use super::ensemble::word;
 use crate::clients::program::Program;
 use crate::harness::{free_address, skip, until};
 use crate::real_clients::peers;
@@ -22,8 +20,6 @@ const JARS: &str = "zookeeper netty-codec netty-resolver netty-transport-native-
     curator-client curator-framework curator-recipes curator-x-discovery guava slf4j-simple";
 const KAZOO: &str = "/usr/lib/python3/dist-packages/kazoo";
 const START_LIMIT: Duration = Duration::from_mins(2);
-/// A server that is still starting may accept a connection and never answer.
-const PROBE_LIMIT: Duration = Duration::from_secs(5);
 
 /// ZooKeeper's programs. A child of one of their commands is killed when it is dropped.
 pub(crate) struct Release {
@@ -87,7 +83,7 @@ impl Release {
             command.arg("org.apache.zookeeper.server.ZooKeeperServerMain").arg(file);
             command
         });
-        let probe = || async { timeout(PROBE_LIMIT, serves(address)).await.ok()? };
+        let probe = || async { word(address, "srvr").await.filter(|text| text.contains("Mode: ")) };
         until("ZooKeeper serves", START_LIMIT, probe).await;
         RealZooKeeper { address, _program: program }
     }
@@ -97,14 +93,6 @@ fn clean_command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("LANG", "C.UTF-8").kill_on_drop(true);
     command
-}
-
-async fn serves(address: SocketAddr) -> Option<()> {
-    let mut stream = TcpStream::connect(address).await.ok()?;
-    stream.write_all(b"srvr").await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    answer.contains("Mode: ").then_some(())
 }
 
 /// A running ZooKeeper. Dropping it kills it.
