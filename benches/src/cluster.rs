@@ -18,6 +18,7 @@ use crate::figures::float;
 use crate::machine::{self, Disk, Memory, Usage};
 use crate::rows::Workload;
 use crate::unbound;
+use crate::zookeeper;
 
 /// Port of the DNS server.
 pub(crate) const DNS_PORT: u16 = 8600;
@@ -58,6 +59,8 @@ pub(crate) enum Kind {
     Consul,
     /// etcd's gRPC.
     Etcd,
+    /// ZooKeeper's frames.
+    ZooKeeper,
     /// Only DNS, with records from a configuration file.
     Unbound,
 }
@@ -67,7 +70,7 @@ impl Kind {
     pub(crate) fn supports(self, workload: Workload) -> bool {
         match self {
             Self::Consul => true,
-            Self::Etcd => workload != Workload::Srv,
+            Self::Etcd | Self::ZooKeeper => workload != Workload::Srv,
             Self::Unbound => workload == Workload::Srv,
         }
     }
@@ -81,7 +84,7 @@ impl Kind {
         match self {
             Self::Consul => consul::write_all(api, batch).await,
             Self::Etcd => etcd::write_all(api, batch).await,
-            Self::Unbound => anyhow::bail!("{api}: this system stores no keys"),
+            Self::Unbound | Self::ZooKeeper => anyhow::bail!("{api}: this system stores no keys"),
         }
     }
 
@@ -91,13 +94,14 @@ impl Kind {
             Self::Consul => "version",
             Self::Etcd => "--version",
             Self::Unbound => "-V",
+            Self::ZooKeeper => zookeeper::VERSION_CLASS,
         }
     }
 
     /// How many servers a cluster has.
     fn servers(self) -> usize {
         match self {
-            Self::Consul | Self::Etcd => 3,
+            Self::Consul | Self::Etcd | Self::ZooKeeper => 3,
             Self::Unbound => 1,
         }
     }
@@ -111,6 +115,7 @@ impl Kind {
         match self {
             Self::Consul => consul::leader(apis).await,
             Self::Etcd => etcd::leader(apis).await,
+            Self::ZooKeeper => zookeeper::leader(apis).await,
             Self::Unbound => apis.first().copied().context("no server"),
         }
     }
@@ -120,6 +125,7 @@ impl Kind {
         match self {
             Self::Consul => consul::write(api, "bench-ready", b"yes").await,
             Self::Etcd => etcd::write(api, "bench-ready", b"yes").await,
+            Self::ZooKeeper => zookeeper::send(api, std::iter::empty()).await,
             Self::Unbound => {
                 TcpStream::connect(api).await?;
                 Ok(())
@@ -162,6 +168,7 @@ impl System {
         match self.kind {
             Kind::Consul => self.access.port(),
             Kind::Etcd => etcd::CLIENT_PORT,
+            Kind::ZooKeeper => zookeeper::CLIENT_PORT,
             Kind::Unbound => DNS_PORT,
         }
     }
@@ -186,12 +193,24 @@ impl System {
                     .concat())
             }
             Kind::Etcd => Ok(etcd::arguments(&self.ips(), ip, data)),
+            Kind::ZooKeeper if self.is_portolan => Ok([
+                consul::arguments(&self.ips(), ip, data),
+                etcd::portolan_arguments(ip),
+                zookeeper::portolan_arguments(ip),
+            ]
+            .concat()),
+            Kind::ZooKeeper => zookeeper::arguments(&self.ips(), ip, data),
             Kind::Unbound => unbound::arguments(ip, data, self.instances),
         }
     }
 
     /// The command that runs the program. unbound needs the libraries that were unpacked beside it.
     fn command(&self) -> Command {
+        if self.kind == Kind::ZooKeeper && !self.is_portolan {
+            let mut java = Command::new("java");
+            java.arg("-cp").arg(&self.program);
+            return java;
+        }
         let mut command = Command::new(&self.program);
         let home = self.program.ancestors().nth(2).filter(|_| self.kind == Kind::Unbound);
         if let Some(home) = home {
@@ -268,6 +287,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Kills the server with this API address.
+    pub(crate) fn kill(&mut self, api: SocketAddr) -> anyhow::Result<()> {
+        let server = self.servers.iter_mut().find(|server| server.ip == api.ip());
+        server.context("no such server")?.child.start_kill().context("cannot kill a server")
+    }
+
     /// The protocol of the servers.
     pub(crate) fn kind(&self) -> Kind {
         self.kind
@@ -304,9 +329,13 @@ impl Cluster {
 
     /// The MiB that an average server has allocated, and those of its files in the kernel's cache.
     pub(crate) fn heap_and_file_cache(&self) -> anyhow::Result<(f64, f64)> {
+        Ok((self.heap()?, machine::file_cache(&self.dir)? / float(self.servers.len() as u64)))
+    }
+
+    /// The MiB that an average server has allocated.
+    pub(crate) fn heap(&self) -> anyhow::Result<f64> {
         let heaps = self.servers.iter().map(|server| machine::anonymous_memory(server.pid));
-        let count = float(self.servers.len() as u64);
-        Ok((heaps.sum::<anyhow::Result<f64>>()? / count, machine::file_cache(&self.dir)? / count))
+        Ok(heaps.sum::<anyhow::Result<f64>>()? / float(self.servers.len() as u64))
     }
 
     /// Fails if a server has exited. The error has the end of its log.

@@ -11,6 +11,7 @@ use crate::grpc;
 use crate::http::{self, Response};
 use crate::rows::{Consistency, LARGE_KEYS_MAX, VALUE_BYTES, Value, Workload};
 use crate::steps::Size;
+use crate::zookeeper;
 
 /// Digits of a key's number. The length is fixed, so that it can be overwritten in place.
 const KEY_DIGITS: usize = 8;
@@ -57,9 +58,11 @@ impl Generator {
         let bytes = match kind {
             Kind::Consul | Kind::Unbound => self.http(api, &key, &value),
             Kind::Etcd => self.grpc(&key, &value),
+            Kind::ZooKeeper if value.is_empty() => zookeeper::get(&key),
+            Kind::ZooKeeper => zookeeper::set(&key, &value),
         };
         let key_at = find(&bytes, key.as_bytes()) + key.len() - KEY_DIGITS;
-        let value_at = (!value.is_empty()).then(|| bytes.len() - value.len());
+        let value_at = (!value.is_empty()).then(|| find(&bytes, &value));
         Prepared { bytes, key_at, value_at }
     }
 
@@ -126,16 +129,24 @@ impl Generator {
         }
     }
 
+    /// Validates the length of a reply of ZooKeeper. A write must return a `Stat`, and a read also the value.
+    pub(crate) fn validate_zookeeper(&self, bytes: usize) -> Result<usize, String> {
+        if self.is_long_enough(bytes) { Ok(bytes) } else { Err("a reply is too short".to_owned()) }
+    }
+
+    fn is_long_enough(&self, bytes: usize) -> bool {
+        match self.workload {
+            Workload::Put(_) => bytes > 0,
+            Workload::Get(_) | Workload::Srv => bytes > VALUE_BYTES,
+        }
+    }
+
     /// Validates a gRPC response and returns the length of its message. A write must return a
     /// header, and a read also an entry with the value.
     pub(crate) fn validate_grpc(&self, answer: &grpc::Answer<'_>) -> Result<usize, String> {
         let bytes = answer.message.len();
-        let good = match self.workload {
-            Workload::Put(_) => bytes > 0,
-            Workload::Get(_) | Workload::Srv => bytes > VALUE_BYTES,
-        };
         match answer.status {
-            0 if good => Ok(bytes),
+            0 if self.is_long_enough(bytes) => Ok(bytes),
             0 => Err("gRPC status 0 with an unexpected message".to_owned()),
             status => Err(format!("gRPC status {status}")),
         }
@@ -152,10 +163,10 @@ pub(crate) fn random_bytes(random: &mut Random, bytes: usize) -> Vec<u8> {
     (0..bytes / 8).flat_map(|_| random.next().to_le_bytes()).collect()
 }
 
-/// The position of a key in a request that contains it.
+/// The position of a key or a value in a request that contains it.
 fn find(haystack: &[u8], needle: &[u8]) -> usize {
     let mut parts = haystack.windows(needle.len());
-    parts.position(|part| part == needle).expect("the key is in the request")
+    parts.position(|part| part == needle).expect("the request contains it")
 }
 
 /// Writes a number in decimal digits, with leading zeros.

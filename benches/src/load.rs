@@ -89,6 +89,15 @@ impl Sample {
         self.good > 0 && self.failed() * ERRORS_ONE_IN <= self.good + self.failed()
     }
 
+    /// Removes the rate and the p99 of an invalid sample, with a warning that names the row.
+    pub(crate) fn checked(self, name: &str) -> Self {
+        if self.is_valid() {
+            return self;
+        }
+        crate::log(&format!("*** {name} IS INVALID: {:?} ***", self.errors));
+        Self { rate: f64::NAN, p99: f64::NAN, ..self }
+    }
+
     /// How many requests failed.
     pub(crate) fn failed(&self) -> u64 {
         self.errors.values().sum()
@@ -136,7 +145,18 @@ pub(crate) async fn drive(
     cluster: &Cluster,
     plan: Plan,
 ) -> anyhow::Result<Sample> {
-    let connected = connect(row, apis, cluster.kind(), plan.size).await?;
+    drive_as(cluster.kind(), row, apis, cluster, plan).await
+}
+
+/// Measures one row in the protocol of `kind`, for servers that have several.
+pub(crate) async fn drive_as(
+    kind: Kind,
+    row: Row,
+    apis: &[SocketAddr],
+    cluster: &Cluster,
+    plan: Plan,
+) -> anyhow::Result<Sample> {
+    let connected = connect(row, apis, kind, plan.size).await?;
     let start = Instant::now();
     let window = Window::new(start + plan.warmup, plan.measured);
     let schedule = plan.rate.map(|rate| Arc::new(Schedule::new(start, window.to, rate)));

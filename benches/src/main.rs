@@ -1,4 +1,4 @@
-//! Compares Portolan with Consul, etcd and unbound under the same load, on one machine.
+//! Compares Portolan with Consul, etcd, ZooKeeper and unbound under the same load, on one machine.
 //!
 //! The systems take turns: A B C A B C. In a turn, the program starts three servers of one system
 //! on empty disks, loads the data set, measures each row of the table for some seconds, and stops
@@ -24,6 +24,7 @@
 
 mod access;
 mod cluster;
+mod comparison;
 mod consul;
 mod data;
 mod deadline;
@@ -35,6 +36,7 @@ mod generator;
 mod grpc;
 mod histogram;
 mod http;
+mod leases;
 mod load;
 mod machine;
 mod one_shot;
@@ -47,6 +49,8 @@ mod run;
 mod steps;
 mod unbound;
 mod worker;
+mod zookeeper;
+mod zookeeper_api;
 
 use std::io::Write as _;
 use std::process::ExitCode;

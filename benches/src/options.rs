@@ -30,7 +30,7 @@ const CONNECTIONS_MAX: usize = 30_000;
 const SHARE_MIN: f64 = 0.01;
 const SHARE_MAX: f64 = 5.0;
 
-/// Compares Portolan with Consul, etcd and unbound. They take turns on this machine, with the same
+/// Compares Portolan with Consul, etcd, ZooKeeper and unbound. They take turns on this machine, with the same
 /// client and requests.
 #[derive(Parser, Debug)]
 #[command(name = "portolan-bench", version)]
@@ -115,6 +115,24 @@ pub(crate) struct Options {
     /// Keys of a large list, with --etcd-api.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..), requires = "etcd_api")]
     pub(crate) listed: u32,
+    /// Compare ours with ZooKeeper through its protocol: memory with --keys nodes, writes, reads and
+    /// sessions that lose their server. Ours also gets the load of three protocols together.
+    #[arg(long, conflicts_with_all = ["etcd_api", "watchers", "watch_connections", "listed", "target", "rows", "instances", "open", "open_connections", "plot", "burst", "waiters"])]
+    pub(crate) zookeeper_api: bool,
+    /// The archive of ZooKeeper, whose manifest names its libraries. `java` runs it.
+    #[arg(
+        long,
+        default_value = "/usr/share/java/zookeeper.jar",
+        requires = "zookeeper_api",
+        conflicts_with = "etcd_api"
+    )]
+    zookeeper: PathBuf,
+    /// Seconds of writes and reads that ZooKeeper gets before its first run.
+    #[arg(long, default_value_t = 90, requires = "zookeeper_api", conflicts_with = "etcd_api")]
+    pub(crate) jvm_warmup: u16,
+    /// Sessions that lose their server, with --zookeeper-api.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..), requires = "zookeeper_api", conflicts_with = "etcd_api")]
+    pub(crate) sessions: u32,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 1)]
     pub(crate) client_threads: usize,
@@ -140,6 +158,9 @@ enum SystemName {
     /// Consul with the same ACLs, over HTTPS.
     ConsulTls,
     Etcd,
+    /// Only with --zookeeper-api.
+    #[value(name = "zookeeper")]
+    ZooKeeper,
     Unbound,
 }
 
@@ -153,12 +174,17 @@ impl SystemName {
             | Self::Before
             | Self::Consul
             | Self::Etcd
+            | Self::ZooKeeper
             | Self::Unbound => Access::Open,
         }
     }
 
     fn has_etcd_api(self) -> bool {
         matches!(self, Self::Ours | Self::Before | Self::Etcd)
+    }
+
+    fn has_zookeeper_api(self) -> bool {
+        matches!(self, Self::Ours | Self::Before | Self::ZooKeeper)
     }
 
     fn is_portolan(self) -> bool {
@@ -185,6 +211,13 @@ impl Options {
             fits || !self.etcd_api,
             "--etcd-api: one size, and only ours, before or etcd"
         );
+        if self.zookeeper_api {
+            let fits =
+                self.keys.len() == 1 && self.only.iter().all(|name| name.has_zookeeper_api());
+            anyhow::ensure!(fits, "--zookeeper-api: one size, and only ours, before or zookeeper");
+        } else if self.only.contains(&SystemName::ZooKeeper) {
+            anyhow::bail!("--only zookeeper: add --zookeeper-api");
+        }
         let runs = self.runs;
         anyhow::ensure!((1..=RUNS_MAX).contains(&runs), "--runs {runs}: 1 to {RUNS_MAX}");
         check_sizes("keys", &self.keys, 1..=KEYS_MAX)?;
@@ -276,8 +309,13 @@ impl Options {
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
         let mut systems = Vec::new();
         for &only in SystemName::value_variants() {
-            let is_usual =
-                if self.etcd_api { only.has_etcd_api() } else { only.access() == Access::Open };
+            let is_usual = if self.etcd_api {
+                only.has_etcd_api()
+            } else if self.zookeeper_api {
+                only.has_zookeeper_api()
+            } else {
+                only.access() == Access::Open && only != SystemName::ZooKeeper
+            };
             let is_default = self.only.is_empty() && is_usual;
             if !is_default && !self.only.contains(&only) {
                 continue;
@@ -316,12 +354,16 @@ impl Options {
                 let program = peer(self.unbound.as_ref(), "sbin/unbound");
                 ("unbound", Kind::Unbound, program, [127, 0, 4])
             }
+            SystemName::ZooKeeper => {
+                ("ZooKeeper", Kind::ZooKeeper, self.zookeeper.clone(), [127, 0, 4])
+            }
             SystemName::Etcd => {
                 ("etcd", Kind::Etcd, peer(self.etcd.as_ref(), "bin/etcd"), [127, 0, 4])
             }
         };
         let instances = self.instances.last().copied().unwrap_or(SERVICE_INSTANCES);
         let (is_secure, access) = (only == SystemName::Secure, only.access());
+        let kind = if self.zookeeper_api { Kind::ZooKeeper } else { kind };
         let (kind, is_portolan) =
             (if self.etcd_api { Kind::Etcd } else { kind }, only.is_portolan());
         Some(System { name, kind, program, net, instances, is_portolan, is_secure, access })

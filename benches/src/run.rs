@@ -53,6 +53,9 @@ pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
     if options.etcd_api {
         return crate::etcd_api::compare(options).await;
     }
+    if options.zookeeper_api {
+        return Box::pin(crate::zookeeper_api::compare(options)).await;
+    }
     let systems = options.systems()?;
     let sizes = sizes(&options.keys, &options.instances);
     let steps = steps(&options.rows(), &options.open, &sizes);

@@ -1,4 +1,4 @@
-//! One worker of the load generator, with its connections over HTTP, gRPC or DNS.
+//! One worker of the load generator, with its connections over HTTP, gRPC, DNS or ZooKeeper's frames.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use crate::dns::{Answer, DnsClient};
 use crate::generator::{Generator, Prepared};
 use crate::grpc;
 use crate::http;
+use crate::zookeeper;
 
 /// Longest wait for one answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +37,11 @@ enum Endpoint {
         prepared: Prepared,
         head: grpc::Head,
         open: Option<Box<grpc::Connection>>,
+    },
+    ZooKeeper {
+        api: SocketAddr,
+        prepared: Prepared,
+        open: Option<zookeeper::Connection>,
     },
     Dns {
         api: SocketAddr,
@@ -93,6 +99,7 @@ impl Endpoint {
         let prepared = generator.prepare(kind, api);
         match kind {
             Kind::Consul | Kind::Unbound => Self::Http { api, prepared, open: None },
+            Kind::ZooKeeper => Self::ZooKeeper { api, prepared, open: None },
             Kind::Etcd => {
                 let head = grpc::Head::new(api, generator.method());
                 Self::Grpc { api, prepared, head, open: None }
@@ -110,7 +117,10 @@ impl Endpoint {
                 *open = Some(Box::new(grpc::Connection::open(*api).await?));
             }
             Self::Dns { api, open: open @ None } => *open = Some(DnsClient::open(*api).await?),
-            Self::Http { .. } | Self::Grpc { .. } | Self::Dns { .. } => {}
+            Self::ZooKeeper { api, open: open @ None, .. } => {
+                *open = Some(zookeeper::Connection::open(*api).await?);
+            }
+            Self::Http { .. } | Self::ZooKeeper { .. } | Self::Grpc { .. } | Self::Dns { .. } => {}
             #[cfg(test)]
             Self::Slow(_) => {}
         }
@@ -133,6 +143,12 @@ impl Endpoint {
                 let answer = connection.call(head, &prepared.bytes).await.map_err(to_text)?;
                 generator.validate_grpc(&answer).map(Answer::without_records)
             }
+            Self::ZooKeeper { prepared, open, .. } => {
+                generator.vary(prepared);
+                let connection = open.as_mut().expect("just opened");
+                let bytes = connection.call(&prepared.bytes).await.map_err(to_text)?;
+                generator.validate_zookeeper(bytes).map(Answer::without_records)
+            }
             Self::Dns { open, .. } => {
                 open.as_mut().expect("just opened").send(generator.service()).await
             }
@@ -148,6 +164,7 @@ impl Endpoint {
         match self {
             Self::Http { open, .. } => *open = None,
             Self::Grpc { open, .. } => *open = None,
+            Self::ZooKeeper { open, .. } => *open = None,
             Self::Dns { open, .. } => *open = None,
             #[cfg(test)]
             Self::Slow(_) => {}

@@ -1,24 +1,22 @@
-//! The measurements of one system in one run, and the table of all runs.
+//! The measurements of one system in one run.
 
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep};
 
 use super::{lists, watchers};
 use crate::cluster::{Cluster, System};
-use crate::figures::{per, short, spread, whole};
+use crate::comparison::{Figures, record, report};
+use crate::figures::whole;
 use crate::load::{self, Plan, Sample};
 use crate::options::{Options, Target};
 use crate::rows::ROWS;
 use crate::steps::Size;
-use crate::{data, log, machine, run};
+use crate::{data, leases, log, run};
 
 /// Bytes of a value of the data set.
 const VALUE_BYTES: usize = 256;
 /// Puts a second beside the lists. They follow a schedule, so a stall counts for every put that it delays.
 const PUT_RATE: f64 = 200.0;
-
-/// Results with their titles.
-type Figures = Vec<(String, f64)>;
 
 /// Measures the systems in turn, and returns the table.
 pub(crate) async fn compare(options: &Options) -> anyhow::Result<String> {
@@ -34,13 +32,7 @@ pub(crate) async fn compare(options: &Options) -> anyhow::Result<String> {
             run::remove_data(&dir)?;
         }
     }
-    let mut lines =
-        vec![format!("{}, {}", machine::describe(), machine::file_system(&options.data)?)];
-    for system in &systems {
-        lines.push(format!("{}: {}", system.name, system.version().await?));
-    }
-    let names: Vec<_> = systems.iter().map(|system| system.name).collect();
-    Ok(format!("{}\n\n{}", lines.join("\n"), table(&names, &results)))
+    report(options, &systems, &results).await
 }
 
 struct Turn<'a> {
@@ -52,8 +44,7 @@ struct Turn<'a> {
 
 impl Turn<'_> {
     fn record(&mut self, title: &str, value: f64) {
-        log(&format!("  {title}: {}", short(value)));
-        self.figures.push((title.to_owned(), value));
+        record(self.figures, title, value);
     }
 
     fn size(&self) -> Size {
@@ -101,7 +92,7 @@ impl Turn<'_> {
         let (rate, puts, renewal) = tokio::try_join!(
             lists::list_until(apis.clone(), keys, end),
             self.drive("put-64", Some(PUT_RATE)),
-            lists::hold_leases(if self.system.is_portolan { &apis } else { &[] }, end),
+            leases::hold_leases(if self.system.is_portolan { &apis } else { &[] }, end),
         )?;
         self.record(&format!("lists of {} keys a second, ten clients", whole(keys)), rate);
         self.record("meanwhile, ms of a put, p99", puts.p99);
@@ -130,52 +121,6 @@ impl Turn<'_> {
             Plan { warmup, measured, size: self.size(), rate },
         )
         .await?;
-        if !sample.is_valid() {
-            log(&format!("*** {name} IS INVALID: {:?} ***", sample.errors));
-            return Ok(Sample { rate: f64::NAN, p99: f64::NAN, ..sample });
-        }
-        Ok(sample)
-    }
-}
-
-/// The median and the range of each figure, and the ratio of the first system to the last.
-fn table(names: &[&str], results: &[Figures]) -> String {
-    let mut lines =
-        vec![format!("| | {} | ratio |", names.join(" | ")), "|---".repeat(names.len() + 2) + "|"];
-    for (title, _) in results.iter().flatten() {
-        let of = |figures: &Figures| {
-            spread(figures.iter().filter(|one| one.0 == *title).map(|one| one.1))
-        };
-        let spreads: Vec<_> = results.iter().map(of).collect();
-        let cells = spreads.iter().map(|runs| {
-            runs.map(|runs| {
-                format!("{} ({} to {})", short(runs.median), short(runs.min), short(runs.max))
-            })
-        });
-        let ratio = match spreads[..] {
-            [Some(first), .., Some(last)] => Some(short(per(first.median, last.median))),
-            _ => None,
-        };
-        let cells: Vec<_> = cells.chain([ratio]).map(|cell| cell.unwrap_or("–".into())).collect();
-        let line = format!("| {title} | {} |", cells.join(" | "));
-        if !lines.contains(&line) {
-            lines.push(line);
-        }
-    }
-    lines.join("\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_figure_has_one_line_and_a_ratio_only_if_both_systems_have_it() {
-        let ours = vec![("puts".into(), 500.0), ("own".into(), 100.0), ("puts".into(), 700.0)];
-        assert_eq!(
-            table(&["ours", "etcd"], &[ours, vec![("puts".into(), 200.0)]]),
-            "| | ours | etcd | ratio |\n|---|---|---|---|\n\
-             | puts | 600 (500 to 700) | 200 (200 to 200) | 3.00 |\n| own | 100 (100 to 100) | – | – |"
-        );
+        Ok(sample.checked(name))
     }
 }
