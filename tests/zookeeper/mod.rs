@@ -2,4 +2,5 @@
 
 mod clients;
 pub(crate) mod ensemble;
+mod load;
 pub(crate) mod real;
