@@ -1,0 +1,61 @@
+//! Builds a tree from the nodes of another ensemble.
+
+use base::model::ClusterTime;
+use zookeeper_proto::{Acl, ErrorCode, Stat};
+
+use crate::Tree;
+use crate::edit::Edit;
+use crate::limits::NODES_MAX;
+use crate::node::{CONFIG, Node, Versions};
+use crate::tree::check_path;
+
+/// Collects nodes. The rows of the finished tree are restored like those of a backup.
+#[derive(Debug, Default)]
+pub struct Builder(Tree);
+
+impl Builder {
+    /// Adds a persistent node after its parent. `/zookeeper/config` is skipped, because it lists the other servers.
+    ///
+    /// # Errors
+    ///
+    /// If the node exists, has no parent, or exceeds one of the [`crate::limits`].
+    pub fn add(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[Acl],
+        stat: &Stat,
+    ) -> Result<(), ErrorCode> {
+        check_path(path)?;
+        if path == CONFIG {
+            return Ok(());
+        }
+        if self.0.node_count() >= NODES_MAX {
+            return Err(ErrorCode::QuotaExceeded);
+        }
+        let Stat { czxid, mzxid, ctime, mtime, version, aversion, pzxid, .. } = *stat;
+        let versions = Versions { czxid, mzxid, ctime, mtime, version, aversion };
+        let mut node = Node::new(path, data, self.0.indexes.acls.share(acl), versions);
+        node.pzxid = pzxid;
+        // This reverses the formula in `Node::stat`, also if that has overflowed.
+        node.created = (stat.cversion.wrapping_add(stat.num_children) >> 1) & i32::MAX;
+        self.0.adopt(node)?;
+        self.raise_zxid(czxid.max(mzxid).max(pzxid));
+        Ok(())
+    }
+
+    fn raise_zxid(&mut self, zxid: i64) {
+        self.0.state.zxid = self.0.zxid().max(zxid);
+    }
+
+    /// The tree. The usage of its quotas is counted again, because the ephemeral nodes are missing.
+    ///
+    /// `zxid` is the last one of the other ensemble. Its clients refuse a server that is behind that.
+    pub fn finish(mut self, zxid: i64) -> Tree {
+        self.raise_zxid(zxid);
+        for subject in self.0.indexes.quotas.clone() {
+            Edit::new(&mut self.0, ClusterTime(0), &mut Vec::new()).recount(&subject);
+        }
+        self.0
+    }
+}
