@@ -18,6 +18,8 @@ use tokio::time::Instant;
 
 /// Maximum time that counts between two beats. It is as long as a few of the leader's rounds.
 const GAP_MAX: Duration = Duration::from_secs(2);
+/// A longer time between two beats is an interruption, in which clients may have lost their connections.
+const INTERRUPTION: Duration = Duration::from_millis(1250);
 
 /// The clock. It stands still on a server that does not lead.
 #[derive(Default)]
@@ -35,6 +37,8 @@ struct Leading {
     counted: Duration,
     /// When the last beat was.
     since: Instant,
+    /// The number of interruptions in this term that have ended.
+    interruptions: u64,
 }
 
 impl Leading {
@@ -51,7 +55,13 @@ impl Clock {
     pub(super) fn lead(&self, term: u64, from: ClusterTime) {
         let mut leading = self.leading.lock();
         if leading.is_none_or(|leading| leading.term != term) {
-            *leading = Some(Leading { term, from, counted: Duration::ZERO, since: time::now() });
+            *leading = Some(Leading {
+                term,
+                from,
+                counted: Duration::ZERO,
+                since: time::now(),
+                interruptions: 0,
+            });
         }
     }
 
@@ -59,8 +69,15 @@ impl Clock {
     /// clock stops after [`GAP_MAX`].
     pub(super) fn beat(&self) {
         if let Some(leading) = self.leading.lock().as_mut() {
+            leading.interruptions += u64::from(leading.since.elapsed() > INTERRUPTION);
             *leading = Leading { counted: leading.counted(), since: time::now(), ..*leading };
         }
+    }
+
+    /// The number of interruptions in this term. `None` during one, and on a follower.
+    pub(super) fn interruptions(&self) -> Option<u64> {
+        let leading = (*self.leading.lock())?;
+        (leading.since.elapsed() <= INTERRUPTION).then_some(leading.interruptions)
     }
 
     /// Stops the clock, because this server no longer leads.
@@ -104,9 +121,12 @@ mod tests {
             clock.beat();
         }
         assert_eq!(clock.now(ClusterTime(0)), ClusterTime(3_000), "beats lose no time");
+        assert_eq!(clock.interruptions(), Some(0));
         tokio::time::advance(Duration::from_hours(1)).await;
         assert_eq!(clock.now(ClusterTime(0)), ClusterTime(5_000));
+        assert_eq!(clock.interruptions(), None);
         clock.beat();
+        assert_eq!(clock.interruptions(), Some(1));
         tokio::time::advance(Duration::from_millis(250)).await;
         assert_eq!(clock.now(ClusterTime(0)), ClusterTime(5_250));
     }

@@ -14,7 +14,9 @@ impl Inner {
     /// Whether every server can read what this feature needs.
     pub(super) fn supports(&self, feature: Feature) -> bool {
         // An older server can't follow a log that has such commands already, so it must not hold up the others.
-        if feature == Feature::Spaces && self.view.spaces().are_used() {
+        if matches!(feature, Feature::Spaces | Feature::ZooKeeper)
+            && self.view.spaces().use_feature(feature)
+        {
             return true;
         }
         let members = self.members();
@@ -57,7 +59,7 @@ impl Inner {
     pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
         let needs = match Command::space_of(command) {
             Some((space, version)) => {
-                self.view.spaces().reads(space, version).then_some(Some(Feature::Spaces))
+                self.view.spaces().reads(space, version).then_some(Some(space.needs()))
             }
             None => codec::decode::<Command>(command).ok().map(|command| self.needs(&command)),
         };

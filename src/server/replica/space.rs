@@ -4,21 +4,24 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::model::{
-    ClusterTime, Command, Feature, Reply, SpaceOperation, SpaceRefusal, SpaceRow, Unavailable,
+    ClusterTime, Command, Reply, Space, SpaceOperation, SpaceRefusal, SpaceRow, Unavailable,
 };
 use base::space::{Machine, Pending, Progress, Replicated};
 use base::{codec, limits, time};
 use bytes::Bytes;
 use parking_lot::MappedRwLockReadGuard;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use zookeeper_tree::{Operation, Tree};
 
 use super::handle::{Inner, Replica};
 use super::leader::{ROUND, propose};
 use crate::store::Spaces;
 
-/// The permits for the writes of all keyspaces. The rest of the log's capacity stays free for Consul's
+/// The permits for the writes of etcd's keyspaces. A part of the log's capacity stays free for Consul's
 /// clients and the leases of hosts.
-const PERMITS: usize = limits::WRITES_IN_FLIGHT_MAX / 2;
+const ETCD_PERMITS: usize = limits::WRITES_IN_FLIGHT_MAX / 2;
+/// The permits for ZooKeeper. It needs fewer, because it gathers many writes into one command.
+const ZOOKEEPER_PERMITS: usize = limits::WRITES_IN_FLIGHT_MAX / 8;
 /// A write takes one permit for each of these many bytes, so that large ones can't fill the log's queue.
 const PERMIT_BYTES: usize = 8 * 1024;
 /// Maximum number of permits that writes wait for, which is 256 MiB.
@@ -27,8 +30,8 @@ const WAITING_MAX: usize = 32 * 1024;
 const PART_BYTES: usize = 256 * 1024;
 
 pub(super) struct SpaceWrites {
-    permits: Semaphore,
-    waiting: Semaphore,
+    etcd: Admission,
+    zookeeper: Admission,
     /// For each number of a keyspace, its [`Progress::changes`] after the last write through this server.
     acknowledged: [AtomicU64; 4],
 }
@@ -36,17 +39,28 @@ pub(super) struct SpaceWrites {
 impl Default for SpaceWrites {
     fn default() -> Self {
         Self {
-            permits: Semaphore::new(PERMITS),
-            waiting: Semaphore::new(WAITING_MAX),
+            etcd: Admission::new(ETCD_PERMITS),
+            zookeeper: Admission::new(ZOOKEEPER_PERMITS),
             acknowledged: Default::default(),
         }
     }
 }
 
-impl SpaceWrites {
+/// The share of the log that one protocol has. Its writes never wait for the permits of another one.
+struct Admission {
+    capacity: usize,
+    permits: Semaphore,
+    waiting: Semaphore,
+}
+
+impl Admission {
+    fn new(capacity: usize) -> Self {
+        Self { capacity, permits: Semaphore::new(capacity), waiting: Semaphore::new(WAITING_MAX) }
+    }
+
     /// A burst waits instead of failing, because etcd's clients don't repeat a write.
     async fn admit(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let count = u32::try_from(bytes.div_ceil(PERMIT_BYTES).min(PERMITS)).ok()?;
+        let count = u32::try_from(bytes.div_ceil(PERMIT_BYTES).min(self.capacity)).ok()?;
         if let Ok(permit) = self.permits.try_acquire_many(count) {
             return Some(permit);
         }
@@ -73,9 +87,14 @@ impl Replica {
         SpaceHandle { replica: self.clone(), progress, machine: PhantomData }
     }
 
-    /// Whether every server of the cluster has keyspaces. False until this server knows the others.
+    /// Whether every server of the cluster has etcd's keyspaces. False until this server knows the others.
     pub fn serves_spaces(&self) -> bool {
-        !self.inner.raft.now().peers.is_empty() && self.inner.supports(Feature::Spaces)
+        self.serves(Space::ETCD)
+    }
+
+    /// Whether every server of the cluster has this keyspace. False until this server knows the others.
+    pub fn serves(&self, space: Space) -> bool {
+        !self.inner.raft.now().peers.is_empty() && self.inner.supports(space.needs())
     }
 }
 
@@ -119,7 +138,9 @@ impl<M: Machine> SpaceHandle<M> {
         operation: SpaceOperation,
     ) -> Result<Result<Bytes, SpaceRefusal>, Unavailable> {
         let command = Self::encode(operation);
-        let permit = self.replica.inner.space_writes.admit(command.len()).await;
+        let writes = &self.replica.inner.space_writes;
+        let admission = if M::SPACE == Space::ZOOKEEPER { &writes.zookeeper } else { &writes.etcd };
+        let permit = admission.admit(command.len()).await;
         let _permit = permit.ok_or_else(|| Unavailable::TooMany("writes in flight".to_owned()))?;
         self.send_now(command).await
     }
@@ -197,9 +218,20 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
 /// The leader's duty to propose what is due in the keyspaces. It has a loop of its own, so that the
 /// removal of a long history delays no expiry of a session.
 pub(super) async fn keep_spaces(inner: &Inner) {
+    let mut resumed = None;
     loop {
         let now = inner.clock.now(inner.view.clock());
-        let due = inner.view.spaces().due(now);
+        // This is read after the time, so that a pause between the two is noticed.
+        let interruptions = inner.clock.interruptions();
+        if interruptions.is_some() && interruptions != resumed && resume_sessions(inner).await {
+            resumed = interruptions;
+        }
+        let mut due = inner.view.spaces().due(now);
+        if interruptions.is_none() || interruptions != resumed {
+            due.retain(|command| {
+                !matches!(command, Command::Space { space: Space::ZOOKEEPER, .. })
+            });
+        }
         let mut has_worked = false;
         for command in due {
             has_worked |= propose(inner, &command).await;
@@ -208,4 +240,14 @@ pub(super) async fn keep_spaces(inner: &Inner) {
             tokio::time::sleep(ROUND).await;
         }
     }
+}
+
+/// Gives ZooKeeper's clients time to reconnect, and returns whether that is done. It is not enough that cluster
+/// time stands still: these clients drop a silent connection, and wait before they try again.
+async fn resume_sessions(inner: &Inner) -> bool {
+    if inner.view.spaces().machine::<Tree>().session_count() == 0 {
+        return true;
+    }
+    let operation = SpaceOperation::Apply(Operation::Resume.encode());
+    propose(inner, &Command::Space { space: Tree::SPACE, version: Tree::VERSION, operation }).await
 }

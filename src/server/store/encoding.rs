@@ -18,6 +18,8 @@ pub(crate) const FORMAT: u32 = 2;
 /// The format of a folder with rows in [`SPACES_RANGE`]. It is written with the first such row, so that
 /// other clusters can go back to an earlier release.
 pub(crate) const FORMAT_WITH_SPACES: u32 = 3;
+/// The format of a folder with rows of ZooKeeper's keyspace. It too is written with the first such row.
+pub(crate) const FORMAT_WITH_ZOOKEEPER: u32 = 4;
 /// Name of the row that holds [`FORMAT`].
 pub(crate) const FORMAT_ROW: &[u8] = &[SPACE_META, b'f'];
 /// Name of the row that holds the counters.

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::codec;
-use base::model::KvEntry;
+use base::model::{KvEntry, Space};
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::database::{Changes, Database, Failure};
 use super::encoding::{
-    self, CLUSTER_ROW, COUNTERS_ROW, FORMAT, FORMAT_ROW, FORMAT_WITH_SPACES, POSITION_ROW,
-    SPACES_RANGE, TABLES_RANGE,
+    self, CLUSTER_ROW, COUNTERS_ROW, FORMAT, FORMAT_ROW, FORMAT_WITH_SPACES, FORMAT_WITH_ZOOKEEPER,
+    POSITION_ROW, SPACES_RANGE, TABLES_RANGE,
 };
 use super::fault::Fault;
 use super::spaces::SpaceChange;
@@ -96,10 +96,10 @@ impl Engine {
         let db = Database::open(path).map_err(|error| Fault::at("open", path, error))?;
         let engine = Self { db, path: path.to_owned() };
         match engine.get::<u32>(FORMAT_ROW)? {
-            Some(FORMAT | FORMAT_WITH_SPACES) => {}
+            Some(FORMAT | FORMAT_WITH_SPACES | FORMAT_WITH_ZOOKEEPER) => {}
             Some(other) => {
                 let why = format!(
-                    "it has format {other}, but this version reads only format {FORMAT} or {FORMAT_WITH_SPACES}"
+                    "it has format {other}, but this version reads only format {FORMAT} to {FORMAT_WITH_ZOOKEEPER}"
                 );
                 return Err(Fault::at("open", path, why));
             }
@@ -250,8 +250,15 @@ impl Engine {
 
 /// Adds the changes of all keyspaces.
 fn add_spaces(batches: &[Batch], changes: &mut Changes) {
-    if batches.iter().any(|batch| !batch.spaces.is_empty()) {
-        changes.put(FORMAT_ROW, &codec::encode(&FORMAT_WITH_SPACES));
+    // A batch that changes a keyspace has the heads of all that are in use, so the format never falls.
+    let formats = batches.iter().flat_map(|batch| &batch.spaces).map(|change| match change {
+        SpaceChange::Row([space, _], _) if Space(*space) == Space::ZOOKEEPER => {
+            FORMAT_WITH_ZOOKEEPER
+        }
+        _ => FORMAT_WITH_SPACES,
+    });
+    if let Some(format) = formats.max() {
+        changes.put(FORMAT_ROW, &codec::encode(&format));
     }
     let mut name = Vec::new();
     for change in batches.iter().flat_map(|batch| &batch.spaces) {

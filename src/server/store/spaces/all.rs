@@ -1,15 +1,15 @@
-//! All keyspaces of the store. Only this file names their machines.
+//! All keyspaces of the store.
 
 use std::any::Any;
 
 use base::codec;
-use base::model::{ClusterTime, Command, Space, SpaceOperation, SpaceReply};
+use base::model::{ClusterTime, Command, Feature, Space, SpaceOperation, SpaceReply};
 use base::space::{DamagedRow, Machine, Progress, Rows};
 use tokio::sync::watch;
 
 use super::slot::{Slot, SpaceChange};
 
-const SPACES: usize = 2;
+const SPACES: usize = 3;
 
 /// The keyspaces in the order of their numbers, which begin at 1.
 #[derive(Debug)]
@@ -17,7 +17,11 @@ pub(crate) struct Spaces([Slot; SPACES]);
 
 impl Default for Spaces {
     fn default() -> Self {
-        Self([Slot::new::<etcd_v3::Keyspace>(), Slot::new::<etcd_v2::Tree>()])
+        Self([
+            Slot::new::<etcd_v3::Keyspace>(),
+            Slot::new::<etcd_v2::Tree>(),
+            Slot::new::<zookeeper_tree::Tree>(),
+        ])
     }
 }
 
@@ -65,8 +69,9 @@ impl Spaces {
         self.0.iter().filter(|slot| slot.is_used())
     }
 
-    pub(crate) fn are_used(&self) -> bool {
-        self.used().next().is_some()
+    /// Whether a keyspace that came with this feature is in use.
+    pub(crate) fn use_feature(&self, feature: Feature) -> bool {
+        self.used().any(|slot| slot.space.needs() == feature)
     }
 
     /// The encoded head and the rows of each keyspace in use.
