@@ -36,7 +36,7 @@ pub(super) enum Snapshot {
 /// Saves all data of the cluster to a file that only its owner may read, and verifies the file.
 ///
 /// In a secure cluster, only the admin socket of a server saves the networks and the identities of hosts.
-/// The data of etcd's API needs that socket in every cluster.
+/// The data of etcd's and ZooKeeper's APIs needs that socket in every cluster.
 #[derive(Debug, clap::Args)]
 pub(super) struct Save {
     #[command(flatten)]

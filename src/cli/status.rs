@@ -67,7 +67,8 @@ impl Status {
         } else {
             console.print(report.summary())?;
             print_problems(&problems, console)?;
-            let summaries = [report.datacenters_summary(), report.etcd_summary()];
+            let summaries =
+                [report.datacenters_summary(), report.etcd_summary(), report.zookeeper_summary()];
             for note in
                 summaries.iter().flatten().chain(&report.backups).chain(&report.local_users())
             {

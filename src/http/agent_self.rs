@@ -85,7 +85,7 @@ pub(super) async fn own(call: Call) -> Outcome {
         shown["Problems"]["Certificates"] = json!(warnings);
     }
     super::links::describe_port(&call, &mut shown);
-    describe_etcd(&call, &mut shown);
+    describe_keyspaces(&call, &mut shown);
     let unapplied = call.backends.agent.unapplied_options();
     if !unapplied.is_empty() {
         shown["UnappliedOptions"] = unapplied.into();
@@ -101,12 +101,15 @@ pub(super) async fn own(call: Call) -> Outcome {
 }
 
 /// Prefixes are parts of keys, and no token of Consul's gives a right to those.
-fn describe_etcd(call: &Call, shown: &mut Value) {
+fn describe_keyspaces(call: &Call, shown: &mut Value) {
     if let Some(mut usage) = call.common.guards.etcd.lock().clone() {
         if !call.is_admin() {
             usage.largest_prefixes.clear();
         }
         shown["Etcd"] = json!(usage);
+    }
+    if let Some(usage) = *call.common.guards.zookeeper.lock() {
+        shown["ZooKeeper"] = json!(usage);
     }
 }
 

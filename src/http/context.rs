@@ -103,6 +103,8 @@ pub struct Guards {
     pub exposure: Arc<parking_lot::Mutex<Option<String>>>,
     /// What etcd's keyspaces use, on a server of a cluster that has them.
     pub etcd: Arc<parking_lot::Mutex<Option<model::etcd::EtcdUsage>>>,
+    /// What ZooKeeper's tree uses, on a server that has its port or a tree.
+    pub zookeeper: Arc<parking_lot::Mutex<Option<model::zookeeper::ZooKeeperUsage>>>,
     /// The certificates of this agent, whose warnings it shows.
     pub certificates: Vec<tls::Credentials>,
     /// The replica of this process, on a server.

@@ -6,7 +6,7 @@ use axum::http::Method;
 use super::caller::Right;
 use super::routes::Handler::{self, Async, Immediate};
 use super::routes::Route;
-use super::{compose, engines, links, nodes};
+use super::{compose, engines, links, nodes, zookeeper};
 
 const GET: Method = Method::GET;
 const PUT: Method = Method::PUT;
@@ -242,5 +242,11 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         "/v1/internal/compose/engines",
         Immediate(engines::connect),
         "streams to the Docker Engines of all hosts",
+    ),
+    fleet(
+        PUT,
+        "/v1/internal/zookeeper/tree",
+        Async(|call| Box::pin(zookeeper::import(call))),
+        "imports the tree of a ZooKeeper ensemble",
     ),
 ];

@@ -74,14 +74,18 @@ pub(super) fn metrics(call: &Call) -> Outcome {
     }
     // The text contains the metrics under both names: Consul's for existing dashboards, and
     // Portolan's, because some metrics have no name in Consul.
-    let mut body = call.backends.metrics.text();
+    let mut body = own_text(call);
     body.push_str(&text(&names.samples(&call.backends.metrics)));
     Ok(Output { kind: TEXT, body: body.into(), ..Output::empty() })
 }
 
 /// `GET /metrics`: the text format with Portolan's names. This endpoint is always enabled.
 pub(super) fn prometheus(call: &Call) -> Output {
-    Output { kind: TEXT, body: call.backends.metrics.text().into(), ..Output::empty() }
+    Output { kind: TEXT, body: own_text(call).into(), ..Output::empty() }
+}
+
+fn own_text(call: &Call) -> String {
+    call.backends.metrics.text() + &super::zookeeper::metrics(call)
 }
 
 /// Whether the header `Accept` asks for the text format.

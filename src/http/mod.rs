@@ -58,6 +58,7 @@ mod txn;
 mod unsupported;
 mod web;
 mod wire;
+mod zookeeper;
 
 pub use context::{Backends, Guards, LeaveRequest, Options, ReloadRequest};
 pub use dispatch::serve_tls;

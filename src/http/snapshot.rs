@@ -11,7 +11,7 @@ use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::load::offload;
 use super::params::ReadPlan;
-use super::snapshot_spaces::{RestoredSpaces, WITHOUT_ETCD};
+use super::snapshot_spaces::{RestoredSpaces, without_spaces};
 use crate::gossip::Gossip;
 use crate::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
 use crate::model::{
@@ -39,7 +39,7 @@ const WITHOUT_TOKENS: &str = "The tokens, policies and roles were left out. To t
 
 /// The warning for a snapshot of another datacenter.
 const OVER_A_LINK: &str = "In another datacenter this covers only Consul's data, without tokens, projects, \
-    networks and the data of etcd's API. For all data, run the command with sudo on a server there";
+    networks and the data of etcd's API or ZooKeeper's. For all data, run the command with sudo on a server there";
 
 /// The permits for the archive of this request.
 fn archives(call: &Call) -> &Arc<Semaphore> {
@@ -93,22 +93,14 @@ pub(super) async fn save(call: Call) -> Outcome {
     };
     let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
     let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
-    let lacks_etcd = spaces.is_none()
-        && !call.is_remote()
-        && call
-            .common
-            .guards
-            .replica
-            .as_ref()
-            .is_some_and(|replica| !files_in_use(replica).is_empty());
+    let local =
+        call.common.guards.replica.as_ref().filter(|_| spaces.is_none() && !call.is_remote());
+    let left_out = local.and_then(|replica| without_spaces(&files_in_use(replica)));
     let body = snapshot::pack(backup, spaces.unwrap_or_default(), &peers, offload::pause).into();
     let (kind, memory) =
         (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
     let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
-    Ok(with_warnings(
-        output,
-        [is_limited(&call).then(|| limits_of(&call)), lacks_etcd.then_some(WITHOUT_ETCD)],
-    ))
+    Ok(with_warnings(output, [is_limited(&call).then(|| limits_of(&call)), left_out.as_deref()]))
 }
 
 /// Clients show one header, so the warnings share it.

@@ -1,13 +1,27 @@
-//! The part of `/v1/snapshot` that restores etcd's keyspaces. Only an administrator's snapshot has them, because
-//! Consul's tokens give no rights there.
+//! The part of `/v1/snapshot` that restores the keyspaces of etcd and ZooKeeper. Only an administrator's snapshot
+//! has them, because Consul's tokens give no rights there.
 
 use super::error::Failure;
 use crate::replica::Replica;
-use crate::snapshot::{SpaceFile, files_in_use};
+use crate::snapshot::{SpaceFile, ZOOKEEPER_FILE, files_in_use};
 
-/// The warning for a caller that is no administrator.
-pub(super) const WITHOUT_ETCD: &str =
-    "The data of etcd's API was left out. To take it too, run the command with sudo on a server";
+/// The warning for a caller that is no administrator, if there are such files.
+pub(super) fn without_spaces(files: &[&str]) -> Option<String> {
+    let owners = owners(files)?;
+    Some(format!(
+        "The data of {owners} was left out. To take it too, run the command with sudo on a server"
+    ))
+}
+
+/// Whose data these files have.
+fn owners(files: &[&str]) -> Option<&'static str> {
+    match files {
+        [] => None,
+        [ZOOKEEPER_FILE] => Some("ZooKeeper's API"),
+        [.., ZOOKEEPER_FILE] => Some("etcd's and ZooKeeper's APIs"),
+        _ => Some("etcd's API"),
+    }
+}
 
 /// What a restore has done to the keyspaces.
 #[derive(Default)]
@@ -24,7 +38,8 @@ impl RestoredSpaces {
     ) -> Result<Self, Failure> {
         let mut done = Self::default();
         let Some(replica) = admin else {
-            return Ok(Self { warning: files.first().map(|_| WITHOUT_ETCD.to_owned()), ..done });
+            let names: Vec<_> = files.iter().map(|file| file.name).collect();
+            return Ok(Self { warning: without_spaces(&names), ..done });
         };
         for file in files {
             let name = file.name;
@@ -34,10 +49,10 @@ impl RestoredSpaces {
         }
         let mut kept = files_in_use(replica);
         kept.retain(|name| !done.replaced.contains(name));
-        if !kept.is_empty() {
+        if let Some(owners) = owners(&kept) {
             let names = kept.join(" and no ");
             done.warning = Some(format!(
-                "The snapshot has no {names}, so that data of etcd's API stays as it is"
+                "The snapshot has no {names}, so that data of {owners} stays as it is"
             ));
         }
         Ok(done)

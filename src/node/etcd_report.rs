@@ -20,15 +20,16 @@ use crate::agent::Agent;
 use crate::config::Config;
 use crate::lifecycle::Tasks;
 use crate::replica::Replica;
+use crate::snapshot::{ZOOKEEPER_FILE, files_in_use};
 
 const ROUND: Duration = Duration::from_secs(1);
 /// The time between two searches for the largest prefixes. Each visits all versions.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 const NAMED_PREFIXES: usize = 3;
 /// The warning begins at this percentage of the quota.
-const NEARLY_FULL: u64 = 70;
+pub(super) const NEARLY_FULL: u64 = 70;
 /// It lasts down to this one.
-const STILL_NEARLY_FULL: u64 = 65;
+pub(super) const STILL_NEARLY_FULL: u64 = 65;
 /// The v2 API has no alarm, and counts as full from this percentage.
 const V2_FULL: u64 = 99;
 
@@ -77,7 +78,7 @@ impl Reporter {
     }
 
     async fn measure(&mut self) -> Option<(EtcdProblem, String)> {
-        if crate::snapshot::files_in_use(&self.replica).is_empty() {
+        if files_in_use(&self.replica).iter().all(|name| *name == ZOOKEEPER_FILE) {
             return None;
         }
         let (v3, v2_bytes) =

@@ -393,6 +393,7 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
         verifies_clients: local.config.tls.https.verify_incoming,
         exposure: Arc::default(),
         etcd: Arc::default(),
+        zookeeper: Arc::default(),
         certificates: local.certificates.all(),
         is_dev: local.config.dev,
         translates_addresses: local.config.wan.translates_addresses,

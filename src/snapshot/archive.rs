@@ -74,14 +74,14 @@ pub(crate) struct Meta {
     /// The size of `state.bin` in bytes; 0 if the writer did not store it.
     #[serde(default)]
     pub(crate) size: u64,
-    /// The files of etcd's keyspaces with their sizes in bytes, which [`inspect`] adds.
+    /// The files of the keyspaces with their sizes in bytes, which [`inspect`] adds.
     #[serde(skip)]
     pub(crate) spaces: Vec<(&'static str, u64)>,
 }
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
 pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
-    let (meta, files) = read(archive, &mut [io::sink(); 3], usize::MAX / 2, 0)?;
+    let (meta, files) = read(archive, &mut [io::sink(); 4], usize::MAX / 2, 0)?;
     let size = files.get(STATE).map_or(0, |file| file.length);
     let invalid =
         |error| ArchiveError::Meta(format!("failed to decode snapshot metadata: {error}"));
@@ -100,7 +100,7 @@ pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
 /// have `more_max` bytes more. Returns `meta.json` and the list of files. After an error, the outputs must not be used.
 pub(super) fn read(
     archive: impl Read,
-    [state, v3, v2]: &mut [impl Write; 3],
+    [state, v3, v2, zookeeper]: &mut [impl Write; 4],
     state_max: usize,
     more_max: usize,
 ) -> Result<(Vec<u8>, BTreeMap<&'static str, File>), ArchiveError> {
@@ -114,6 +114,7 @@ pub(super) fn read(
         (STATE, state, state_max),
         (SPACE_FILES[0], v3, max),
         (SPACE_FILES[1], v2, max),
+        (SPACE_FILES[2], zookeeper, max),
     ];
     let files = extract(&mut plain, outputs);
     // The compressed stream ends with a checksum of its own. `plain` keeps the error.
@@ -138,7 +139,7 @@ pub(super) struct File {
 /// Copies each file to the output with its name, up to the given length.
 fn extract(
     plain: impl Read,
-    mut outputs: [(&'static str, &mut dyn Write, usize); 5],
+    mut outputs: [(&'static str, &mut dyn Write, usize); 6],
 ) -> Result<BTreeMap<&'static str, File>, ArchiveError> {
     let unread = |why: io::Error| ArchiveError::Tar(why.to_string());
     let mut files = BTreeMap::new();

@@ -17,7 +17,8 @@ use crate::replica::Replica;
 const MAGIC: &[u8] = b"portolan rows 1\n";
 const V3: &str = "etcd.bin";
 const V2: &str = "etcd-v2.bin";
-pub(super) const SPACE_FILES: [&str; 2] = [V3, V2];
+pub(crate) const ZOOKEEPER_FILE: &str = "zookeeper.bin";
+pub(super) const SPACE_FILES: [&str; 3] = [V3, V2, ZOOKEEPER_FILE];
 
 /// Maximum length of the file of a keyspace, and of an archive with such files, in bytes. It is twice the
 /// largest quota that etcd recommends. Both are in memory during a restore, so only administrators get this limit.
@@ -25,7 +26,11 @@ pub(crate) const SPACE_BYTES_MAX: usize = 16 << 30;
 
 /// The files that a full backup would have now.
 pub(crate) fn files_in_use(replica: &Replica) -> Vec<&'static str> {
-    let progress = [replica.space::<Keyspace>().subscribe(), replica.space::<Tree>().subscribe()];
+    let progress = [
+        replica.space::<Keyspace>().subscribe(),
+        replica.space::<Tree>().subscribe(),
+        replica.space::<zookeeper_tree::Tree>().subscribe(),
+    ];
     let all = SPACE_FILES.into_iter().zip(progress);
     all.filter(|(_, progress)| progress.borrow().changes > 0).map(|(name, _)| name).collect()
 }
@@ -42,7 +47,8 @@ impl SavedSpace {
     pub(crate) fn all(replica: &Replica, pause: fn()) -> Vec<Self> {
         let save = |name| match name {
             V3 => Self::of(name, &*replica.space::<Keyspace>().read(), pause),
-            _ => Self::of(name, &*replica.space::<Tree>().read(), pause),
+            V2 => Self::of(name, &*replica.space::<Tree>().read(), pause),
+            _ => Self::of(name, &*replica.space::<zookeeper_tree::Tree>().read(), pause),
         };
         files_in_use(replica).into_iter().map(save).collect()
     }
@@ -113,7 +119,8 @@ impl SpaceFile {
     ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
         match self.name {
             V3 => replica.space::<Keyspace>().restore(self, true).await,
-            _ => replica.space::<Tree>().restore(self, true).await,
+            V2 => replica.space::<Tree>().restore(self, true).await,
+            _ => replica.space::<zookeeper_tree::Tree>().restore(self, true).await,
         }
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn unpack(
     pause: fn(),
 ) -> Result<Unpacked, ArchiveError> {
     let (mut contents, max) =
-        (<[Vec<u8>; 3]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
+        (<[Vec<u8>; 4]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
     let (_, files) = archive::read(Pausing(packed, pause), &mut contents, max, more_max)?;
     let [bytes, spaces @ ..] = contents;
     let spaces = SPACE_FILES.into_iter().zip(spaces).filter(|(name, _)| files.contains_key(name));

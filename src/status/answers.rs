@@ -78,6 +78,8 @@ pub(crate) struct Agent {
     pub(crate) problems: OwnProblems,
     pub(crate) identity: Option<OwnIdentity>,
     pub(crate) etcd: Option<model::etcd::EtcdUsage>,
+    #[serde(rename = "ZooKeeper")]
+    pub(crate) zookeeper: Option<model::zookeeper::ZooKeeperUsage>,
     #[serde(default)]
     pub(crate) debug_config: serde_json::Value,
 }

@@ -99,6 +99,7 @@ impl Report {
             "Problems": problems,
             "Backups": self.backups,
             "Etcd": self.etcd,
+            "ZooKeeper": self.zookeeper,
             "OtherDatacenters": self.datacenters(),
             "LocalUsers": self.local_users(),
             "Deployments": deployments.collect::<Vec<_>>(),

@@ -13,6 +13,7 @@ mod identity;
 mod openness;
 mod problems;
 mod report;
+mod zookeeper;
 
 pub use cause::Cause;
 pub use datacenters::{DatacenterState, DatacenterView, LinkProblem};

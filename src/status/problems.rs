@@ -10,6 +10,7 @@ use super::cause::Cause;
 use super::etcd::etcd_problem;
 use super::openness::is_of_ports;
 use super::report::Report;
+use super::zookeeper::quota_urgency;
 
 /// How urgent a problem is. The value is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,6 +126,7 @@ impl Report {
             .extend(self.unreadable.clone().map(|why| critical(Cause::ServicesUnreadable { why })));
         problems.extend(self.problems_of_members_and_checks());
         problems.extend(self.problems_of_etcd());
+        problems.extend(self.problem_of_zookeeper());
         problems.extend(self.problems_of_datacenters());
         problems.extend(reported_warnings(&self.of_links));
         problems.extend(reported_warnings(&self.of_tokens));
@@ -197,7 +199,10 @@ impl Report {
         let alive: BTreeSet<_> = alive.map(|member| &member.name).collect();
         self.nodes.iter().filter(move |node| alive.contains(&node.name)).flat_map(|node| {
             let reported = node.meta.iter().flatten().filter(|(key, _)| {
-                key.starts_with(PROBLEM_META) && !is_of_ports(key) && etcd_problem(key).is_none()
+                key.starts_with(PROBLEM_META)
+                    && !is_of_ports(key)
+                    && etcd_problem(key).is_none()
+                    && quota_urgency(key).is_none()
             });
             reported.map(|(_, text)| Cause::Host { name: node.name.clone(), text: text.clone() })
         })

@@ -68,6 +68,8 @@ pub struct Report {
     pub backups: Vec<String>,
     /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
     pub etcd: Option<model::etcd::EtcdUsage>,
+    /// What ZooKeeper's tree uses, if the agent is a server that has the port or a tree.
+    pub zookeeper: Option<model::zookeeper::ZooKeeperUsage>,
     /// The other datacenters.
     pub(crate) datacenters: Result<Vec<DatacenterView>, LinkProblem>,
     /// Why these can't connect to the agent, if it is a server.
@@ -137,6 +139,7 @@ impl Report {
             deployments,
             backups,
             etcd: agent.etcd,
+            zookeeper: agent.zookeeper,
             datacenters,
             of_links: agent.problems.links,
             datacenter: agent.config.datacenter,

@@ -28,7 +28,7 @@ const NETWORK_ROUTES: [&str; 5] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 28] = [
+pub(crate) const FLEET_ROUTES: [&str; 29] = [
     "/v1/internal/nodes",
     "/v1/internal/node/",
     "/v1/internal/node-approve/",
@@ -57,6 +57,7 @@ pub(crate) const FLEET_ROUTES: [&str; 28] = [
     "/v1/internal/compose/host/",
     "/v1/internal/compose/options",
     "/v1/internal/compose/ingress",
+    "/v1/internal/zookeeper/tree",
 ];
 /// Route prefixes that respond with "not supported" for a whole group of endpoints. The table lists
 /// only the important endpoints of each group.

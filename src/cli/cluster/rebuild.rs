@@ -81,11 +81,12 @@ impl ClusterBackup {
         if ask::<Option<String>>(api, &BackupCommand::ShowTarget).await?.is_none() {
             let keys = api.send(reqwest::Method::GET, "kv/", &[("keys", "")], Vec::new()).await?;
             let has_keys = keys.json::<Vec<String>>().is_ok_and(|keys| !keys.is_empty());
-            let etcd = &api.get_json::<Value>("agent/self", &[]).await?["Etcd"];
+            let agent = api.get_json::<Value>("agent/self", &[]).await?;
             let has_etcd_keys =
-                ["Keys", "V2Bytes"].iter().any(|field| etcd[field].as_u64() > Some(0));
+                ["Keys", "V2Bytes"].iter().any(|field| agent["Etcd"][field].as_u64() > Some(0));
             if has_keys
                 || has_etcd_keys
+                || agent["ZooKeeper"]["HasData"] == true
                 || !Fleet::new(api.clone(), false).projects().await?.is_empty()
             {
                 bail!(

@@ -48,6 +48,10 @@ fn is_of_etcd(kind: &str) -> bool {
     kind.starts_with("etcd-")
 }
 
+fn is_of_zookeeper(kind: &str) -> bool {
+    kind.starts_with("zookeeper-")
+}
+
 impl Agent {
     /// Sets whether new outputs of checks are discarded. Existing outputs stay.
     pub fn discard_output(&self, discard: bool) {
@@ -106,10 +110,14 @@ impl Agent {
 
     /// Replaces the problems of this host, each of which is a kind and a sentence. They are metadata
     /// of the node, under [`PROBLEM_META`]. If they are new, waits for the push like
-    /// [`Agent::register_service`]. The problems of the identity, of open ports and of etcd stay.
+    /// [`Agent::register_service`]. The problems of the identity, of open ports, of etcd and of ZooKeeper stay.
     pub async fn set_problems(&self, problems: Vec<(&str, String)>) {
         self.replace_problems(
-            |kind| ![IDENTITY_PROBLEM, PORT_PROBLEM].contains(&kind) && !is_of_etcd(kind),
+            |kind| {
+                ![IDENTITY_PROBLEM, PORT_PROBLEM].contains(&kind)
+                    && !is_of_etcd(kind)
+                    && !is_of_zookeeper(kind)
+            },
             problems,
         )
         .await;
@@ -130,6 +138,11 @@ impl Agent {
     /// Replaces the problems of etcd's API. Their kinds begin with `etcd-`.
     pub async fn set_etcd_problems(&self, problems: Vec<(&str, String)>) {
         self.replace_problems(is_of_etcd, problems).await;
+    }
+
+    /// Replaces the problems of ZooKeeper's API. Their kinds begin with `zookeeper-`.
+    pub async fn set_zookeeper_problems(&self, problems: Vec<(&str, String)>) {
+        self.replace_problems(is_of_zookeeper, problems).await;
     }
 
     async fn replace_problems(&self, is_replaced: fn(&str) -> bool, problems: Vec<(&str, String)>) {

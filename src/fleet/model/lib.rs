@@ -46,6 +46,7 @@ pub mod template;
 mod usage;
 pub mod volumes;
 mod words;
+pub mod zookeeper;
 
 pub use cron::{CronError, Timetable};
 pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};

@@ -198,6 +198,11 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
             Cell::new(etcd.keys.to_string()).note(format!("{used} of {quota}{v2}")),
         ));
     }
+    if let Some(tree) = report.and_then(|report| report.zookeeper) {
+        let [used, quota] = [tree.used_bytes, tree.quota_bytes].map(model::backups::size);
+        let nodes = Cell::new(tree.nodes.to_string());
+        tiles.push(("Nodes in ZooKeeper", nodes.note(format!("{used} of {quota}"))));
+    }
     if let Some(FleetOverview { projects, .. }) = fleet {
         let running = projects.values().map(|line| line.tally.running).sum();
         let note = format!("running in {}", count(projects.len(), "project"));

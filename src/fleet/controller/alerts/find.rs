@@ -14,7 +14,7 @@ use model::{Problem, Standing, State};
 
 use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
-use super::{etcd, services};
+use super::{keyspaces, services};
 use crate::ingress;
 
 /// How long a problem that is certain waits for others, with which it shares a message.
@@ -115,7 +115,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     hosts(facts, &mut search);
     links(facts.datacenters, &mut search);
     disks(facts.state, &mut search);
-    etcd::search(facts.server_nodes, &mut search);
+    keyspaces::search(facts.server_nodes, &mut search);
     services::search(facts.state, &mut search);
     for (name, problem) in ingress::endings(facts.state, facts.now) {
         let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };

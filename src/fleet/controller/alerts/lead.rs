@@ -163,7 +163,7 @@ impl<'a> Term<'a> {
         }
         let ledger = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let now = time::wall_seconds();
-        let server_nodes = &super::etcd::server_nodes(&admin.client, &servers).await?;
+        let server_nodes = &super::keyspaces::server_nodes(&admin.client, &servers).await?;
         let datacenters = &admin.client.datacenters().await?;
         let facts = Facts {
             state: &self.state,

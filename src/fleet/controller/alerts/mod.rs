@@ -25,9 +25,9 @@
 mod admin;
 mod cause;
 mod courier;
-mod etcd;
 mod find;
 mod forms;
+mod keyspaces;
 mod lead;
 mod outage;
 mod records;

@@ -52,13 +52,16 @@ pub enum Kind {
     DatacenterDown,
     /// etcd's API refuses writes.
     EtcdFull,
+    /// ZooKeeper's tree refuses writes.
+    #[serde(rename = "zookeeper_full")]
+    ZooKeeperFull,
     /// A service lacks copies that work.
     TooFewCopies,
     /// A container exits again and again.
     CrashLoop,
     /// The kernel has killed a process of a container.
     OutOfMemory,
-    /// The last version of a project has failed, or etcd's port waits for the upgrade of a server.
+    /// The last version of a project has failed, or the port of etcd or ZooKeeper waits for the upgrade of a server.
     UpdateFailed,
     /// A container has ended with an error, and is not started again.
     JobFailed,
@@ -66,6 +69,9 @@ pub enum Kind {
     DiskFull,
     /// Most of etcd's quota is used.
     EtcdNearlyFull,
+    /// Most of the quota of ZooKeeper's tree is used.
+    #[serde(rename = "zookeeper_nearly_full")]
+    ZooKeeperNearlyFull,
     /// A certificate of the ingress is near its end.
     CertificateEnding,
     /// A backup, a pruning or a check has failed, or is late.

@@ -220,12 +220,15 @@ fn one_alert_stands_for_what_is_too_many_and_text_is_one_short_line() {
 }
 
 #[test]
-fn a_problem_of_etcd_is_one_alert_for_all_servers() {
+fn a_problem_of_a_keyspace_is_one_alert_for_all_servers() {
     let mut watch = Watch::default();
     for (kind, expected) in [
         ("etcd-port", "update_failed etcd 600s"),
         ("etcd-nearly-full", "etcd_nearly_full  2s"),
         ("etcd-full", "etcd_full  2s, etcd_nearly_full  2s"),
+        ("zookeeper-port", "update_failed zookeeper 600s"),
+        ("zookeeper-nearly-full", "zookeeper_nearly_full  2s"),
+        ("zookeeper-full", "zookeeper_full  2s, zookeeper_nearly_full  2s"),
         ("docker", ""),
     ] {
         let meta = [(format!("portolan-problem-{kind}"), "text".to_owned())].into();
