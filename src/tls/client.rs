@@ -8,6 +8,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::admission::Admission;
 use super::files::TlsError;
+use super::protocol::Usage;
 use super::settings::Settings;
 use super::trust::{Servers, Trust};
 
@@ -34,15 +35,17 @@ pub fn client_config(
     public: &[CertificateDer<'static>],
     expect: Expect,
 ) -> Result<ClientConfig, TlsError> {
-    let mut trusted = settings.read_authorities()?;
+    let mut trusted = settings.read_authorities(&Usage::Https)?;
     if settings.ca_file.is_some() {
-        trusted.extend(Settings { ca_file: None, ..settings.clone() }.read_authorities()?);
+        trusted.extend(
+            Settings { ca_file: None, ..settings.clone() }.read_authorities(&Usage::Https)?,
+        );
     }
     if !settings.has_authority() {
         trusted.extend_from_slice(public);
     }
     let servers = Servers { trust: Trust::new(trusted, Admission::default()), expect };
-    Ok(configure(settings, servers, settings.read_pair()?)?)
+    Ok(configure(settings, servers, settings.read_pair(&Usage::Https)?)?)
 }
 
 pub(crate) fn configure(

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use rustls::client::Resumption;
 use rustls::crypto::ring::{Ticketer, sign};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
@@ -18,6 +19,7 @@ use super::admission::Admission;
 use super::client::{Expect, configure};
 use super::explain::{FailureLog, date};
 use super::files::{Stamp, TlsError, parse};
+use super::protocol::{Protocol, Usage};
 use super::settings::Settings;
 use super::signature::Signature;
 use super::trust::{Clients, Servers, Trust, validity};
@@ -31,8 +33,7 @@ pub struct Credentials(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Whether they are for the servers' port, where a client without a certificate may ask for one.
-    is_between_nodes: bool,
+    usage: Usage,
     loaded: RwLock<Arc<Loaded>>,
     /// It is locked during each change.
     followed: Mutex<Followed>,
@@ -72,37 +73,37 @@ impl Prepared {
 }
 
 impl Loaded {
-    fn read(settings: Settings, is_between_nodes: bool) -> Result<Self, TlsError> {
-        let (pair, admission) = (settings.read_pair()?, Admission::read(&settings)?);
+    fn read(settings: Settings, usage: &Usage) -> Result<Self, TlsError> {
+        let (pair, admission) = (settings.read_pair(usage)?, Admission::read(&settings)?);
         if admission.names_clients() && !settings.verify_incoming {
             return Err(TlsError::UnverifiedNames);
         }
-        let trust = Trust::new(settings.read_authorities()?, admission);
+        let trust = Trust::new(settings.read_authorities(usage)?, admission);
         if settings.verify_incoming && Clients::new(&trust, true).is_none() {
             return Err(TlsError::NoAuthority);
         }
         let mut loaded = Self { settings, trust, pair, server: None };
-        let server = loaded.pair.clone().map(|pair| loaded.serve(pair, is_between_nodes));
+        let server = loaded.pair.clone().map(|pair| loaded.serve(pair, usage));
         loaded.server = server.transpose()?;
         Ok(loaded)
     }
 
-    fn serve(
-        &self,
-        pair: Arc<CertifiedKey>,
-        is_between_nodes: bool,
-    ) -> Result<Arc<ServerConfig>, TlsError> {
+    fn serve(&self, pair: Arc<CertifiedKey>, usage: &Usage) -> Result<Arc<ServerConfig>, TlsError> {
         let builder = ServerConfig::builder_with_provider(self.settings.provider());
         let builder = builder.with_protocol_versions(self.settings.versions())?;
-        let builder = match Clients::new(&self.trust, !is_between_nodes) {
-            Some(clients) if self.settings.verify_incoming || is_between_nodes => {
+        let builder = match Clients::new(&self.trust, !usage.wants_certificate()) {
+            Some(clients) if self.settings.verify_incoming || usage.wants_certificate() => {
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
             _ => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
-        config.send_tls13_tickets = usize::from(!is_between_nodes);
-        if !is_between_nodes {
+        if let Usage::Other(_) = usage {
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+        }
+        config.send_tls13_tickets = 0;
+        if let Usage::Https = usage {
+            config.send_tls13_tickets = 1;
             // The keys of tickets are new too, so no session outlives the authority that allowed it.
             config.ticketer = Ticketer::new()?;
             config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -115,7 +116,7 @@ impl Inner {
     fn install(&self, mut loaded: Loaded, followed: &Followed) {
         if loaded.pair.is_none() {
             let own = followed.own.clone();
-            loaded.server = own.and_then(|own| loaded.serve(own, self.is_between_nodes).ok());
+            loaded.server = own.and_then(|own| loaded.serve(own, &self.usage).ok());
         }
         *self.loaded.write() = Arc::new(loaded);
     }
@@ -128,7 +129,7 @@ impl Credentials {
     ///
     /// If a file can't be used.
     pub fn for_clients(settings: Settings) -> Result<Self, TlsError> {
-        Self::load(settings, false)
+        Self::load(settings, Usage::Https)
     }
 
     /// Reads the files for the servers' port. Its handshake verifies a client's certificate if there is
@@ -138,14 +139,23 @@ impl Credentials {
     ///
     /// If a file can't be used.
     pub fn between_nodes(settings: Settings) -> Result<Self, TlsError> {
-        Self::load(settings, true)
+        Self::load(settings, Usage::BetweenNodes)
     }
 
-    fn load(settings: Settings, is_between_nodes: bool) -> Result<Self, TlsError> {
+    /// Reads the files for another protocol.
+    ///
+    /// # Errors
+    ///
+    /// If a file can't be used.
+    pub fn for_protocol(settings: Settings, protocol: Arc<dyn Protocol>) -> Result<Self, TlsError> {
+        Self::load(settings, Usage::Other(protocol))
+    }
+
+    fn load(settings: Settings, usage: Usage) -> Result<Self, TlsError> {
         let followed = Mutex::new(Followed { stamp: settings.stamp(), ..Followed::default() });
-        let loaded = RwLock::new(Arc::new(Loaded::read(settings, is_between_nodes)?));
+        let loaded = RwLock::new(Arc::new(Loaded::read(settings, &usage)?));
         let failures = FailureLog::default();
-        Ok(Self(Arc::new(Inner { is_between_nodes, loaded, followed, failures })))
+        Ok(Self(Arc::new(Inner { usage, loaded, followed, failures })))
     }
 
     fn loaded(&self) -> Arc<Loaded> {
@@ -160,7 +170,7 @@ impl Credentials {
     pub fn prepare(&self, mut settings: Settings) -> Result<Prepared, TlsError> {
         settings.verify_incoming = self.loaded().settings.verify_incoming;
         let stamp = settings.stamp();
-        Ok(Prepared(self.clone(), Loaded::read(settings, self.0.is_between_nodes)?, stamp))
+        Ok(Prepared(self.clone(), Loaded::read(settings, &self.0.usage)?, stamp))
     }
 
     /// Reads the files again if they have changed. This blocks.
@@ -172,7 +182,7 @@ impl Credentials {
             return;
         }
         (followed.stamp, followed.problem) = (stamp, None);
-        match Loaded::read(settings, self.0.is_between_nodes) {
+        match Loaded::read(settings, &self.0.usage) {
             Ok(loaded) => {
                 tracing::info!(file = ?loaded.settings.cert_file, "the certificates were read again");
                 self.0.install(loaded, &followed);
@@ -249,8 +259,7 @@ impl Credentials {
 
     /// Logs why a handshake has failed. Each cause is logged at most once a minute.
     pub fn log_failure(&self, peer: impl Display, cause: &str) {
-        let port = if self.0.is_between_nodes { "server" } else { "https" };
-        self.0.failures.note(port, &peer, cause);
+        self.0.failures.note(self.0.usage.port(), &peer, cause);
     }
 
     /// What an administrator should know: files that can't be used, and certificates near their end.

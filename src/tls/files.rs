@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::certificate::X509Certificate;
 
+use super::protocol::{FileRole, Usage};
 use super::settings::Settings;
 
 /// Maximum length of a file. A bundle of all public authorities has a quarter of a megabyte.
@@ -67,7 +68,8 @@ pub fn pem(certificate: &[u8]) -> String {
     labelled_pem("CERTIFICATE", certificate)
 }
 
-pub(crate) fn labelled_pem(label: &str, der: &[u8]) -> String {
+/// Any value in PEM, with a label such as `PRIVATE KEY`.
+pub fn labelled_pem(label: &str, der: &[u8]) -> String {
     let lines: Vec<_> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
 }
@@ -83,21 +85,29 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
     Ok(bytes)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    Ok(base::encoding::decode_pem(&read_bytes(path)?).into_bytes())
+fn read(path: &Path, usage: &Usage, role: FileRole) -> Result<Vec<u8>, TlsError> {
+    let pem = usage.to_pem(role, read_bytes(path)?);
+    let pem = pem.map_err(|error| TlsError::Unreadable(path.to_owned(), error))?;
+    Ok(base::encoding::decode_pem(&pem).into_bytes())
 }
 
 /// At least one certificate. Other parts of the file are skipped.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.ok().filter(|all| !all.is_empty() && all.iter().all(|it| parse(it).is_some()));
     all.ok_or_else(|| TlsError::NoCertificate(path.to_owned()))
 }
 
 /// A certificate with its chain and its key.
-pub(crate) fn pair(cert_file: &Path, key_file: &Path) -> Result<Arc<CertifiedKey>, TlsError> {
-    let chain = certificates(cert_file)?;
-    let key = PrivateKeyDer::from_pem_slice(&read(key_file)?).ok();
+pub(crate) fn pair(
+    cert_file: &Path,
+    key_file: &Path,
+    usage: &Usage,
+) -> Result<Arc<CertifiedKey>, TlsError> {
+    let pem = read(cert_file, usage, FileRole::Own)?;
+    let chain = certificates(cert_file, &pem)?;
+    let pem = if key_file == cert_file { pem } else { read(key_file, usage, FileRole::Own)? };
+    let key = PrivateKeyDer::from_pem_slice(&pem).ok();
     let key = key.ok_or_else(|| TlsError::NoKey(key_file.to_owned()))?;
     let key = any_supported_type(&key).ok();
     let key = key.ok_or_else(|| TlsError::UnsupportedKey(key_file.to_owned()))?;
@@ -126,16 +136,20 @@ fn files_in(folder: &Path, depth: usize, all: &mut Vec<PathBuf>) -> io::Result<(
 }
 
 impl Settings {
-    pub(crate) fn read_pair(&self) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
+    pub(crate) fn read_pair(&self, usage: &Usage) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
         match (&self.cert_file, &self.key_file) {
-            (Some(cert_file), Some(key_file)) => pair(cert_file, key_file).map(Some),
+            (Some(cert_file), Some(key_file)) => pair(cert_file, key_file, usage).map(Some),
             (None, None) => Ok(None),
             _ => Err(TlsError::HalfPair),
         }
     }
 
     /// The certificates of the authorities. A folder may have other files too.
-    pub(crate) fn read_authorities(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pub(crate) fn read_authorities(
+        &self,
+        usage: &Usage,
+    ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let certificates = |file: &Path| certificates(file, &read(file, usage, FileRole::Trusted)?);
         let folder = match (&self.ca_file, &self.ca_path) {
             (Some(file), _) => return certificates(file),
             (None, Some(file)) if file.is_file() => return certificates(file),

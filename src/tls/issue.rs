@@ -14,6 +14,7 @@ use rustls::SignatureScheme;
 use rustls::sign::Signer;
 
 use super::files::{TlsError, labelled_pem, pair, parse};
+use super::protocol::Usage;
 
 /// A certificate begins so long ago, because the clocks of hosts differ.
 const BACKDATED: Duration = Duration::from_mins(1);
@@ -87,7 +88,7 @@ pub fn authority(subject: &Subject) -> Result<Issued, TlsError> {
 ///
 /// If a file can't be used, or a name is invalid.
 pub fn certificate(subject: &Subject, ca_file: &Path, key_file: &Path) -> Result<Issued, TlsError> {
-    let authority = pair(ca_file, key_file)?;
+    let authority = pair(ca_file, key_file, &Usage::Https)?;
     let own = authority.end_entity_cert()?;
     let parsed = parse(own).ok_or_else(|| TlsError::NoCertificate(ca_file.to_owned()))?;
     let public = parsed.public_key().subject_public_key.data.to_vec();

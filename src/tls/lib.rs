@@ -8,6 +8,7 @@
 //! | `settings`, `files` | the options of one protocol; reading certificates and keys |
 //! | `credentials` | the certificates in use, their reload, and warnings before they expire |
 //! | `trust`, `admission`, `client` | whether a peer's certificate counts; the settings of a client |
+//! | `protocol` | what differs between protocols, such as the formats of their files |
 //! | `signature` | proves a certificate outside of a handshake |
 //! | `explain` | the cause of a failed handshake in plain words, and its rate-limited log |
 //! | `issue` | new authorities and certificates, for `portolan tls` |
@@ -20,6 +21,7 @@ mod credentials;
 mod explain;
 mod files;
 pub mod issue;
+mod protocol;
 mod settings;
 mod signature;
 mod trust;
@@ -28,7 +30,8 @@ pub use admission::common_name;
 pub use client::{Expect, client_config};
 pub use credentials::{Credentials, Prepared};
 pub use explain::{Peer, explain};
-pub use files::{TlsError, pem};
+pub use files::{TlsError, labelled_pem, pem};
+pub use protocol::{FileRole, Protocol};
 pub use settings::{CipherSuites, Settings, Version};
 pub use signature::Signature;
 pub use trust::{has_expired, is_valid_for};

@@ -1,0 +1,13 @@
+//! TLS for ZooKeeper's clients, with Java's key stores.
+//!
+//! The crate `tls` verifies certificates and reads changed files again. This module converts key stores to PEM for
+//! it, in memory, and makes the handshake. Start reading at [`Tls`].
+
+mod accept;
+mod formats;
+mod options;
+mod store;
+
+pub use accept::Tls;
+pub use options::{ClientAuth, TlsOptions};
+pub use store::{KeyStore, StoreFormat};
