@@ -298,3 +298,27 @@ fn newest_changes(batches: &[Batch], mut show: impl FnMut(&[u8], Option<&Record>
         show(name(place), *record);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use base::model::{ClusterTime, Feature, SpaceOperation};
+
+    use super::*;
+    use crate::store::Spaces;
+
+    #[test]
+    fn the_format_rises_with_the_first_row_of_zookeeper_and_stays() {
+        let folder = tempfile::tempdir().unwrap();
+        let (engine, mut spaces) = (Engine::open(folder.path()).unwrap(), Spaces::default());
+        for (space, format) in [(Space::ETCD, 3), (Space::ZOOKEEPER, 4), (Space::ETCD, 4)] {
+            let mut changes = Vec::new();
+            let operation = SpaceOperation::Stage { id: 1, part: 0, rows: Vec::new() };
+            spaces.apply((space, 1), operation, ClusterTime(0), &mut changes).unwrap();
+            engine
+                .write(&[Batch { spaces: spaces.with_heads(changes), ..Batch::default() }])
+                .unwrap();
+            assert_eq!(engine.get::<u32>(FORMAT_ROW).unwrap(), Some(format));
+            assert_eq!(spaces.use_feature(Feature::ZooKeeper), format == 4);
+        }
+    }
+}

@@ -72,18 +72,24 @@ impl Ring {
     pub(crate) fn extend(&mut self, events: Vec<Event>, now: ClusterTime) {
         self.bytes += events.iter().map(Event::size).sum::<usize>();
         self.events.extend(events.into_iter().map(|event| (now, event)));
-        while let Some((time, oldest)) = self.events.front() {
-            let is_old = now.0.saturating_sub(time.0) > EVENT_AGE_MS;
-            if self.bytes <= if is_old { EVENT_BYTES_MIN } else { EVENT_BYTES_MAX } {
-                break;
-            }
+        while self.has_surplus(now)
+            && let Some((_, oldest)) = self.events.pop_front()
+        {
             self.bytes -= oldest.size();
             self.floor = oldest.zxid;
-            self.events.pop_front();
         }
         if self.events.len() * 4 < self.events.capacity() {
             self.events.shrink_to(self.events.len() * 2);
         }
+    }
+
+    /// Whether the next operation drops events.
+    pub(crate) fn has_surplus(&self, now: ClusterTime) -> bool {
+        let is_old = self
+            .events
+            .front()
+            .is_some_and(|(time, _)| now.0.saturating_sub(time.0) > EVENT_AGE_MS);
+        self.bytes > if is_old { EVENT_BYTES_MIN } else { EVENT_BYTES_MAX }
     }
 
     pub(crate) fn after(&self, zxid: i64) -> Option<impl Iterator<Item = &Event>> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::edit::Edit;
 use crate::events::Ring;
-use crate::limits::{CONNECTS_MAX, EXPIRIES_MAX, REPLY_BYTES_MAX, ZXID_MAX};
+use crate::limits::{CONNECTS_MAX, EVENT_AGE_MS, EXPIRIES_MAX, REPLY_BYTES_MAX, ZXID_MAX};
 use crate::tree::State;
 use crate::{Batch, Operation, Reply, Tree, Write, rows};
 
@@ -87,7 +87,11 @@ impl Machine for Tree {
     fn due(&self, now: ClusterTime) -> Option<Bytes> {
         let expired = self.expired_sessions(now);
         if expired.is_empty() {
-            return self.expired_node(now).map(|_| Operation::Sweep.encode());
+            // While clients write, their operations drop the old events.
+            let has_old_events =
+                self.events.has_surplus(ClusterTime(now.0.saturating_sub(EVENT_AGE_MS)));
+            return (has_old_events || self.expired_node(now).is_some())
+                .then(|| Operation::Sweep.encode());
         }
         Some(Operation::Expire(expired).encode())
     }

@@ -31,7 +31,7 @@ pub enum Operation {
     },
     /// Ends these sessions, except those that were touched since the leader chose them.
     Expire(Vec<i64>),
-    /// Deletes some of the containers and TTL nodes whose time has come.
+    /// Deletes some of the containers and TTL nodes whose time has come, and frees old events.
     Sweep,
     /// Gives all sessions time to reconnect after an election or a pause.
     Resume,

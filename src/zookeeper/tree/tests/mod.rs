@@ -1,0 +1,5 @@
+//! Tests of what the comparison with a real ZooKeeper can't see: rows, time, limits and restores.
+
+mod cases;
+mod fixture;
+mod seeded;
