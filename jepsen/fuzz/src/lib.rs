@@ -32,6 +32,7 @@ pub fn targets() -> Vec<Target> {
         portolan::model::fuzz::TARGETS,
         portolan::seal::fuzz::TARGETS,
         portolan::store::fuzz::TARGETS,
+        zookeeper_proto::fuzz::TARGETS,
     ];
     let all = portolan_targets.iter().chain(raft::fuzz::TARGETS);
     let mut all: Vec<Target> = all.copied().flatten().copied().collect();

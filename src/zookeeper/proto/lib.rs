@@ -15,11 +15,15 @@ mod client;
 mod codes;
 mod connect;
 mod data;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 mod jute;
 pub mod path;
 mod reply;
 mod request;
 mod request_codec;
+#[cfg(test)]
+mod tests;
 
 pub use client::{Client, ClientError, Incoming};
 pub use codes::{ErrorCode, EventKind, OpCode, xid};

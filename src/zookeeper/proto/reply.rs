@@ -95,7 +95,7 @@ impl Reply {
     pub fn encode(&self, output: &mut BytesMut) {
         match &self.result {
             Ok(response) => {
-                write_response(&mut Frame::reply(output, self.xid, self.zxid), response)
+                write_response(&mut Frame::reply(output, self.xid, self.zxid), response);
             }
             Err(error) => {
                 Frame::new(output).int(self.xid).long(self.zxid).int(error.code());

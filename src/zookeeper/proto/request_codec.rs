@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 
 use crate::jute::Reader;
-use crate::{Create, CreateKind, DecodeError, Frame, Op, OpCode, Request, SetWatches};
+use crate::{Create, CreateKind, CreateMode, DecodeError, Frame, Op, OpCode, Request, SetWatches};
 
 impl Request {
     /// Reads the body of a frame, and returns the request with its xid.
@@ -50,7 +50,7 @@ const WRITES_OF_MULTI: [OpCode; 7] = [
 fn read_request(reader: &mut Reader<'_>, code: i32) -> Result<Request, DecodeError> {
     let Some(opcode) = OpCode::from_code(code) else { return Ok(Request::Unknown(code)) };
     Ok(match opcode {
-        OpCode::Multi => Request::Multi(read_parts(reader, &WRITES_OF_MULTI, read_op)?),
+        OpCode::Multi => Request::Multi(read_parts(reader, &WRITES_OF_MULTI, read_part_of_multi)?),
         OpCode::MultiRead => Request::MultiRead(read_parts(
             reader,
             &[OpCode::GetData, OpCode::GetChildren],
@@ -109,6 +109,19 @@ fn read_parts<T>(
     Ok(parts)
 }
 
+/// Within a `multi`, ZooKeeper takes the kind of a creation from its flags, and treats `create2` as `create`.
+fn read_part_of_multi(reader: &mut Reader<'_>, opcode: OpCode) -> Result<Op, DecodeError> {
+    let mut op = read_op(reader, opcode)?;
+    if let Op::Create(create) = &mut op {
+        create.kind = match CreateMode::from_flags(create.flags) {
+            Some(CreateMode::Container) => CreateKind::Container,
+            Some(mode) if mode.is_ttl() => create.kind,
+            _ => CreateKind::Plain,
+        };
+    }
+    Ok(op)
+}
+
 fn read_part_of_multi_read(
     reader: &mut Reader<'_>,
     opcode: OpCode,
@@ -160,7 +173,10 @@ fn read_watches(reader: &mut Reader<'_>, opcode: OpCode) -> Result<SetWatches, D
 
 fn write_request(frame: &mut Frame<'_>, request: &Request) {
     match request {
-        Request::Write(op) => return write_op(frame, op),
+        Request::Write(op) => {
+            write_op(frame, op);
+            frame
+        }
         Request::Multi(ops) => {
             for op in ops {
                 write_op(frame.multi_header(op.opcode().code(), -1), op);
