@@ -51,7 +51,7 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
         if word == "-" || !word.starts_with('-') {
             if !matches!(
                 args.first().map(String::as_str),
-                Some("backup" | "network" | "cluster" | "etcd" | "node" | "volume")
+                Some("backup" | "network" | "cluster" | "etcd" | "node" | "volume" | "zookeeper")
             ) {
                 break;
             }

@@ -71,6 +71,7 @@ mod web;
 mod fake_agent;
 #[cfg(test)]
 mod wrong_address;
+mod zookeeper_import;
 
 pub use etcd::etcd_reference;
 pub use reference::reference;

@@ -152,6 +152,8 @@ enum Command {
     #[command(subcommand)]
     Volume(Box<volume::Volume>),
     Watch(watch::Watch),
+    #[command(subcommand, name = "zookeeper")]
+    ZooKeeper(Box<super::zookeeper_import::ZooKeeper>),
 }
 
 /// Runs an agent. `agent -help` lists all options of the configuration.
@@ -320,6 +322,7 @@ impl Command {
             Self::Volume(volume) => plainly(volume.run(console).await, console),
             Self::Ui(ui) => ui.run(console).await,
             Self::Watch(watch) => watch.run(console).await,
+            Self::ZooKeeper(import) => plainly(Box::pin(import.run(console)).await, console),
         }
     }
 }

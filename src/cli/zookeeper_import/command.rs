@@ -1,0 +1,85 @@
+//! The flags and the output of `zookeeper import`.
+
+use anyhow::{Context as _, Result, ensure};
+use base::space::Machine as _;
+use reqwest::Method;
+
+use super::copy::{Copied, copy_tree};
+use super::source::Source;
+use crate::cli::console::{Console, DONE};
+use crate::cli::target::Target;
+use crate::snapshot::encode_rows;
+
+/// How many of the ephemeral nodes are named.
+const LISTED_MAX: usize = 10;
+
+/// Runs a server in place of ZooKeeper, or imports the tree of a running ZooKeeper.
+///
+/// "portolan zookeeper zoo.cfg" runs the server. It reads that file and myid, and uses only the ports that they name.
+#[derive(Debug, clap::Subcommand)]
+pub(in crate::cli) enum ZooKeeper {
+    Import(Import),
+}
+
+/// Copies the tree of a running ZooKeeper, with its ACLs, versions, quotas and the counters of sequential nodes.
+///
+/// The cluster gets all of it or nothing. Stop the clients that write first: the import fails if the tree changes
+/// meanwhile. Sessions and ephemeral nodes are not copied, and container and TTL nodes become persistent.
+///
+/// This command needs the admin socket of a server: run it there with sudo, or with a context. For a server
+/// that reads zoo.cfg, use -http-addr=unix://DATADIR/portolan/admin.sock.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Import {
+    #[command(flatten)]
+    source: Source,
+    /// Replace the nodes that the cluster has, and end the sessions of its clients.
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    target: Target,
+    #[arg(value_name = "HOST:PORT")]
+    args: Vec<String>,
+}
+
+impl ZooKeeper {
+    pub(in crate::cli) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let Self::Import(Import { source, overwrite, target, args }) = self;
+        let [addresses] = args.as_slice() else {
+            return console.wrong_number_of_arguments(1, args.len());
+        };
+        let api = target.open()?;
+        let mut client = source.connect(addresses).await?;
+        let copied = copy_tree(&mut client).await;
+        Source::close(client).await;
+        let Copied { tree, node_count, ephemerals } = copied.context("Nothing was imported")?;
+        let body = encode_rows(tree.rows());
+        drop(tree);
+        let query = overwrite.then_some(("overwrite", ""));
+        let answer =
+            api.send(Method::PUT, "internal/zookeeper/tree", query.as_slice(), body).await?;
+        ensure!(
+            answer.status != 409,
+            "Nothing was imported: the cluster's tree is in use already. -overwrite replaces it"
+        );
+        answer.expect_ok()?.expect_done()?;
+        console.print(format_args!("Imported {node_count} nodes."))?;
+        print_losses(&ephemerals, console)?;
+        Ok(DONE)
+    }
+}
+
+fn print_losses(ephemerals: &[String], console: &mut Console<'_>) -> Result<()> {
+    console.print("Container and TTL nodes have become persistent, because ZooKeeper doesn't show clients which they are.")?;
+    console.print("/zookeeper/config lists the new servers, not the old ones.")?;
+    if ephemerals.is_empty() {
+        return Ok(());
+    }
+    console.print("Sessions can't be copied, so these ephemeral nodes were left out:")?;
+    for path in ephemerals.iter().take(LISTED_MAX) {
+        console.print(format_args!("  {path}"))?;
+    }
+    if ephemerals.len() > LISTED_MAX {
+        console.print(format_args!("  and {} more", ephemerals.len() - LISTED_MAX))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! `zookeeper import`: reads the tree of a running ZooKeeper as its client, and sends it to a server in one request.
+
+mod command;
+mod copy;
+mod source;
+
+pub(super) use command::ZooKeeper;

@@ -1,0 +1,142 @@
+//! `portolan zookeeper import`, from the real ZooKeeper.
+
+use std::net::SocketAddr;
+
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use zookeeper_proto::{Acl, Client, Create, CreateMode, ErrorCode, Id, Op, Request, take_frame};
+
+use super::ensemble::Ensemble;
+use super::real::Release;
+use crate::harness::{command, is_consul};
+
+const ALICE: &str = "-digest=alice:secret";
+const BOB: &str = "-digest=bob:secret";
+const LIMITS: &str = "/zookeeper/quota/queue/zookeeper_limits";
+const USAGE: &str = "/zookeeper/quota/queue/zookeeper_stats";
+
+async fn import(ours: &Ensemble, source: SocketAddr, flags: &[&str]) -> (i32, String) {
+    let socket = format!("-http-addr=unix://{}/admin.sock", ours.server(0).data_dir().display());
+    command(&[&["zookeeper", "import", &socket, &source.to_string()], flags].concat(), &[]).await
+}
+
+#[track_caller]
+fn assert_refused((code, text): (i32, String), reason: &str) {
+    assert!(code == 1 && text.contains("Nothing was imported") && text.contains(reason), "{text}");
+}
+
+async fn connect(address: SocketAddr, users: &[&str]) -> Client {
+    let mut client = Client::connect(address).await.unwrap();
+    for user in users {
+        client.add_auth("digest", format!("{user}:secret").as_bytes()).await.unwrap();
+    }
+    client
+}
+
+/// Returns the session that owns an ephemeral node, and may read everything.
+async fn fill(address: SocketAddr) -> Client {
+    let own = Acl { perms: Acl::ALL, id: Id::new("auth", "") };
+    let mut client = connect(address, &["alice", "bob"]).await;
+    for path in ["/private", "/public", "/queue", "/many", "/zookeeper/quota/queue"] {
+        client.create(path, b"", CreateMode::Persistent).await.unwrap();
+    }
+    for path in [LIMITS, USAGE] {
+        client.create(path, b"count=9,bytes=-1", CreateMode::Persistent).await.unwrap();
+    }
+    client.set("/private", &vec![7; 1_000_000]).await.unwrap();
+    client.set("/", b"root").await.unwrap();
+    connect(address, &["alice"]).await.set_acl("/private", vec![own.clone()]).await.unwrap();
+    let readable = vec![own, Acl { perms: Acl::READ, id: Id::anyone() }];
+    connect(address, &["bob"]).await.set_acl("/public", readable).await.unwrap();
+    let null = Op::Create(Create {
+        data: None,
+        ..Create::new("/many/", b"", CreateMode::PersistentSequential)
+    });
+    client.call(&Request::Multi(vec![null; 300])).await.unwrap();
+    for mode in [
+        CreateMode::PersistentSequential,
+        CreateMode::EphemeralSequential,
+        CreateMode::PersistentSequential,
+    ] {
+        client.create("/queue/", b"job", mode).await.unwrap();
+    }
+    client.delete("/queue/0000000002").await.unwrap();
+    client
+}
+
+/// Passes one connection on, and writes to the root when the reader has come to its children.
+async fn relay_and_write(listener: &TcpListener, source: SocketAddr, writer: &mut Client) {
+    let (mut from_reader, mut to_reader) = listener.accept().await.unwrap().0.into_split();
+    let (mut from_source, mut to_source) = TcpStream::connect(source).await.unwrap().into_split();
+    let requests = async {
+        let mut input = BytesMut::new();
+        while from_reader.read_buf(&mut input).await.is_ok_and(|count| count > 0) {
+            while let Some(body) = take_frame(&mut input, usize::MAX).unwrap() {
+                if matches!(Request::decode(&body), Ok((_, Request::GetAcl { path })) if path == "/many")
+                {
+                    writer.set("/", b"changed").await.unwrap();
+                }
+                let length = u32::try_from(body.len()).unwrap().to_be_bytes();
+                to_source.write_all(&[&length[..], &body].concat()).await.unwrap();
+            }
+        }
+    };
+    tokio::select! {
+        () = requests => {}
+        _ = tokio::io::copy(&mut from_source, &mut to_reader) => {}
+    }
+}
+
+#[tokio::test]
+async fn tree_is_imported_in_full_or_not_at_all() {
+    if is_consul() {
+        return;
+    }
+    let Some(release) = Release::find() else { return };
+    let (real, ours) = tokio::join!(release.start(&[]), Ensemble::start(1, &[]));
+    let (source, target) = (real.address(), ours.address(0));
+    let mut old = fill(source).await;
+
+    assert_refused(import(&ours, source, &[BOB]).await, "the ACL of /private forbids");
+    assert_refused(
+        import(&ours, source, &[ALICE]).await,
+        "hides the digests in the ACL of /public",
+    );
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (outcome, ()) = tokio::join!(
+        import(&ours, relay.local_addr().unwrap(), &[ALICE, BOB]),
+        relay_and_write(&relay, source, &mut old)
+    );
+    assert_refused(outcome, "/ has changed");
+    assert_eq!(connect(target, &[]).await.children("/").await.unwrap(), ["zookeeper"]);
+
+    let (code, text) = import(&ours, source, &[ALICE, BOB]).await;
+    assert!(code == 0 && text.starts_with("Imported 312 nodes.\n"), "{text}");
+    assert!(
+        text.contains("TTL nodes") && text.ends_with("left out:\n  /queue/0000000001\n"),
+        "{text}"
+    );
+    let mut new = connect(target, &["alice", "bob"]).await;
+    for path in
+        ["/", "/private", "/public", "/many", "/many/0000000299", "/queue/0000000000", LIMITS]
+    {
+        for read in [
+            Request::GetAcl { path: path.into() },
+            Request::GetData { path: path.into(), watch: false },
+        ] {
+            assert_eq!(new.call(&read).await.unwrap(), old.call(&read).await.unwrap(), "{path}");
+        }
+    }
+    assert_eq!(new.get(USAGE).await.unwrap().0, "count=2,bytes=3");
+    let next = new.create("/queue/", b"", CreateMode::PersistentSequential).await.unwrap();
+    assert_eq!(next, "/queue/0000000003");
+    let resumed = Client::connect_with(target, &old.resumption()).await;
+    assert_eq!(resumed.unwrap_err().code(), Some(ErrorCode::SessionExpired));
+
+    assert_refused(import(&ours, source, &[ALICE, BOB]).await, "-overwrite");
+    assert!(new.exists(&next).await.unwrap().is_some());
+    let (code, text) = import(&ours, source, &[ALICE, BOB, "-overwrite"]).await;
+    assert_eq!(code, 0, "{text}");
+    assert_eq!(connect(target, &[]).await.children("/queue").await.unwrap(), ["0000000000"]);
+}
