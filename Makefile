@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: datacenters kubernetes etcd-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -157,6 +157,10 @@ kubernetes: build ## the API server and all controllers of Kubernetes on three s
 etcd-parity: build ## random requests to the real etcd and to our servers, and whether any answer differs: STEPS, SEED
 	.ci/peers
 	PORTOLAN_PARITY_STEPS=$${STEPS:-20000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) etcd::differential::
+
+zookeeper-parity: build ## random requests to the real ZooKeeper and to our servers, and whether any answer or event differs: STEPS, SEED
+	tests/peers/get --clients
+	PORTOLAN_PARITY_STEPS=$${STEPS:-50000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) zookeeper::differential::
 
 encryption: build ## five nodes under a key that changes every 10 s, for five minutes
 	.ci/peers

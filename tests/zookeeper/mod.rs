@@ -1,6 +1,8 @@
 //! Tests of ZooKeeper's protocol, with its real clients and beside the real ZooKeeper.
 
 mod clients;
+mod differential;
 pub(crate) mod ensemble;
+mod import;
 mod load;
 pub(crate) mod real;
