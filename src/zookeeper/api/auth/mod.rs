@@ -14,6 +14,7 @@ mod jaas;
 mod options;
 mod subject;
 
+pub(crate) use error::AuthError;
 pub(crate) use identity::{Identity, java_address};
 pub use jaas::JaasError;
 pub use options::{AuthOptions, SaslUsers};

@@ -1,0 +1,148 @@
+//! Renews the sessions whose clients have sent something.
+//!
+//! A ping is answered at once, and its renewal is committed a moment later. A server that is cut off must not go on
+//! like that, or its client would trust a lock that the others have given away. So a connection ends when its renewal
+//! has waited for half of the session's timeout. Clients ping after a third, so they learn it before the expiry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use base::space::Replicated;
+use base::time;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+use zookeeper_tree::{Operation, Tree};
+
+use crate::ending::Ending;
+use crate::limits::COMMAND_SESSIONS_MAX;
+use crate::mailbox::Mailbox;
+
+/// A busy session is renewed this many times within its timeout.
+const RENEWALS_PER_TIMEOUT: u32 = 8;
+/// It is also renewed this often, which limits how late it expires after its client's death.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A renewal is sent again after this time, because a leader that hangs may have been replaced.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Whether a client has shown a sign of life since the last review.
+#[derive(Default)]
+pub(crate) struct Activity(AtomicBool);
+
+impl Activity {
+    pub(crate) fn record(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+struct Session {
+    mailbox: Arc<Mailbox>,
+    activity: Arc<Activity>,
+    timeout: Duration,
+    /// When the last successful renewal was sent.
+    renewed: Instant,
+    /// The first and the last sign of life that no renewal covers yet.
+    uncovered: Option<(Instant, Instant)>,
+}
+
+impl Session {
+    fn is_due(&self, now: Instant) -> bool {
+        self.uncovered.is_some()
+            && now >= self.renewed + INTERVAL_MAX.min(self.timeout / RENEWALS_PER_TIMEOUT)
+    }
+
+    /// Returns whether the session still concerns this server. Its last renewal may outlast its connection.
+    fn review(&mut self, now: Instant) -> bool {
+        let is_connected = self.mailbox.check().is_ok();
+        if self.activity.0.swap(false, Ordering::Relaxed) {
+            self.uncovered.get_or_insert((now, now)).1 = now;
+        }
+        match self.uncovered {
+            Some((first, _)) if now > first + self.timeout / 2 => {
+                self.mailbox.end(Ending::NoLeader);
+            }
+            None if now > self.renewed + self.timeout * 2 => self.mailbox.end(Ending::Silent),
+            _ => {}
+        }
+        is_connected || self.uncovered.is_some()
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Renewals {
+    sessions: Mutex<BTreeMap<i64, Session>>,
+    due: Notify,
+}
+
+impl Renewals {
+    /// Adds a session that was just opened or moved.
+    pub(crate) fn add(&self, mailbox: &Arc<Mailbox>, timeout: Duration) -> Arc<Activity> {
+        let (key, activity) = (mailbox.session, Arc::<Activity>::default());
+        let mut sessions = self.sessions.lock();
+        if sessions.get(&key.id).is_none_or(|other| other.mailbox.session.epoch < key.epoch) {
+            let (mailbox, activity) = (Arc::clone(mailbox), Arc::clone(&activity));
+            sessions.insert(
+                key.id,
+                Session { mailbox, activity, timeout, renewed: time::now(), uncovered: None },
+            );
+        }
+        activity
+    }
+
+    /// Collects the signs of life.
+    pub(crate) fn review(&self) {
+        let now = time::now();
+        let mut sessions = self.sessions.lock();
+        sessions.retain(|_, session| session.review(now));
+        if sessions.values().any(|session| session.is_due(now)) {
+            self.due.notify_one();
+        }
+    }
+
+    /// Ends all connections.
+    pub(crate) fn disconnect_all(&self) {
+        for session in self.sessions.lock().values() {
+            session.mailbox.end(Ending::NoLeader);
+        }
+    }
+
+    pub(crate) async fn run(&self, tree: &dyn Replicated<Tree>) {
+        // An attempt that is slow goes on beside the next ones. The replica's own timeout limits their number.
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = attempts.next() => continue,
+                () = self.due.notified() => attempts.push(self.renew(tree)),
+            }
+            let _finished = timeout(RETRY_AFTER, attempts.next()).await;
+        }
+    }
+
+    async fn renew(&self, tree: &dyn Replicated<Tree>) {
+        let sent = time::now();
+        let due: Vec<_> = self
+            .sessions
+            .lock()
+            .iter()
+            .filter(|(_, session)| session.is_due(sent))
+            .map(|(id, _)| *id)
+            .collect();
+        for ids in due.chunks(COMMAND_SESSIONS_MAX) {
+            if tree.write_urgently(Operation::Touch(ids.to_vec()).encode()).await.is_err() {
+                return;
+            }
+            let mut sessions = self.sessions.lock();
+            for id in ids {
+                let Some(session) = sessions.get_mut(id) else { continue };
+                session.renewed = session.renewed.max(sent);
+                let later = session.uncovered.filter(|(_, last)| *last > sent);
+                session.uncovered = later.map(|(first, last)| (first.max(sent), last));
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The requests that a connection has received and not yet begun.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+use tokio::time::Instant;
+use zookeeper_proto::{DecodeError, OpCode, Request, take_frame};
+use zookeeper_tree::Write;
+
+use crate::cluster::Ticket;
+use crate::ending::{Ending, shortened};
+use crate::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX};
+
+/// An empty backlog keeps room for this many requests.
+const IDLE_CAPACITY: usize = 4;
+
+/// What a reply needs to know of its request.
+#[derive(Clone, Copy)]
+pub(super) struct Header {
+    pub(super) xid: i32,
+    pub(super) opcode: Option<OpCode>,
+    pub(super) arrived: Instant,
+}
+
+pub(super) enum Work {
+    Write(Write),
+    /// The request needs the tree, after this barrier.
+    Read(Request, Ticket),
+    /// The request concerns the connection alone.
+    Local(Request),
+}
+
+pub(super) struct Entry {
+    pub(super) header: Header,
+    pub(super) work: Work,
+    bytes: usize,
+}
+
+impl Entry {
+    /// Takes the next request from `input`, if it is complete. `barrier` is called for a read.
+    pub(super) fn parse(
+        input: &mut BytesMut,
+        limit: usize,
+        arrived: Instant,
+        barrier: impl FnOnce() -> Ticket,
+    ) -> Result<Option<Self>, Ending> {
+        let body = match take_frame(input, limit) {
+            Ok(Some(body)) => body,
+            Ok(None) => return Ok(None),
+            Err(error) => return Err(explain(error, input)),
+        };
+        let (xid, request) = Request::decode(&body)?;
+        let header = Header { xid, opcode: request.opcode(), arrived };
+        let work = match request {
+            Request::Write(change) => Work::Write(Write::One(change)),
+            Request::Multi(changes) => Work::Write(Write::Multi(changes)),
+            Request::CloseSession => Work::Write(Write::Close),
+            Request::Ping
+            | Request::Auth { .. }
+            | Request::Sasl { .. }
+            | Request::WhoAmI
+            | Request::Reconfig { .. }
+            | Request::Unknown(_) => Work::Local(request),
+            _ => Work::Read(request, barrier()),
+        };
+        Ok(Some(Self { header, work, bytes: body.len() }))
+    }
+}
+
+fn explain(error: DecodeError, frame: &[u8]) -> Ending {
+    match (error, frame.get(4..).and_then(Request::peek_path)) {
+        (DecodeError::TooLong { .. }, Some(path)) => {
+            Ending::LongWrite { path: shortened(&path), error }
+        }
+        _ => error.into(),
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    entries: VecDeque<Entry>,
+    bytes: usize,
+}
+
+impl Backlog {
+    pub(super) fn is_full(&self) -> bool {
+        self.entries.len() >= QUEUED_REQUESTS_MAX || self.bytes >= QUEUED_BYTES_MAX
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        self.bytes += entry.bytes;
+        self.entries.push_back(entry);
+    }
+
+    pub(super) fn first(&self) -> Option<&Work> {
+        self.entries.front().map(|entry| &entry.work)
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Entry> {
+        let entry = self.entries.pop_front()?;
+        self.bytes -= entry.bytes;
+        if self.entries.is_empty() {
+            self.entries.shrink_to(IDLE_CAPACITY);
+        }
+        Some(entry)
+    }
+
+    /// Takes the first request if it is a write of at most this weight.
+    pub(super) fn pop_write(&mut self, room: usize) -> Option<(Header, Write)> {
+        self.first().filter(|work| matches!(work, Work::Write(write) if write.weight() <= room))?;
+        let Entry { header, work: Work::Write(write), .. } = self.pop()? else { return None };
+        Some((header, write))
+    }
+}

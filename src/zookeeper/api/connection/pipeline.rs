@@ -1,0 +1,210 @@
+//! Decides when each request of a connection is carried out.
+
+use std::mem::take;
+use std::task::{Context, Poll};
+
+use base::time;
+use zookeeper_proto::{ErrorCode, Id, OpCode, Request};
+use zookeeper_tree::{Batch, Write, Written};
+
+use super::backlog::{Backlog, Entry, Header, Work};
+use super::handshake::{Attachment, Peer};
+use super::reads::sets_watch;
+use super::responder::Responder;
+use super::wire::Wire;
+use super::writes::SentWrite;
+use crate::cluster::Ticket;
+use crate::ending::Ending;
+use crate::limits::COMMAND_BYTES;
+
+pub(super) struct Pipeline<'a, 's> {
+    client: Responder<'a, 's>,
+    backlog: Backlog,
+    /// The batch that is under way.
+    sent: Vec<SentWrite>,
+    /// Its results, while they wait for their events.
+    written: Option<Vec<Written>>,
+    /// The zxid of the last write, until this server's tree is known to have it.
+    unapplied: Option<i64>,
+    last_ticket: Ticket,
+    /// Whether the connection has ever set a watch.
+    has_watched: bool,
+    /// Why no more requests come. The connection ends when the earlier ones are answered.
+    end_of_input: Option<Ending>,
+}
+
+impl<'a, 's> Pipeline<'a, 's> {
+    pub(super) fn new(session: Attachment<'a>, peer: Peer<'a>, wire: &'a mut Wire<'s>) -> Self {
+        Self {
+            client: Responder { session, peer, wire },
+            backlog: Backlog::default(),
+            sent: Vec::new(),
+            written: None,
+            unapplied: None,
+            last_ticket: Ticket::default(),
+            has_watched: false,
+            end_of_input: None,
+        }
+    }
+
+    /// Does all that is possible now. The stream or the mailbox wakes the task when there is more.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Ending> {
+        self.client.session.mailbox.waker.register(context.waker());
+        self.turn(context).err().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    fn turn(&mut self, context: &mut Context<'_>) -> Result<(), Ending> {
+        self.client.session.mailbox.check()?;
+        let has_received = self.receive(context);
+        let was_full = self.is_full();
+        while !self.client.wire.is_congested() && self.step()? {}
+        // During a batch, events wait for their places between its replies.
+        if self.sent.is_empty() && !self.client.wire.is_congested() {
+            self.client.send_events(i64::MAX)?;
+        }
+        let (unsent, was_congested) =
+            (self.client.wire.output.len(), self.client.wire.is_congested());
+        let flushed = self.client.wire.poll_flush(context)?;
+        // The pings of a client that is held back can't be seen, so it counts as alive while it reads.
+        let is_reading = was_full && self.client.wire.output.len() < unsent;
+        if (has_received || is_reading) && self.client.admission().is_ok() {
+            self.client.session.activity.record();
+        }
+        if (was_full && !self.is_full()) || (was_congested && !self.client.wire.is_congested()) {
+            context.waker().wake_by_ref();
+        }
+        let is_idle = flushed.is_ready() && self.sent.is_empty() && self.backlog.first().is_none();
+        self.end_of_input.take_if(|_| is_idle).map_or(Ok(()), Err)
+    }
+
+    fn is_full(&self) -> bool {
+        self.backlog.is_full() || self.client.wire.is_congested()
+    }
+
+    /// Reads requests while there is room for them, and returns whether any bytes have arrived.
+    fn receive(&mut self, context: &mut Context<'_>) -> bool {
+        let mut has_received = false;
+        while self.end_of_input.is_none() {
+            self.end_of_input = self.parse().err();
+            if self.end_of_input.is_some() || self.is_full() {
+                break;
+            }
+            let Poll::Ready(filled) = self.client.wire.poll_fill(context) else { break };
+            has_received |= filled.is_ok();
+            self.end_of_input = filled.err();
+        }
+        has_received
+    }
+
+    /// Moves all complete requests from the input to the backlog. They have arrived, so they can share a barrier.
+    fn parse(&mut self) -> Result<(), Ending> {
+        if self.client.wire.input.is_empty() {
+            return Ok(());
+        }
+        let (shared, arrived, mut ticket) = (self.client.session.shared, time::now(), None);
+        loop {
+            let request =
+                || shared.barriers.request(&self.client.session.mailbox, self.last_ticket);
+            let barrier = || *ticket.get_or_insert_with(request);
+            let limit = shared.options.frame_bytes_max;
+            let Some(entry) = Entry::parse(&mut self.client.wire.input, limit, arrived, barrier)?
+            else {
+                return Ok(());
+            };
+            self.last_ticket = ticket.unwrap_or(self.last_ticket);
+            self.client.peer.stats.received(&shared.statistics);
+            match entry.header.opcode {
+                Some(OpCode::Ping) => self.client.answer_locally(entry.header, &Request::Ping)?,
+                Some(OpCode::CloseSession) => {
+                    self.backlog.push(entry);
+                    return Err(Ending::SessionEnded);
+                }
+                _ => self.backlog.push(entry),
+            }
+        }
+    }
+
+    /// Advances the oldest request, or returns false if it must wait.
+    fn step(&mut self) -> Result<bool, Ending> {
+        if !self.sent.is_empty() {
+            return self.finish_writes();
+        }
+        if let Some(&Work::Read(_, ticket)) = self.backlog.first()
+            && !(self.client.session.shared.barriers.has_passed(ticket) && self.has_own_writes())
+        {
+            return Ok(false);
+        }
+        let Some(Entry { header, work, .. }) = self.backlog.pop() else { return Ok(false) };
+        if !matches!(header.opcode, Some(OpCode::Auth | OpCode::Sasl | OpCode::CloseSession)) {
+            self.client.admission().map_err(|error| self.client.reject(header, &error))?;
+        }
+        match work {
+            Work::Write(write) => self.send_writes(header, write),
+            Work::Read(request, _) => {
+                self.has_watched |= sets_watch(&request);
+                self.client.answer_read(header, &request)?;
+            }
+            Work::Local(request) => self.client.answer_locally(header, &request)?,
+        }
+        Ok(true)
+    }
+
+    /// Whether this server has applied the connection's writes and distributed their events. A follower may get the
+    /// leader's reply first; then a barrier fetches the commit and wakes the task.
+    fn has_own_writes(&mut self) -> bool {
+        let Some(zxid) = self.unapplied else { return true };
+        let Attachment { shared, mailbox, .. } = &self.client.session;
+        let tree = shared.tree.read();
+        if tree.zxid() >= zxid {
+            shared.hub.advance(&tree);
+            self.unapplied = None;
+        } else {
+            self.last_ticket = shared.barriers.request(mailbox, self.last_ticket);
+        }
+        self.unapplied.is_none()
+    }
+
+    /// Sends a write together with those that follow it directly.
+    fn send_writes(&mut self, header: Header, first: Write) {
+        let Attachment { shared, mailbox, .. } = &self.client.session;
+        let ids = self.client.peer.identity.ids().to_vec();
+        let id_bytes = ids.iter().map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());
+        let mut weight = size_of::<Batch>() + id_bytes.sum::<usize>();
+        let (mut writes, mut next) = (Vec::with_capacity(1), Some((header, first)));
+        while let Some((header, write)) = next {
+            if matches!(write, Write::Close) {
+                mailbox.expect_end();
+            }
+            weight += write.weight();
+            self.sent.push(SentWrite::new(header, &write));
+            writes.push(write);
+            next = self.backlog.pop_write(COMMAND_BYTES.saturating_sub(weight));
+        }
+        shared.writes.submit(mailbox, Batch { session: mailbox.session, ids, writes }, weight);
+    }
+
+    /// Answers the batch that is under way, or returns false if it must wait.
+    fn finish_writes(&mut self) -> Result<bool, Ending> {
+        let Some(written) =
+            self.written.take().or_else(|| self.client.session.mailbox.take_written())
+        else {
+            return Ok(false);
+        };
+        if written.len() != self.sent.len() {
+            return Err(Ending::InvalidReply);
+        }
+        self.unapplied = written.last().map(|last| last.zxid);
+        if self.has_watched && !self.has_own_writes() {
+            self.written = Some(written);
+            return Ok(false);
+        }
+        for (sent, Written { zxid, result }) in take(&mut self.sent).into_iter().zip(written) {
+            if result == Err(ErrorCode::SessionMoved) {
+                return Err(Ending::SessionMoved);
+            }
+            self.client.send_events(zxid)?;
+            self.client.reply(sent.header, zxid, result.map(|outcome| sent.response(outcome)));
+        }
+        Ok(true)
+    }
+}

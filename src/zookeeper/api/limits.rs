@@ -1,0 +1,30 @@
+//! The limits of connections that no option changes.
+
+use std::time::Duration;
+
+/// The highest limit for the length of a request, in bytes. A request must fit one command of the log.
+pub const FRAME_BYTES_MAX: usize = 3 << 20;
+/// Maximum length of a connection's first frame, in bytes. Clients send 45.
+pub(crate) const HANDSHAKE_BYTES_MAX: usize = 1024;
+/// How long TLS, the opening of a session, or a four-letter word may each take.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a connection that ends may take to deliver its last replies.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of unanswered requests at which the server stops reading from a connection.
+pub(crate) const QUEUED_REQUESTS_MAX: usize = 2048;
+/// The bytes of unanswered requests at which it does so.
+pub(crate) const QUEUED_BYTES_MAX: usize = 1 << 20;
+/// The unsent bytes at which the server stops answering a connection's requests.
+pub(crate) const UNSENT_BYTES_MAX: usize = 128 << 10;
+/// The bytes of unsent events at which a connection ends. Events can't wait at their source, as requests do.
+pub(crate) const EVENT_BYTES_MAX: usize = 32 << 20;
+/// Maximum length of the reply to a `multiRead`, in bytes. A short request can name a large node many times.
+pub(crate) const MULTI_READ_BYTES_MAX: usize = 64 << 20;
+/// Maximum memory for the watches of all connections, in bytes. One connection may have a quarter.
+pub(crate) const WATCH_BYTES_MAX: usize = 2 << 30;
+/// The weight in bytes up to which writes share a command. Other protocols wait while a command is applied.
+pub(crate) const COMMAND_BYTES: usize = 256 << 10;
+/// Maximum number of sessions that one command opens, moves or renews.
+pub(crate) const COMMAND_SESSIONS_MAX: usize = 10_000;
+/// How long a server without a leader keeps its clients, which may find a better server. An election is shorter.
+pub(crate) const LEADERLESS_MAX: Duration = Duration::from_secs(5);
