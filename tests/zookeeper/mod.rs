@@ -4,5 +4,8 @@ mod clients;
 mod differential;
 pub(crate) mod ensemble;
 mod import;
+mod limits;
 mod load;
 pub(crate) mod real;
+mod sessions;
+mod watches;

@@ -106,3 +106,26 @@ impl Mailbox {
         self.content.lock().written.take()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unread_events_count_for_the_limit() {
+        let mailbox = Mailbox::new(SessionKey { id: 1, epoch: 1 });
+        let path = "a".repeat(EVENT_BYTES_MAX / 32).into();
+        let event = Arc::new(Notification {
+            zxid: 1,
+            kind: EventKind::Created,
+            path,
+            acl: Acl::open().into(),
+        });
+        for _ in 0..40 {
+            mailbox.notify(&event);
+            assert!(mailbox.take_event(1).unwrap().is_some());
+        }
+        (0..40).for_each(|_| mailbox.notify(&event));
+        assert!(matches!(mailbox.take_event(1), Err(Ending::SlowReader)));
+    }
+}
