@@ -1,5 +1,6 @@
 //! Tests of ZooKeeper's protocol, with its real clients and beside the real ZooKeeper.
 
+mod auth;
 mod clients;
 mod differential;
 pub(crate) mod ensemble;
@@ -7,5 +8,8 @@ mod import;
 mod limits;
 mod load;
 pub(crate) mod real;
+mod security;
 mod sessions;
+mod tls;
 mod watches;
+mod words;

@@ -109,7 +109,7 @@ pub(super) fn read_jks(content: &[u8], password: &str) -> Result<Entries, StoreE
                 entries.keys.insert(alias, KeyEntry { key, chain });
             }
             (_, jks::Entry::TrustedCertificate(entry)) => {
-                entries.trusted.push(entry.certificate.content)
+                entries.trusted.push(entry.certificate.content);
             }
         }
     }
