@@ -30,6 +30,7 @@ use super::values::{
 };
 use super::wan::{read_datacenter, read_wan};
 use super::watches::read_watches;
+use super::zookeeper::read_zookeeper;
 use crate::limits::CHECK_OUTPUT_BYTES_MAX;
 
 /// Maximum length of a node name that can be found through DNS, in bytes. A DNS label can't be
@@ -154,6 +155,7 @@ pub(super) fn build(
         encrypt: read_encrypt(&layer),
         tls: read_tls(&layer, &mut warnings)?,
         etcd: read_etcd(&layer, &mut warnings)?,
+        zookeeper: read_zookeeper(&layer, &mut warnings)?,
         secure: read_secure(&layer)?,
         autopilot: read_autopilot(&layer),
         warnings,
@@ -286,6 +288,7 @@ fn read_ports(layer: &Layer) -> Result<Ports, ConfigError> {
         ("dns_tls", optional_port(layer, "ports.dns_tls")),
         ("dns_https", optional_port(layer, "ports.dns_https")),
         ("etcd", optional_port(layer, "ports.etcd")),
+        ("zookeeper", optional_port(layer, "ports.zookeeper")),
     ];
     let mut seen: BTreeMap<u16, &str> = BTreeMap::new();
     for (name, port) in all {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use etcd_api::{AuthSettings, AutoCompaction, Settings};
 
 use super::layer::{ConfigError, Layer};
-use super::listen::{AddressList, read_etcd_list};
-use super::tls::{optional_port, read_settings_at};
+use super::listen::{AddressList, read_private_list};
+use super::tls::{optional_port, read_port_tls};
 
 /// How a server serves etcd's API.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,9 +43,9 @@ pub(super) fn read_etcd(
         )));
     }
     Ok(Some(Box::new(EtcdOptions {
-        addresses: read_etcd_list(layer, port, warnings)?,
+        addresses: read_private_list(layer, "addresses.etcd", port, warnings)?,
         advertise_urls,
-        tls: read_tls(layer, warnings)?,
+        tls: read_port_tls(layer, "etcd.tls", warnings)?,
         allow_anonymous: layer.switch("etcd.allow_anonymous"),
         api: read_api(layer)?,
     })))
@@ -94,30 +94,6 @@ fn read_hosts(layer: &Layer) -> Vec<String> {
         layer.text("client_addr").split_whitespace().map(|word| word.trim_matches(['[', ']']));
     let own = own.filter(|word| word.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback()));
     ["localhost", "127.0.0.1"].into_iter().chain(own).map(str::to_owned).collect()
-}
-
-fn read_tls(
-    layer: &Layer,
-    warnings: &mut Vec<String>,
-) -> Result<Option<tls::Settings>, ConfigError> {
-    let common = read_settings_at(layer, |name| format!("etcd.tls.{name}"), warnings)?;
-    let settings = tls::Settings {
-        verify_incoming: common.has_authority(),
-        crl_file: layer.path("etcd.tls.crl_file"),
-        allowed_common_names: layer.list("etcd.tls.allowed_common_names"),
-        allowed_hostnames: layer.list("etcd.tls.allowed_hostnames"),
-        ..common
-    };
-    if settings == tls::Settings::default() {
-        return Ok(None);
-    }
-    if settings.cert_file.is_none() || settings.key_file.is_none() {
-        return Err(ConfigError::new("etcd.tls needs cert_file and key_file"));
-    }
-    if settings.crl_file.is_some() && !settings.has_authority() {
-        return Err(ConfigError::new("etcd.tls.crl_file needs etcd.tls.ca_file"));
-    }
-    Ok(Some(settings))
 }
 
 #[cfg(test)]

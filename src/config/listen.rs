@@ -186,15 +186,16 @@ pub(super) fn read_list(
     Ok(list)
 }
 
-/// Reads where etcd's API listens. Only its own option opens it to other machines.
-pub(super) fn read_etcd_list(
+/// Reads where etcd's or ZooKeeper's API listens. Only its own option opens it to other machines.
+pub(super) fn read_private_list(
     layer: &Layer,
+    key: &'static str,
     port: u16,
     warnings: &mut Vec<String>,
 ) -> Result<AddressList, ConfigError> {
-    let list = read_list(layer, ETCD_KEY, Some(port), warnings)?;
+    let list = read_list(layer, key, Some(port), warnings)?;
     let is_loopback = |word| parse_ip(list.key, word).is_ok_and(|ip| ip.is_loopback());
-    if list.key == ETCD_KEY || list.text.split_whitespace().all(is_loopback) {
+    if list.key == key || list.text.split_whitespace().all(is_loopback) {
         return Ok(list);
     }
     Ok(AddressList { text: "127.0.0.1".to_owned(), ..list })

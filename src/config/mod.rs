@@ -41,6 +41,7 @@ mod values;
 mod wan;
 mod watch_view;
 mod watches;
+mod zookeeper;
 
 pub use base::environment::{CniEnvironment, Environment, cni_environment, environment, host_name};
 pub(crate) use changes::OptionValues;
@@ -61,6 +62,7 @@ pub use values::{PerformanceOptions, Ports, TelemetryOptions};
 pub use wan::WanOptions;
 pub use watch_view::{WatchCursor, WatchTarget, WatchView};
 pub use watches::{WatchHandler, WatchOptions, WatchRequest};
+pub use zookeeper::ZooKeeperOptions;
 
 pub use self::tls::TlsOptions;
 pub use self::{addresses::Advertise, autopilot::AutopilotOptions, http::HttpOptions};

@@ -130,6 +130,8 @@ pub const OPTIONS: &[Setting] = &[
     used("addresses.https", Text, "").help("Sets the addresses of HTTPS. Default: client_addr."),
     used("addresses.etcd", Text, "")
         .help("Sets the addresses of etcd's API, also as unix://PATH. Default: client_addr if that is on loopback, or else 127.0.0.1."),
+    used("addresses.zookeeper", Text, "")
+        .help("Sets the addresses of ZooKeeper's API. Default: client_addr if that is on loopback, or else 127.0.0.1."),
     ignored("addresses.grpc", Text),
     ignored("addresses.grpc_tls", Text),
     used("ports.http", PORT, "8500")
@@ -157,6 +159,9 @@ pub const OPTIONS: &[Setting] = &[
     used("ports.etcd", PORT, "-1")
         .flag(&["etcd-port"])
         .help("Sets the port of etcd's API on a server, usually 2379. -1 switches it off."),
+    used("ports.zookeeper", PORT, "-1")
+        .flag(&["zookeeper-port"])
+        .help("Sets the port of ZooKeeper's API on a server, usually 2181. -1 switches it off."),
     warned("ports.grpc", PORT).flag(&["grpc-port"]),
     warned("ports.grpc_tls", PORT).flag(&["grpc-tls-port"]),
     ignored("ports.proxy_min_port", PORT),
@@ -578,6 +583,55 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the oldest version of TLS at ports.etcd: TLSv1_2 or TLSv1_3."),
     used("etcd.tls.tls_cipher_suites", Text, "")
         .help("Lists the cipher suites of TLS 1.2 at ports.etcd, separated by commas."),
+    // ZooKeeper's API.
+    used("zookeeper.allow_anonymous", Switch, "false")
+        .help("Admits ZooKeeper's clients without a user or a certificate, although the cluster requires tokens."),
+    used("zookeeper.sasl_users", Map, "")
+        .help("Maps the names of users to their passwords, for SASL with DIGEST-MD5."),
+    used("zookeeper.require_sasl", Switch, "false")
+        .help("Refuses the clients that have not logged in with SASL."),
+    used("zookeeper.sasl_super_users", List, "")
+        .help("Lists the users of SASL that pass all ACLs."),
+    used("zookeeper.super_digest", Text, "")
+        .help("Names a login of the scheme digest that passes all ACLs, as NAME:HASH like in an ACL."),
+    used("zookeeper.x509_super_user", Text, "")
+        .help("Names the subject of a certificate that passes all ACLs."),
+    used("zookeeper.min_session_timeout", Duration, "4s")
+        .help("Sets the shortest timeout that a session gets."),
+    used("zookeeper.max_session_timeout", Duration, "40s")
+        .help("Sets the longest timeout that a session gets."),
+    used("zookeeper.quota_bytes", Number(1, i64::MAX), "2147483648")
+        .help("Limits the size of ZooKeeper's tree. Give all servers the same value."),
+    used("zookeeper.enforce_quotas", Switch, "false")
+        .help("Refuses writes beyond the hard limits in /zookeeper/quota. Give all servers the same value."),
+    used("zookeeper.container_delay", Duration, "1m")
+        .help("Sets how long a container node stays after its last child is gone."),
+    used("zookeeper.max_request_bytes", Number(1024, 3 << 20), "1048575")
+        .help("Limits the size of a request, like jute.maxbuffer."),
+    used("zookeeper.max_connections", Number(1, 1 << 24), "50000")
+        .help("Limits the connections of ZooKeeper's clients to this server."),
+    used("zookeeper.max_connections_per_client", COUNT, "60")
+        .help("Limits the connections from one address, like maxClientCnxns. 0 means no limit."),
+    used("zookeeper.max_watches", Number(1, i64::MAX), "1000000")
+        .help("Limits the watches of one connection."),
+    used("zookeeper.words", List, "")
+        .help("Lists the four-letter words that are answered besides srvr. * allows all. Default: all on the default address, or else ruok, mntr, isro, conf and envi."),
+    used("zookeeper.tls.cert_file", Text, "")
+        .help("Switches ports.zookeeper to TLS with this certificate. The section tls does not apply there."),
+    used("zookeeper.tls.key_file", Text, "")
+        .help("Names the key of zookeeper.tls.cert_file."),
+    used("zookeeper.tls.ca_file", Text, "")
+        .help("Requires a certificate of these authorities from each client. Its subject is the client's id in the scheme x509."),
+    used("zookeeper.tls.crl_file", Text, "")
+        .help("Names a list of revoked certificates of clients."),
+    used("zookeeper.tls.allowed_common_names", List, "")
+        .help("Admits only certificates with one of these common names, or with an allowed host name."),
+    used("zookeeper.tls.allowed_hostnames", List, "")
+        .help("Admits only certificates for one of these names or addresses, or with an allowed common name."),
+    used("zookeeper.tls.tls_min_version", Text, "")
+        .help("Sets the oldest version of TLS at ports.zookeeper: TLSv1_2 or TLSv1_3."),
+    used("zookeeper.tls.tls_cipher_suites", Text, "")
+        .help("Lists the cipher suites of TLS 1.2 at ports.zookeeper, separated by commas."),
     // Access control.
     used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure -acl\" does that without this option."),
     used("acl.default_policy", Text, "").help("Decides about a request that no rule covers: allow or deny. Default: allow."),

@@ -77,7 +77,7 @@ fn read_settings(
 }
 
 /// Reads each option from the key that `key` returns for its name.
-pub(super) fn read_settings_at(
+fn read_settings_at(
     layer: &Layer,
     key: impl Fn(&str) -> String,
     warnings: &mut Vec<String>,
@@ -172,6 +172,33 @@ pub(super) fn read_tls(
         }
         _ => Ok(options),
     }
+}
+
+/// Reads the TLS of a port that has a section of its own, such as `etcd.tls`. `None` if it is empty.
+pub(super) fn read_port_tls(
+    layer: &Layer,
+    section: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Settings>, ConfigError> {
+    let key = |name: &str| format!("{section}.{name}");
+    let common = read_settings_at(layer, key, warnings)?;
+    let settings = Settings {
+        verify_incoming: common.has_authority(),
+        crl_file: layer.path(&key("crl_file")),
+        allowed_common_names: layer.list(&key("allowed_common_names")),
+        allowed_hostnames: layer.list(&key("allowed_hostnames")),
+        ..common
+    };
+    if settings == Settings::default() {
+        return Ok(None);
+    }
+    if settings.cert_file.is_none() || settings.key_file.is_none() {
+        return Err(ConfigError::new(format!("{section} needs cert_file and key_file")));
+    }
+    if settings.crl_file.is_some() && !settings.has_authority() {
+        return Err(ConfigError::new(format!("{section}.crl_file needs {section}.ca_file")));
+    }
+    Ok(Some(settings))
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use super::secure::SecureOptions;
 use super::tls::TlsOptions;
 use super::wan::WanOptions;
 use super::watches::WatchOptions;
+use super::zookeeper::ZooKeeperOptions;
 
 /// The validated configuration of an agent. The option table says what each option does.
 ///
@@ -155,6 +156,8 @@ pub struct Config {
     pub tls: TlsOptions,
     /// etcd's API; `None` if its port is off.
     pub etcd: Option<Box<EtcdOptions>>,
+    /// ZooKeeper's API; `None` if its port is off.
+    pub zookeeper: Option<Box<ZooKeeperOptions>>,
     /// The section `secure`, and the admin socket.
     pub secure: SecureOptions,
     /// The autopilot configuration that a new cluster starts with.

@@ -9,6 +9,7 @@ use access::{Configured, Identity, Stage};
 use acl::{AgentToken, Resolver};
 use rustls::pki_types::ServerName;
 use tls::{Credentials, Prepared, TlsError};
+use zookeeper_api::{ClientAuth, Tls, TlsOptions};
 
 use super::NodeError;
 use crate::agent::CheckTls;
@@ -23,6 +24,7 @@ pub(super) struct Certificates {
     pub(super) https: Credentials,
     pub(super) between_nodes: Credentials,
     pub(super) etcd: Option<Credentials>,
+    pub(super) zookeeper: Option<Tls>,
     /// Has the token for `auto_encrypt`. It starts after the identity that needs it.
     pub(super) acl: Arc<OnceLock<Resolver>>,
 }
@@ -33,6 +35,11 @@ impl From<TlsError> for NodeError {
     }
 }
 
+fn zookeeper_tls(settings: tls::Settings) -> Result<Tls, TlsError> {
+    let client_auth = if settings.verify_incoming { ClientAuth::Need } else { ClientAuth::None };
+    Tls::new(TlsOptions { settings, client_auth, ..TlsOptions::default() })
+}
+
 impl Certificates {
     /// Reads the files. The texts for options that contradict each other are Consul's.
     pub(super) fn load(config: &Config) -> Result<Self, NodeError> {
@@ -41,7 +48,10 @@ impl Certificates {
         check(config)?;
         let etcd = config.etcd.as_ref().filter(|_| config.server).and_then(|etcd| etcd.tls.clone());
         let etcd = etcd.map(Credentials::for_clients).transpose()?;
-        Ok(Self { https, between_nodes, etcd, acl: Arc::default() })
+        let zookeeper = config.zookeeper.as_ref().filter(|_| config.server);
+        let zookeeper = zookeeper.and_then(|options| options.tls.clone());
+        let zookeeper = zookeeper.map(zookeeper_tls).transpose()?;
+        Ok(Self { https, between_nodes, etcd, zookeeper, acl: Arc::default() })
     }
 
     /// Reads the files of a changed configuration.
@@ -53,7 +63,12 @@ impl Certificates {
     }
 
     pub(super) fn all(&self) -> Vec<Credentials> {
-        [&self.https, &self.between_nodes].into_iter().chain(&self.etcd).cloned().collect()
+        [&self.https, &self.between_nodes]
+            .into_iter()
+            .chain(&self.etcd)
+            .chain(self.zookeeper.as_ref().map(Tls::credentials))
+            .cloned()
+            .collect()
     }
 
     /// What the options say about the servers' port; `None` if they name no file for it.

@@ -59,6 +59,8 @@ pub(super) struct Servers {
     pub(super) open_ports: OpenPorts,
     /// What is wrong with the port of etcd's API.
     pub(super) etcd_warning: watch::Sender<Option<String>>,
+    /// The same for ZooKeeper's.
+    pub(super) zookeeper_warning: watch::Sender<Option<String>>,
     pub(super) credentials: tls::Credentials,
     pub(super) handshake_timeout: Duration,
 }
@@ -155,6 +157,7 @@ impl Servers {
             own_api,
             open_ports: OpenPorts::default(),
             etcd_warning: watch::Sender::default(),
+            zookeeper_warning: watch::Sender::default(),
             credentials,
             handshake_timeout,
         }

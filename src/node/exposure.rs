@@ -48,6 +48,7 @@ impl Drop for OpenPort {
 struct Exposure {
     ports: OpenPorts,
     etcd: watch::Sender<Option<String>>,
+    zookeeper: watch::Sender<Option<String>>,
     acl: Resolver,
     options: Arc<Options>,
     guards: Guards,
@@ -59,22 +60,27 @@ pub(super) fn start(servers: &Servers, tasks: &Tasks) {
     let Some(acl) = servers.guards.acl.clone() else { return };
     let (ports, options) = (servers.open_ports.clone(), Arc::clone(&servers.http));
     let (guards, backends) = (servers.guards.clone(), servers.backends.clone());
-    let etcd = servers.etcd_warning.clone();
-    tasks.spawn_until_shutdown(Exposure { ports, etcd, acl, options, guards, backends }.follow());
+    let (etcd, zookeeper) = (servers.etcd_warning.clone(), servers.zookeeper_warning.clone());
+    tasks.spawn_until_shutdown(
+        Exposure { ports, etcd, zookeeper, acl, options, guards, backends }.follow(),
+    );
 }
 
 impl Exposure {
     async fn follow(self) {
         let (mut ports, mut etcd) = (self.ports.0.subscribe(), self.etcd.subscribe());
+        let mut zookeeper = self.zookeeper.subscribe();
         loop {
             let (changed, open) = (self.acl.changed(), ports.borrow_and_update().clone());
             let of_http = if open.is_empty() { None } else { self.warning(&open).await };
             let all = of_http.into_iter().chain(etcd.borrow_and_update().clone());
+            let all = all.chain(zookeeper.borrow_and_update().clone());
             self.publish(all.reduce(|first, second| format!("{first}; {second}"))).await;
             // All branches are cancel safe, because the next round reads everything again.
             tokio::select! {
                 _ = ports.changed() => {}
                 _ = etcd.changed() => {}
+                _ = zookeeper.changed() => {}
                 _ = tokio::time::timeout(ROUND, changed), if !open.is_empty() => {}
             }
         }

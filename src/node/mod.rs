@@ -52,11 +52,13 @@ mod scheduling;
 mod secure;
 mod serve;
 mod signals;
+mod space_port;
 mod start;
 mod systemd;
 mod tokens;
 mod tunnels;
 mod unix_socket;
+mod zookeeper;
 
 pub use admin_socket::find_admin_socket;
 pub use error::NodeError;

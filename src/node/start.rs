@@ -155,7 +155,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         let config = &local.config;
         let recursors = options::recursors(config).await?;
-        let ports = listen::open(config)?;
+        let ports = super::zookeeper::check(local).and_then(|()| listen::open(config))?;
         let admin = admin_socket::open(config, &local.data_dir)?;
         let core = Core::start(local, ports.peers, ports.gossip).await?;
         definitions.register(&core.agent, &local.data_dir).await?;
@@ -314,7 +314,7 @@ fn outdated(gossip: Gossip) -> impl Fn() -> Vec<String> + Send + Sync + 'static 
     }
 }
 
-/// Serves etcd's API, and HTTP and DNS at the open endpoints and at those that appear later.
+/// Serves etcd's and ZooKeeper's APIs, and HTTP and DNS at the open endpoints and at those that appear later.
 fn serve_clients(
     local: &LocalNode,
     core: &Core,
@@ -329,6 +329,7 @@ fn serve_clients(
         endpoints.push(endpoint);
     }
     super::etcd::start(local, core, servers.etcd_warning.clone(), tasks);
+    super::zookeeper::start(local, core, &servers, tasks);
     super::exposure::start(&servers, tasks);
     super::etcd_report::start(&local.config, &servers, tasks);
     if let Some(sockets) = endpoints::for_watches(&local.config, &local.data_dir) {

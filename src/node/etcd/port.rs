@@ -3,18 +3,13 @@
 //! Until then connections are refused, so that a client with several addresses tries the next one.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use acl::Resolver;
-use base::space::Replicated as _;
 use etcd_api::{Etcd, Serves};
-use socket2::Type;
 use tls::Credentials;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{serve, start_api};
 use crate::config::{Config, EtcdOptions, ListenAddress, UnixSockets};
@@ -23,38 +18,17 @@ use crate::lifecycle::Tasks;
 use crate::limits::LATE_ENDPOINTS_MAX;
 use crate::node::etcd_cluster::ServerCluster;
 use crate::node::local::LocalNode;
+use crate::node::space_port::{self, PERIOD, ip_addresses, is_loopback};
 use crate::node::start::Core;
 use crate::node::unix_socket::SocketFile;
-use crate::node::{NodeError, endpoints, listen};
+use crate::node::{NodeError, endpoints};
 use crate::replica::Replica;
 use crate::telemetry::Metrics;
 
-/// How often a closed port looks whether it can open.
-const WAIT_PERIOD: Duration = Duration::from_millis(50);
-/// How often an open port looks for new addresses, and whether it has users.
-const PERIOD: Duration = Duration::from_secs(1);
-
-fn ip_addresses(options: &EtcdOptions) -> impl Iterator<Item = SocketAddr> {
-    options.addresses.resolve().into_iter().flatten().filter_map(|address| match address {
-        ListenAddress::Ip(at) => Some(at),
-        ListenAddress::Unix(_) => None,
-    })
-}
-
-fn is_loopback(at: &SocketAddr) -> bool {
-    at.ip().to_canonical().is_loopback()
-}
-
 /// Fails at the start if the port could not be opened later.
 pub(in crate::node) fn check_addresses(config: &Config) -> Result<(), NodeError> {
-    for at in config.etcd.as_deref().filter(|_| config.server).into_iter().flat_map(ip_addresses) {
-        let bound = listen::new_socket(Type::STREAM, at).and_then(|socket| socket.bind(&at.into()));
-        if let Some(error) = bound.err().filter(|error| error.kind() != ErrorKind::AddrNotAvailable)
-        {
-            return Err(listen::failure("etcd", at, &error));
-        }
-    }
-    Ok(())
+    let options = config.etcd.as_ref().filter(|_| config.server);
+    options.map_or(Ok(()), |options| space_port::check_free("etcd", &options.addresses))
 }
 
 /// Where clients reach this server, separated by commas. `None` if it has no port for them.
@@ -64,7 +38,8 @@ pub(in crate::node) fn client_urls(local: &LocalNode) -> Option<String> {
         return Some(options.advertise_urls.join(","));
     }
     let own = local.address.parse().ok();
-    let mut at = ip_addresses(options).min_by_key(|at| (Some(at.ip()) != own, is_loopback(at)))?;
+    let mut at = ip_addresses(&options.addresses)
+        .min_by_key(|at| (Some(at.ip()) != own, is_loopback(at)))?;
     if at.ip().is_unspecified() {
         at.set_ip(own?);
     }
@@ -109,14 +84,7 @@ impl Port {
         tracing::info!(
             "ports.etcd opens as soon as there is a leader and all servers can serve etcd's API"
         );
-        // A new server must first learn whether its cluster requires tokens, and get etcd's users.
-        let keyspace = replica.space::<etcd_v3::Keyspace>();
-        while !replica.serves_spaces()
-            || keyspace.barrier().await.is_err()
-            || (self.acl.may_count() && !self.acl.mode().is_on)
-        {
-            sleep(WAIT_PERIOD).await;
-        }
+        space_port::wait_until_current::<etcd_v3::Keyspace>(&replica, &self.acl).await;
         let cluster = ServerCluster::start(replica.clone(), &self.tasks).await;
         let etcd = start_api(
             &replica,
@@ -139,12 +107,8 @@ impl Port {
 
     /// An address that can't be opened doesn't hold up the others.
     async fn open_missing(&mut self, etcd: &Arc<Etcd>) -> Result<(), NodeError> {
-        // A host with many containers has many interfaces, and listing them takes a while.
-        let addresses = self.options.addresses.clone();
-        let wanted = support::tasks::blocking(move || addresses.resolve()).await;
-        let wanted = wanted.map_err(|error| NodeError::Fault(error.to_string()))?;
         let mut outcome = Ok(());
-        for address in wanted.map_err(|error| NodeError::Config(error.to_string()))? {
+        for address in space_port::resolve(self.options.addresses.clone()).await? {
             if !self.open.contains_key(&address) {
                 outcome = outcome.and(self.listen(etcd, address));
             }

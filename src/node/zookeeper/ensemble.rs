@@ -1,0 +1,71 @@
+//! The servers of a cluster as the ensemble that ZooKeeper's clients see.
+
+use acl::Resolver;
+use zookeeper_api::{Ensemble, Mode};
+
+use crate::model::Space;
+use crate::replica::Replica;
+
+/// The servers in Raft's membership.
+pub(super) struct ServerEnsemble {
+    pub(super) replica: Replica,
+    pub(super) acl: Resolver,
+    pub(super) allow_anonymous: bool,
+    /// It stands for the port of elections, which Java's parser wants to differ from the servers' port.
+    pub(super) gossip_port: u16,
+    /// The lines that the word `conf` has about the port.
+    pub(super) settings: Vec<(String, String)>,
+}
+
+/// Shortens a server's number in Raft, because some clients read it as Java's `int`.
+fn short_id(number: u64) -> u64 {
+    number & 0x7fff_ffff
+}
+
+impl Ensemble for ServerEnsemble {
+    fn id(&self) -> u64 {
+        short_id(self.replica.number())
+    }
+
+    fn mode(&self) -> Mode {
+        let own = self.replica.number();
+        match self.replica.consensus().leader.filter(|_| self.replica.serves(Space::ZOOKEEPER)) {
+            None => Mode::Looking,
+            Some(_) if self.replica.peers().len() == 1 => Mode::Standalone,
+            Some(leader) if leader == own => Mode::Leader,
+            Some(_) if self.replica.is_voter(own) => Mode::Follower,
+            Some(_) => Mode::Observer,
+        }
+    }
+
+    /// The lines have no address for clients. Curator would reconnect there, although a server may have the port
+    /// on loopback or behind NAT. As in ZooKeeper, a single server has no lines.
+    fn config(&self) -> String {
+        let peers = self.replica.peers();
+        if peers.len() <= 1 {
+            return String::new();
+        }
+        let lines = peers.iter().map(|(number, peer)| {
+            let role = if self.replica.is_voter(*number) { "participant" } else { "observer" };
+            format!("server.{}={}:{}:{role}", short_id(*number), peer.address, self.gossip_port)
+        });
+        lines.chain(["version=0".to_owned()]).collect::<Vec<_>>().join("\n")
+    }
+
+    fn followers(&self) -> Option<(usize, usize)> {
+        let servers = self.replica.health_if_leader()?;
+        let others = servers.iter().filter(|server| !server.leader);
+        Some((
+            others.clone().count(),
+            others.filter(|server| server.voter && server.healthy).count(),
+        ))
+    }
+
+    fn settings(&self) -> Vec<(String, String)> {
+        self.settings.clone()
+    }
+
+    fn refuses_anonymous(&self) -> bool {
+        self.acl.mode().denies && !self.allow_anonymous
+    }
+}
