@@ -7,7 +7,7 @@ pub(crate) mod harness;
 mod keys;
 mod locks;
 mod moving;
-mod operating;
+pub(crate) mod operating;
 mod port;
 mod port_tls;
 mod users;

@@ -14,22 +14,22 @@ use crate::tokens::unpack_release;
 
 const LIMIT: Duration = Duration::from_mins(1);
 
-fn admin_socket(agent: &Agent) -> String {
+pub(crate) fn admin_socket(agent: &Agent) -> String {
     format!("unix://{}/admin.sock", agent.data_dir().display())
 }
 
-fn open_port(agent: &Agent) -> String {
+pub(crate) fn open_port(agent: &Agent) -> String {
     agent.http().address().to_string()
 }
 
-async fn snapshot(address: &str, verb: &str, file: &str) -> String {
+pub(crate) async fn snapshot(address: &str, verb: &str, file: &str) -> String {
     let (code, text) = command(&["snapshot", verb, file], &[("CONSUL_HTTP_ADDR", address)]).await;
     assert_eq!(code, 0, "{text}");
     text
 }
 
 /// Returns all that `status` prints.
-async fn wait_for_status(address: &str, code: i32, text: &str) -> String {
+pub(crate) async fn wait_for_status(address: &str, code: i32, text: &str) -> String {
     let status = || async { command(&["status"], &[("CONSUL_HTTP_ADDR", address)]).await };
     let probe =
         || async { Some(status().await).filter(|found| found.0 == code && found.1.contains(text)) };
@@ -67,7 +67,7 @@ async fn restart(server: &mut Agent) {
     server.wait_until_ready().await;
 }
 
-fn files_of(archive: &str) -> Vec<String> {
+pub(crate) fn files_of(archive: &str) -> Vec<String> {
     let mut archive =
         tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap()));
     archive
@@ -156,7 +156,12 @@ async fn status_reports_the_quota_and_shows_prefixes_only_to_administrators() {
 }
 
 /// Restarts a server with another program and this content of its extra configuration file.
-async fn replace(cluster: &mut Cluster, at: usize, program: &Path, (file, config): (&Path, &str)) {
+pub(crate) async fn replace(
+    cluster: &mut Cluster,
+    at: usize,
+    program: &Path,
+    (file, config): (&Path, &str),
+) {
     let mut server = cluster.servers.remove(at).with_program(program.to_owned());
     server.terminate();
     server.wait_for_exit().await;

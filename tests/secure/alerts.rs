@@ -1,4 +1,4 @@
-//! The alerts about etcd's quota reach a webhook. Only a secure cluster sends alerts.
+//! The alerts about the quotas of etcd and ZooKeeper reach a webhook. Only a secure cluster sends alerts.
 
 use std::sync::Arc;
 
@@ -6,10 +6,12 @@ use parking_lot::Mutex;
 use portolan::lifecycle::Tasks;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
+use zookeeper_proto::{Client, CreateMode};
 
 use super::fleet::{LIMIT, Member};
 use crate::etcd::harness::{ETCD_PORT, Endpoint};
 use crate::harness::{is_consul, until};
+use crate::zookeeper::ensemble::{ZOOKEEPER_PORT, address_of, wait_for_port};
 
 pub(crate) type Alerts = Arc<Mutex<Vec<Value>>>;
 
@@ -35,18 +37,27 @@ async fn expect_alert(alerts: &Alerts, kind: &str, severity: &str, text: &str) {
 }
 
 #[tokio::test]
-async fn a_webhook_gets_the_warning_and_the_alarm_of_etcds_quota() {
+async fn a_webhook_gets_the_warning_and_the_alarm_of_a_quota() {
     if is_consul() {
         return;
     }
     let (alerts, tasks) = (Alerts::default(), Tasks::new());
     let url = start_webhook(Arc::clone(&alerts), &tasks).await;
-    let settings = [ETCD_PORT, "etcd { quota_bytes = 1000000 }"];
+    let settings = [
+        ETCD_PORT,
+        "etcd { quota_bytes = 1000000 }",
+        ZOOKEEPER_PORT,
+        "zookeeper { quota_bytes = 1000000 }",
+    ];
     let server = Member::prepare("s1", &["create"], &settings).await.started();
     server.wait_for(&["node", "ls"], "certified").await;
     let endpoint = Endpoint::of(&server.agent);
     endpoint.wait_until_ready().await;
     server.run(&["alert", "add", &url]).await;
+
+    wait_for_port(address_of(&server.agent)).await;
+    let mut tree = Client::connect(address_of(&server.agent)).await.unwrap();
+    tree.create("/large", &vec![0; 992_000], CreateMode::Persistent).await.unwrap();
 
     // With less than a tenth of the quota free, the later alarm doesn't end by itself.
     endpoint.connect().await.put("large", &"x".repeat(950_000)).await;
@@ -54,4 +65,5 @@ async fn a_webhook_gets_the_warning_and_the_alarm_of_etcds_quota() {
     let put = json!({"key": "YQ==", "value": "A".repeat(100_000)});
     assert!(endpoint.post("/v3/kv/put", &put).await.text().contains("space exceeded"));
     expect_alert(&alerts, "etcd_full", "critical", "refuses writes").await;
+    expect_alert(&alerts, "zookeeper_full", "critical", "ZooKeeper refuses writes").await;
 }

@@ -1,19 +1,29 @@
 //! Backups through the admin socket and through the open port.
 
+use zookeeper_proto::{Client, CreateMode};
+
 use super::fleet::Member;
 use crate::etcd::harness::{ETCD_PORT, Endpoint};
 use crate::harness::is_consul;
+use crate::zookeeper::ensemble::{ZOOKEEPER_PORT, address_of, wait_for_port};
 
 #[tokio::test]
 async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     if is_consul() {
         return;
     }
-    let mut server = Member::prepare("s1", &["create"], &[ETCD_PORT]).await.started();
+    let mut server =
+        Member::prepare("s1", &["create"], &[ETCD_PORT, ZOOKEEPER_PORT]).await.started();
     server.wait_for(&["node", "ls"], "certified").await;
     let etcd = Endpoint::of(&server.agent);
     etcd.wait_until_ready().await;
     etcd.connect().await.put("shape", "round").await;
+    let zookeeper = address_of(&server.agent);
+    let tree = async || {
+        wait_for_port(zookeeper).await;
+        Client::connect(zookeeper).await.unwrap()
+    };
+    tree().await.create("/size", b"large", CreateMode::Persistent).await.unwrap();
     let line = server.line().await;
     let (kept, removed) =
         tokio::join!(Member::join("kept", &line, &[]), Member::join("removed", &line, &[]));
@@ -39,7 +49,7 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
 
     let late = Member::join("late", &server.line().await, &[]).await;
     server.agent.kill().await;
-    let mut new = Member::prepare("s2", &["create"], &[ETCD_PORT]).await;
+    let mut new = Member::prepare("s2", &["create"], &[ETCD_PORT, ZOOKEEPER_PORT]).await;
     new.agent.move_to(server.agent.address(), &[]);
     let new = new.started();
     new.wait_for(&["node", "ls"], "certified").await;
@@ -54,5 +64,6 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     }
     etcd.wait_until_ready().await;
     assert_eq!(etcd.connect().await.get("shape").await.unwrap().value, "round");
+    assert_eq!(tree().await.get("/size").await.unwrap().0, "large");
     let _newcomer = Member::join("newcomer", &new.line().await, &[]).await;
 }

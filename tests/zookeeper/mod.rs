@@ -1,12 +1,14 @@
 //! Tests of ZooKeeper's protocol, with its real clients and beside the real ZooKeeper.
 
 mod auth;
+mod backup;
 mod clients;
 mod differential;
 pub(crate) mod ensemble;
 mod import;
 mod limits;
 mod load;
+mod port;
 pub(crate) mod real;
 mod security;
 mod sessions;

@@ -96,6 +96,7 @@ fn configure(host: &Host, hcl: &str) {
     let hcl = hcl.replace("/var/lib/", "/srv/").replace("/etc/portolan/", "/srv/");
     let hcl =
         hcl.replace("10.0.0.1", &host.address().to_string()).replace("/etc/etcd/", "/srv/tls/");
+    let hcl = hcl.replace("/etc/zookeeper/", "/srv/tls/");
     let hcl = hcl.replace(r#"group = "portolan""#, r#"group = "root""#);
     std::fs::write(host.file("config/recipe.hcl"), &hcl).unwrap();
     // The harness has a flag for this option, which only a later flag overrules.
@@ -120,7 +121,7 @@ fn open_ports(outside: &Host, host: &Host) -> String {
     let connect = format!("(: </dev/tcp/{}/$port)", host.address());
     outside
         .run(&format!(
-            "for port in 853 2379 8443 8500 8501 8600; do if {connect}; then echo $port; fi; done"
+            "for port in 853 2181 2379 8443 8500 8501 8600; do if {connect}; then echo $port; fi; done"
         ))
         .stdout
 }
@@ -149,7 +150,12 @@ fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
             host.wait_for_success("curl -sf 127.0.0.1:2379/health", seconds(60));
         }
         let is_open = recipe.contains("0.0.0.0");
-        assert_eq!(open_ports(outside, host), if is_open { "8501" } else { "" }, "{recipe}");
+        let mut expected = if is_open { "8501" } else { "" };
+        if recipe.contains("zookeeper = 2181") {
+            host.wait_for_success("(: </dev/tcp/127.0.0.1/2181)", seconds(60));
+            expected = if recipe.contains("10.0.0.1") { "2181" } else { "" };
+        }
+        assert_eq!(open_ports(outside, host), expected, "{recipe}");
         if is_open {
             an_open_port_is_named(host, outside);
         } else {

@@ -1,0 +1,102 @@
+//! What backups and upgrades do with ZooKeeper's tree.
+
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tokio::net::TcpStream;
+use zookeeper_proto::{Client, CreateMode};
+
+use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port, word};
+use crate::etcd::operating::{
+    admin_socket, files_of, open_port, replace, snapshot, wait_for_status,
+};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, shared_input, until};
+use crate::tokens::unpack_release;
+
+const LIMIT: Duration = Duration::from_mins(1);
+
+#[tokio::test]
+async fn only_a_full_backup_has_and_replaces_the_tree() -> anyhow::Result<()> {
+    if is_consul() {
+        return Ok(());
+    }
+    let (folder, mut ensemble) = (TempDir::new()?, Ensemble::start(1, &[]).await);
+    let [early, full, consul] =
+        ["early", "full", "consul"].map(|name| folder.path().join(name).display().to_string());
+    let (admin, open) = (admin_socket(ensemble.server(0)), open_port(ensemble.server(0)));
+    snapshot(&admin, "save", &early).await;
+    let mut client = Client::connect(ensemble.address(0)).await?;
+    client.create("/a", b"1", CreateMode::Persistent).await?;
+    client.create("/a/", b"", CreateMode::PersistentSequential).await?;
+    client.create("/lock", b"", CreateMode::Ephemeral).await?;
+    assert!(!snapshot(&admin, "save", &full).await.contains("ZooKeeper"));
+    assert!(snapshot(&open, "save", &consul).await.contains("ZooKeeper's API was left out"));
+    assert_eq!(files_of(&full), ["meta.json", "state.bin", "zookeeper.bin", "SHA256SUMS"]);
+    assert_eq!([files_of(&early).len(), files_of(&consul).len()], [3, 3]);
+    assert!(snapshot(&admin, "inspect", &full).await.contains("\nzookeeper.bin "));
+
+    let last = client.set("/a", b"2").await?;
+    snapshot(&open, "restore", &consul).await;
+    assert!(snapshot(&open, "restore", &full).await.contains("ZooKeeper's API was left out"));
+    assert!(snapshot(&admin, "restore", &early).await.contains("has no zookeeper.bin"));
+    assert_eq!(client.get("/a").await?.0, "2");
+
+    assert_eq!(snapshot(&admin, "restore", &full).await, "Restored snapshot\n");
+    assert!(client.get("/a").await.is_err());
+    // After a graceful stop, the server starts from its rows and not from the log.
+    ensemble.server(0).terminate();
+    ensemble.cluster.servers[0].wait_for_exit().await;
+    ensemble.restart(0).await;
+    assert!(Client::connect_with(ensemble.address(0), &client.resumption()).await.is_err());
+    let mut client = Client::connect(ensemble.address(0)).await?;
+    assert_eq!(client.get("/a").await?.0, "1");
+    assert_eq!(client.exists("/lock").await?, None);
+    assert!(client.last_zxid() > last.mzxid);
+    assert_eq!(client.create("/a/", b"", CreateMode::PersistentSequential).await?, "/a/0000000001");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back()
+-> anyhow::Result<()> {
+    let Some(packed) = shared_input("released/42155b5/portolan.xz").filter(|_| !is_consul()) else {
+        return Ok(());
+    };
+    let folder = TempDir::new()?;
+    let (old, new, file) =
+        (unpack_release(&packed, folder.path()), program(), folder.path().join("port.hcl"));
+    std::fs::write(&file, "")?;
+    let join = [(); 3].map(|()| free_address());
+    let role = Role::Server { expect: 3, join: join.to_vec() };
+    let mut cluster = Cluster::start_all(vec![
+        Agent::new("s1", join[0], &role, &[ZOOKEEPER_PORT]),
+        Agent::new("s2", join[1], &role, &[]),
+        Agent::new("s3", join[2], &role, &[]).with_program(old.clone()).with_file(&file),
+    ])
+    .await;
+    let [first, portless, last] = [0, 1, 2].map(|index| address_of(&cluster.servers[index]));
+    let http = open_port(&cluster.servers[1]);
+    wait_for_status(&http, 1, "host s1: the port for ZooKeeper's clients waits").await;
+    assert!(TcpStream::connect(first).await.is_err());
+
+    replace(&mut cluster, 2, &new, (&file, ZOOKEEPER_PORT)).await;
+    wait_for_port(first).await;
+    wait_for_port(last).await;
+    assert_eq!(word(last, "ruok").await.as_deref(), Some("imok"));
+    assert!(!wait_for_status(&http, 0, "All is well").await.contains("ZooKeeper"));
+    replace(&mut cluster, 2, &old, (&file, "")).await;
+    wait_for_status(&http, 1, "host s1: the port for ZooKeeper's clients waits").await;
+
+    replace(&mut cluster, 2, &new, (&file, ZOOKEEPER_PORT)).await;
+    let connect = |address| {
+        until("a session opens", LIMIT, move || async move { Client::connect(address).await.ok() })
+    };
+    connect(first).await.0.create("/a", b"1", CreateMode::Persistent).await?;
+    let (mut client, _) = connect(last).await;
+    assert_eq!(client.get("/a").await?.0, "1");
+    let config = String::from_utf8(client.get("/zookeeper/config").await?.0.to_vec())?;
+    assert!(config.contains(&format!("={}:8300:8301:participant\n", join[1])), "{config}");
+    wait_for_status(&http, 0, "ZooKeeper has 5 nodes").await;
+    assert!(TcpStream::connect(portless).await.is_err());
+    Ok(())
+}
