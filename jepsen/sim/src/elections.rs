@@ -54,6 +54,15 @@ pub(crate) async fn check(world: &World, shared: &SharedState) -> Result<(), Str
     Ok(())
 }
 
+/// Causes an election, and returns false if the cluster is too small for one.
+pub(crate) async fn replace_leader(world: &World, shared: &SharedState) -> bool {
+    let current = leadership(shared).filter(|_| shared.running_servers().len() >= SERVERS_MIN);
+    if let Some(current) = current {
+        isolate(world, shared, current.leader).await;
+    }
+    current.is_some()
+}
+
 /// Isolates one server from all others for a while.
 async fn isolate(world: &World, shared: &SharedState, isolated: u64) {
     let others = shared

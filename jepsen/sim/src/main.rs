@@ -3,8 +3,8 @@
 //!
 //! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
 //! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
-//! the real code. One seed in five runs the scheduler on these servers (`fleet`), and one in ten
-//! runs etcd's API (`etcd`).
+//! the real code. One seed in five runs the scheduler on these servers (`fleet`), one in ten
+//! runs etcd's API (`etcd`), and one in ten ZooKeeper's (`zookeeper`).
 //!
 //! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
 
@@ -21,6 +21,7 @@ mod planted;
 mod run;
 mod server;
 mod shared;
+mod zookeeper;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -70,6 +71,9 @@ enum Command {
         /// Runs only the seeds of etcd's API.
         #[arg(long, conflicts_with = "scheduler")]
         etcd: bool,
+        /// Runs only the seeds of ZooKeeper's protocol.
+        #[arg(long, conflicts_with_all = ["scheduler", "etcd"])]
+        zookeeper: bool,
     },
     /// Searches for every planted bug. `.ci/planted` builds the binary that contains them.
     Planted {
@@ -93,9 +97,10 @@ enum Command {
 fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::One { seed, json, history } => run_one(seed, json, history.as_deref()),
-        Command::Run { from, seeds, jobs, until_found, scheduler, etcd } => {
+        Command::Run { from, seeds, jobs, until_found, scheduler, etcd, zookeeper } => {
             let chosen = (from..).filter(|seed| !scheduler || fleet::is_scheduler_seed(*seed));
             let chosen = chosen.filter(|seed| !etcd || etcd::is_etcd_seed(*seed));
+            let chosen = chosen.filter(|seed| !zookeeper || zookeeper::is_zookeeper_seed(*seed));
             run(chosen.take(usize::try_from(seeds)?), jobs, until_found)
         }
         Command::Planted { from, seeds, jobs, tests, only } => {

@@ -15,6 +15,7 @@ use crate::etcd::is_etcd_seed;
 use crate::plan::{Fault, Plan};
 use crate::server::{Crash, Server};
 use crate::shared::SharedState;
+use crate::zookeeper::is_zookeeper_seed;
 
 /// A scheduled action that heals a fault.
 #[derive(Clone, Debug)]
@@ -50,8 +51,9 @@ impl Nemesis {
         let server = |number| {
             let expect = if number <= plan.servers { expect } else { 0 };
             let mut server = Server::new(number, expect, root.join(format!("n{number}")));
-            server.has_version =
-                crate::fleet::is_scheduler_seed(plan.seed) || is_etcd_seed(plan.seed);
+            server.has_version = crate::fleet::is_scheduler_seed(plan.seed)
+                || is_etcd_seed(plan.seed)
+                || is_zookeeper_seed(plan.seed);
             (number, server)
         };
         Self {
@@ -313,6 +315,11 @@ impl Nemesis {
             && let Some(gateway) = server.start_gateway()
         {
             self.shared.set_gateway(number, gateway);
+        }
+        if is_zookeeper_seed(self.plan.seed)
+            && let Some(port) = server.start_zookeeper_port()
+        {
+            self.shared.set_zookeeper_port(number, port);
         }
         self.publish_members();
         Ok(())

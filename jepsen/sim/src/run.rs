@@ -13,7 +13,7 @@ use crate::clients::Client;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::shared::SharedState;
-use crate::{check, elections, etcd, fleet};
+use crate::{check, elections, etcd, fleet, zookeeper};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(crate) struct Outcome {
     pub(crate) terms: u64,
     /// How often each fault was injected.
     pub(crate) faults: std::collections::BTreeMap<String, u64>,
-    /// How often each optional feature of the scheduler or of etcd's API has acted.
+    /// How often each optional feature of the scheduler or of a protocol has acted.
     pub(crate) exercised: std::collections::BTreeMap<String, u64>,
     /// A checksum of the history and of the servers' progress. The same seed gives the same trace.
     pub(crate) trace: String,
@@ -81,7 +81,8 @@ async fn simulate(
     } else {
         findings.violations.extend(run_scenario(world, plan, &shared, &mut nemesis).await.err());
     }
-    let fleet::Findings { mut violations, history: runs, commands, mut exercised } = findings;
+    let fleet::Findings { mut violations, history: mut runs, mut commands, mut exercised } =
+        findings;
     nemesis.stop_all().await;
     let history = shared.history();
     violations.extend(PANICS.lock().iter().cloned());
@@ -89,6 +90,11 @@ async fn simulate(
     if etcd::is_etcd_seed(plan.seed) {
         violations.extend(etcd::violations(&history, plan));
         exercised = etcd::exercised(&history);
+    } else if zookeeper::is_zookeeper_seed(plan.seed) {
+        let oracle = std::mem::take(&mut *shared.oracle());
+        violations.splice(..0, oracle.violations);
+        (runs, exercised) = (oracle.history, oracle.exercised);
+        commands = exercised.get("zookeeper_replies").copied().unwrap_or(0);
     } else if violations.is_empty() {
         violations.extend(check::history(&history, plan));
     }
@@ -127,6 +133,8 @@ async fn run_scenario(
     let mut clients = JoinSet::new();
     if etcd::is_etcd_seed(plan.seed) {
         etcd::spawn_clients(shared, plan, &mut clients);
+    } else if zookeeper::is_zookeeper_seed(plan.seed) {
+        zookeeper::spawn_clients(shared, plan, &mut clients).await?;
     } else {
         for client_index in 0..plan.clients {
             clients.spawn(Client::new(shared.clone(), plan, client_index).run());
@@ -146,7 +154,7 @@ async fn run_scenario(
         ended.map_err(|error| format!("a client failed: {error}"))?;
     }
     check::wait_until_converged(shared, Duration::from_secs(20)).await?;
-    if !etcd::is_etcd_seed(plan.seed) {
+    if !etcd::is_etcd_seed(plan.seed) && !zookeeper::is_zookeeper_seed(plan.seed) {
         check::final_reads(shared).await;
     }
     if portolan::time::now() < healthy_at {
@@ -156,6 +164,9 @@ async fn run_scenario(
         etcd::final_reads(shared).await?;
     }
     elections::check(world, shared).await?;
+    if zookeeper::is_zookeeper_seed(plan.seed) {
+        zookeeper::final_checks(world, shared).await?;
+    }
     match world.witness.broken().first() {
         Some(first) => Err(first.clone()),
         None => Ok(()),

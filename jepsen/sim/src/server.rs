@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::etcd::Gateway;
 use crate::plan::Plan;
+use crate::zookeeper::Port;
 
 /// How a server's process crashes.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,11 @@ impl Server {
         self.process
             .as_ref()
             .map(|process| Gateway::start(self.number, &process.replica, &process.tasks))
+    }
+
+    /// Starts ZooKeeper's port, if the process is running.
+    pub(crate) fn start_zookeeper_port(&self) -> Option<Port> {
+        self.process.as_ref().map(|process| Port::start(&process.replica, &process.tasks))
     }
 
     pub(crate) fn is_running(&self) -> bool {

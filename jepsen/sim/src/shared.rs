@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use portolan::replica::Replica;
 use portolan_jepsen::history::Op;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::etcd::Gateway;
+use crate::zookeeper::{Oracle, Port};
 
 /// A client's handle to a running server: its replica and its incarnation number.
 pub(crate) type ServerHandle = (Replica, watch::Receiver<u64>);
@@ -28,6 +29,8 @@ struct Inner {
     last: Mutex<u64>,
     running_servers: Mutex<BTreeMap<u64, ServerHandle>>,
     gateways: Mutex<BTreeMap<u64, Gateway>>,
+    zookeeper_ports: Mutex<BTreeMap<u64, Port>>,
+    oracle: Mutex<Oracle>,
     history: Mutex<Vec<Op>>,
     clients: AtomicU64,
     values: AtomicU64,
@@ -43,6 +46,8 @@ impl SharedState {
             last: Mutex::default(),
             running_servers: Mutex::default(),
             gateways: Mutex::default(),
+            zookeeper_ports: Mutex::default(),
+            oracle: Mutex::default(),
             history: Mutex::default(),
             clients: AtomicU64::new(0),
             values: AtomicU64::new(1),
@@ -70,6 +75,7 @@ impl SharedState {
         } else {
             running_servers.remove(&server);
             self.inner.gateways.lock().remove(&server);
+            self.inner.zookeeper_ports.lock().remove(&server);
         }
     }
 
@@ -87,6 +93,19 @@ impl SharedState {
     pub(crate) fn gateway(&self, server: u64) -> Option<(Gateway, watch::Receiver<u64>)> {
         let (_, incarnation) = self.inner.running_servers.lock().get(&server)?.clone();
         Some((self.inner.gateways.lock().get(&server)?.clone(), incarnation))
+    }
+
+    pub(crate) fn set_zookeeper_port(&self, server: u64, port: Port) {
+        self.inner.zookeeper_ports.lock().insert(server, port);
+    }
+
+    pub(crate) fn zookeeper_port(&self, server: u64) -> Option<Port> {
+        self.inner.zookeeper_ports.lock().get(&server).cloned()
+    }
+
+    /// Returns what ZooKeeper's clients have seen.
+    pub(crate) fn oracle(&self) -> MutexGuard<'_, Oracle> {
+        self.inner.oracle.lock()
     }
 
     pub(crate) fn record(&self, op: Op) {

@@ -275,6 +275,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "a lease ends early",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B37",
+        description: "a new leader gives ZooKeeper's clients no time to reconnect",
+        files: "src/zookeeper/tree/sessions.rs",
+        symptom: "an election ends a session",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B38",
+        description: "an ephemeral node of ZooKeeper loses its owner when it is loaded",
+        files: "src/zookeeper/tree/rows.rs",
+        symptom: "a node outlives its session",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B39",
+        description: "a reply of ZooKeeper overtakes the events with its own zxid",
+        files: "src/zookeeper/api/mailbox.rs",
+        symptom: "an answer shows a change before its event",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

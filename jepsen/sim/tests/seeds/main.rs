@@ -18,7 +18,7 @@ fn run_seed(seed: u64) -> String {
 }
 
 /// Checks that these seeds pass, and that each of these features of the scheduler has acted in them.
-/// One of ten seeds tests etcd's API.
+/// One of ten seeds tests etcd's API, and one ZooKeeper's.
 fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     let (from, count) = (seeds.start().to_string(), seeds.count().to_string());
     let output = simulate(&["run", "--from", &from, "--seeds", &count, "--jobs", "1"]);
@@ -26,9 +26,9 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     let (_, counts) = text.rsplit_once("seeds with ").expect("the last line has the totals");
     let counts: BTreeMap<&str, u64> = serde_json::from_str(counts).expect("the counts are a map");
-    for feature in
-        features.iter().chain(&["etcd_transactions", "etcd_watches", "etcd_leases_ended"])
-    {
+    let etcd = ["etcd_transactions", "etcd_watches", "etcd_leases_ended"];
+    let zookeeper = ["zookeeper_events", "zookeeper_moves", "zookeeper_sessions_ended"];
+    for feature in features.iter().chain(&etcd).chain(&zookeeper) {
         assert!(counts.contains_key(feature), "no seed has {feature}: {text}");
     }
 }
