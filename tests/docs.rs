@@ -56,6 +56,11 @@ fn the_flags_of_etcd_are_current() {
 }
 
 #[test]
+fn the_keys_of_zookeeper_are_current() {
+    is_current("zookeeper-command.md", &portolan::cli::zookeeper_reference());
+}
+
+#[test]
 fn the_table_of_compose_keys_is_current() {
     let mut table = String::from("\n| key | on the fleet |\n|---|---|\n");
     for (key, meaning) in deploy::KEYS {

@@ -71,8 +71,10 @@ mod web;
 mod fake_agent;
 #[cfg(test)]
 mod wrong_address;
+mod zookeeper;
 mod zookeeper_import;
 
 pub use etcd::etcd_reference;
 pub use reference::reference;
 pub use run::run;
+pub use zookeeper::zookeeper_reference;

@@ -16,7 +16,7 @@ use super::{
     acl, agent, alert, catalog, cluster, cni, completions, compose, debug, docker, etcd, event,
     exec, hosts, info, ingress, keyring, kv, lock, maint, members, membership, monitor, network,
     operator, remote, rtt, services, session, snapshot, status, unknown_command, unsupported,
-    validate, version, volume, watch,
+    validate, version, volume, watch, zookeeper,
 };
 use crate::config::{Config, cni_environment, flag_help};
 
@@ -183,6 +183,9 @@ pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitC
     let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
     let mut console = Console::new(&mut out, &mut err);
     console.is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
+    if let Some(words) = zookeeper::server_arguments(args) {
+        return ExitCode::from(exit_code(zookeeper::run(words, &mut console), &mut console));
+    }
     if let Some(flags) = etcd::server_arguments(args) {
         return ExitCode::from(exit_code(etcd::run(flags, &mut console), &mut console));
     }

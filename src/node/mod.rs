@@ -37,6 +37,7 @@ mod link_calls;
 mod listen;
 mod local;
 mod lock;
+mod member;
 mod names;
 mod new_address;
 mod options;
@@ -59,6 +60,7 @@ mod tokens;
 mod tunnels;
 mod unix_socket;
 mod zookeeper;
+pub(crate) mod zookeeper_member;
 
 pub use admin_socket::find_admin_socket;
 pub use error::NodeError;

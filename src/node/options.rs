@@ -33,10 +33,11 @@ use crate::{docker, overlay};
 pub(super) const NETWORKS_FOLDER: &str = "/run/portolan/networks";
 
 /// The pause between two heartbeats of a leader, if `raft_multiplier` is 1.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The minimum and the maximum election timeout, if `raft_multiplier` is 1. A server starts an
 /// election when it has received no message from a leader for a random time between the two.
-const ELECTION: (Duration, Duration) = (Duration::from_millis(900), Duration::from_millis(1400));
+pub(super) const ELECTION: (Duration, Duration) =
+    (Duration::from_millis(900), Duration::from_millis(1400));
 
 /// The port of a recursor whose configured address has no port.
 const DNS_PORT: u16 = 53;

@@ -3,6 +3,7 @@
 mod auth;
 mod backup;
 mod clients;
+mod command;
 mod differential;
 pub(crate) mod ensemble;
 mod import;

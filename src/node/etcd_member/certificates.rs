@@ -11,10 +11,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::extensions::GeneralName;
 
 use super::error::{MemberError, in_file};
-use super::folder::create_private;
 use super::options::Security;
-use super::peer_client::resolve;
 use crate::node::identity;
+use crate::node::member::{create_private, resolve};
 use crate::time;
 
 /// With auto-tls, names the certificate in `folder`, and makes it if there is no valid one. etcd's own

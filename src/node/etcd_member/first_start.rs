@@ -12,10 +12,11 @@ use super::error::MemberError;
 use super::folder::{Folder, MemberFile};
 use super::local::LocalMember;
 use super::options::Options;
-use super::peer_client::{PeerClient, resolve};
+use super::peer_client::PeerClient;
 use super::takeover::EtcdFolder;
 use crate::model::SpaceRow;
 use crate::node::identity;
+use crate::node::member::resolve;
 use crate::replica::{self, RecoverMode, RecoverOptions};
 use crate::time;
 

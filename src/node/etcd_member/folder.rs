@@ -3,9 +3,9 @@
 //! All files are in `member/portolan`, because operators and their tools remove or replace `member` to reset
 //! or restore a member of etcd. With `--wal-dir`, the folder of the log is a link.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::{DirBuilderExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use etcd_api::Roster;
@@ -15,6 +15,7 @@ use super::error::{MemberError, in_file};
 use super::options::Options;
 use crate::node::identity;
 use crate::node::lock::FolderLock;
+use crate::node::member::create_private;
 
 const MEMBER_FILE: &str = "member.json";
 
@@ -96,13 +97,4 @@ impl Folder {
         let text = serde_json::to_string(file).expect("the file has only numbers and texts");
         identity::store(&path, &self.path, &text).map_err(in_file(&path))
     }
-}
-
-/// Creates a folder that other users can't enter, and its parents. They outlast a loss of power.
-pub(super) fn create_private(path: &Path) -> Result<(), MemberError> {
-    let path = std::path::absolute(path).map_err(in_file(path))?;
-    let missing = path.ancestors().take_while(|folder| !folder.exists()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(in_file(&path))?;
-    let mut parents = path.ancestors().skip(1).take(missing);
-    parents.try_for_each(|parent| fs::File::open(parent)?.sync_all()).map_err(in_file(&path))
 }

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 
 use super::error::MemberError;
 use super::folder::MemberFile;
-use crate::model::{Feature, Member, MemberList, MemberStatus, VERSION_TAG};
+use crate::model::{Feature, MemberList};
+use crate::node::member::gate_entry;
 use crate::replica::{Peer, WantedServer};
 
 /// The header with the [`Greeting`] as JSON, in the request for an upgrade and in its answer.
@@ -129,22 +130,10 @@ pub(super) fn wanted_servers(roster: &Roster) -> BTreeMap<u64, WantedServer> {
 
 /// The members in the form of gossip, from which the replica's gate reads their versions.
 pub(super) fn versions(roster: &Roster) -> MemberList {
-    let server = |RosterEntry { member, version, .. }: &RosterEntry| Member {
-        id: format!("{:x}", member.id),
-        name: format!("{:x}", member.id),
-        address: String::new(),
-        port: 0,
-        server_port: u16::MAX, // any port marks a server
-        datacenter: DATACENTER.to_owned(),
-        expect: 0,
-        bootstrapped: true,
-        tags: [(VERSION_TAG.to_owned(), version.unwrap_or(Feature::Spaces.version()).to_string())]
-            .into(),
-        status: MemberStatus::Alive,
-        generation: 0,
-        raft: member.id,
+    let server = |RosterEntry { member, version, .. }: &RosterEntry| {
+        gate_entry(DATACENTER, member.id, version.unwrap_or(Feature::Spaces.version()))
     };
-    roster.members.values().map(server).map(Arc::new).collect()
+    roster.members.values().map(server).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,11 +19,9 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde::de::DeserializeOwned;
-use socket2::{SockRef, TcpKeepalive};
 use support::tasks::blocking;
 use support::transport::{Encryption, Halves};
 use tls::Expect;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -33,6 +30,7 @@ use super::hashes::MemberHash;
 use super::local::{GREETING_HEADER, LocalMember};
 use super::options::Security;
 use super::traffic::Metered;
+use crate::node::member::{Stream, connect};
 use crate::time;
 
 /// The path that answers with a member's newest roster.
@@ -47,14 +45,8 @@ const ROSTER_WAIT: Duration = Duration::from_millis(1500);
 const ROSTER_BYTES_MAX: usize = 1024 * 1024;
 /// How long a member waits for a hash or a probe. The other closes the connection after this time.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
-/// After this silence, the system asks whether the other host is still there.
-const KEEPALIVE: Duration = Duration::from_secs(10);
 /// A URL that fails is logged once in this time.
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
-
-/// A connection over TCP or a Unix socket, with or without TLS.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// Connects to other members. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -196,13 +188,7 @@ impl PeerClient {
     async fn connect(&self, url: &Url) -> io::Result<Box<dyn Stream>> {
         let stream: Box<dyn Stream> = match &url.address {
             Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
-            Address::Tcp(host, port) => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await?;
-                set_tcp_options(&stream)?;
-                // Requests that are unsent at the close must not arrive after a failure of the network.
-                stream.set_zero_linger()?;
-                Box::new(stream)
-            }
+            Address::Tcp(host, port) => Box::new(connect(host, *port).await?),
         };
         if !url.is_secure {
             return Ok(stream);
@@ -290,20 +276,4 @@ pub(super) fn halves(upgraded: Upgraded, metrics: PeerMetrics) -> io::Result<Hal
         .filter(|parts| parts.read_buf.is_empty());
     let stream = parts.ok_or(ErrorKind::InvalidData)?.io.into_inner();
     Ok(access::halves(Metered { stream, metrics }))
-}
-
-pub(super) fn set_tcp_options(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    SockRef::from(stream)
-        .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))
-}
-
-/// The addresses of a host; none if it is unknown.
-pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
-    tokio::net::lookup_host((host, 0))
-        .await
-        .into_iter()
-        .flatten()
-        .map(|socket| socket.ip())
-        .collect()
 }

@@ -25,11 +25,10 @@ use tokio_rustls::TlsAcceptor;
 use super::certificates::names_address;
 use super::hashes::Hasher;
 use super::local::{GREETING_HEADER, LocalMember};
-use super::peer_client::{
-    HASH_PATH, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, Stream, halves, set_tcp_options,
-};
+use super::peer_client::{HASH_PATH, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, halves};
 use crate::http::Listener;
 use crate::lifecycle::Tasks;
+use crate::node::member::{Stream, set_tcp_options};
 
 /// Maximum number of connections that are not upgraded, and for how long each may live.
 const HANDSHAKES_MAX: usize = 512;

@@ -1,19 +1,17 @@
 //! Opens the ports that the flags name, and no others.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 use etcd_api::{Address, Serves, Url};
-use socket2::Type;
 use tls::Credentials;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
 use super::error::MemberError;
 use super::options::{Options, Security};
 use crate::config::UnixSockets;
 use crate::http::Listener;
-use crate::node::listen::{bind, new_socket};
+use crate::node::member::open_port;
 use crate::node::unix_socket::{self, SocketFile};
 
 /// An open port.
@@ -105,20 +103,6 @@ impl Ports {
         } else {
             host.parse().map_err(io::Error::other)?
         };
-        let open = |at: SocketAddr| {
-            let socket = new_socket(Type::STREAM, at)?;
-            socket.set_reuse_port(self.is_shared)?;
-            if at.is_ipv6() {
-                socket.set_only_v6(false)?;
-            }
-            TcpListener::from_std(bind(socket, at)?.into()).map(Listener::Tcp)
-        };
-        // As in Go, 0.0.0.0 includes IPv6 where the host has that.
-        if ip.is_unspecified()
-            && let Ok(listener) = open((Ipv6Addr::UNSPECIFIED, port).into())
-        {
-            return Ok(listener);
-        }
-        open((ip, port).into())
+        open_port((ip, port).into(), self.is_shared).map(Listener::Tcp)
     }
 }

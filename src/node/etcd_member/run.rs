@@ -24,15 +24,13 @@ use super::peer_server::PeerServer;
 use super::ports::{Port, Ports};
 use super::takeover::lock_out_etcd;
 use super::traffic::probe_peers;
-use crate::agent::raise_open_files_limit;
 use crate::http::GrpcListener;
 use crate::lifecycle::Tasks;
 use crate::memory::release_after_bursts;
 use crate::model::{Autopilot, MemberList};
 use crate::node::etcd_cluster::ServerCluster;
-use crate::node::run::runtimes;
-use crate::node::signals::{Received, Signals};
-use crate::node::{NodeError, etcd, systemd};
+use crate::node::signals::Signals;
+use crate::node::{NodeError, etcd, member, systemd};
 use crate::replica::{self, ExplicitReplica};
 use crate::telemetry::Metrics;
 
@@ -47,12 +45,7 @@ const CONNECTIONS_WAITING_MAX: usize = 64;
 
 /// Runs a member until a signal stops it, or it is removed.
 pub(crate) fn run(options: Options) -> Result<(), MemberError> {
-    raise_open_files_limit();
-    let (main, raft) = runtimes(true).map_err(NodeError::Runtime)?;
-    let raft_runtime = raft.as_ref().unwrap_or(&main).handle().clone();
-    let ended = main.block_on(Box::pin(run_until_stopped(options, raft_runtime)));
-    // A look-up of a name may still run.
-    [main].into_iter().chain(raft).for_each(tokio::runtime::Runtime::shutdown_background);
+    let ended = member::block_on(|raft_runtime| run_until_stopped(options, raft_runtime))?;
     match ended {
         // As in etcd this is no failure, so a service manager does not start the member again.
         Err(removed @ MemberError::Removed) => tracing::warn!("{removed}"),
@@ -125,11 +118,12 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     let gate = watch::Sender::new(versions(&file.roster));
     let cluster = process.start(take(&mut ports.peers), gate.subscribe()).await?;
     process.tasks.spawn_until_shutdown(Arc::clone(&cluster).lead(rows));
+    let tasks = [&process.tasks, &process.peer_tasks];
     let ended = tokio::select! {
         Err(error) = process.serve_clients(&cluster, &mut ports) => Err(error),
         Err(error) = check_origin(&process.local, &process.client) => Err(error),
         ended = cluster.apply_rosters(&process.folder, file, gate) => ended,
-        ended = process.wait_for_end(&cluster, &mut signals) => ended,
+        ended = member::wait_for_end(&cluster.server.replica, &mut signals, tasks) => ended.map_err(Into::into),
     };
     systemd::report_stopping();
     if matches!(ended, Err(MemberError::Removed)) {
@@ -270,25 +264,5 @@ impl Process {
             self.tasks.spawn_until_shutdown(checker.check_after_compactions(interval));
         }
         Ok(())
-    }
-
-    /// Waits for a signal or a fault.
-    async fn wait_for_end(
-        &self,
-        cluster: &RosterCluster,
-        signals: &mut Signals,
-    ) -> Result<(), MemberError> {
-        let mut faults = cluster.server.replica.fault();
-        let stopped = async { while signals.next().await == Received::Reload {} };
-        let fault = tokio::select! {
-            () = stopped => {
-                tracing::info!("received signal; shutting down");
-                return Ok(());
-            }
-            Ok(fault) = faults.wait_for(Option::is_some) => fault.clone(),
-            () = self.tasks.failed() => None,
-            () = self.peer_tasks.failed() => None,
-        };
-        Err(NodeError::Fault(fault.unwrap_or_else(|| "a task has panicked".to_owned())).into())
     }
 }

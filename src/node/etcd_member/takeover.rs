@@ -15,8 +15,9 @@ use sha2::{Digest as _, Sha256};
 
 use super::error::MemberError;
 use super::first_start::Beginning;
-use super::folder::{MemberFile, create_private};
+use super::folder::MemberFile;
 use super::options::Options;
+use crate::node::member::create_private;
 use crate::time;
 
 /// The kinds of records in etcd's log that matter here.
@@ -257,7 +258,7 @@ impl Log {
 /// Keeps etcd from starting in this member's folder, where it would serve old data or none.
 pub(super) fn lock_out_etcd(options: &Options) -> Result<(), MemberError> {
     let log = options.wal_dir.clone().unwrap_or_else(|| options.data_dir.join("member/wal"));
-    create_private(&log.join(STOPPER))
+    Ok(create_private(&log.join(STOPPER))?)
 }
 
 /// The files with this extension, in the order of their names.

@@ -12,7 +12,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 
 use super::local::LocalMember;
-use super::peer_client::{PeerClient, Stream};
+use super::peer_client::PeerClient;
+use crate::node::member::Stream;
 
 /// The pause between two probes of a member. etcd's alert needs more than one failure in 100 seconds.
 const PROBE_PAUSE: Duration = Duration::from_secs(5);

@@ -1,0 +1,43 @@
+//! Runs `portolan zookeeper zoo.cfg`.
+
+use anyhow::Result;
+
+use super::error::ConfigError;
+use super::values::Values;
+use super::{options, table};
+use crate::cli::console::{Console, DONE};
+use crate::node::zookeeper_member::{self, Options};
+use crate::telemetry::{LogOptions, init_logs};
+
+/// ZooKeeper's exit code for a wrong configuration.
+const INVALID: u8 = 2;
+
+/// The arguments of the server, if the command line `args` starts one.
+pub(in crate::cli) fn server_arguments(args: &[String]) -> Option<&[String]> {
+    let [_, command, words @ ..] = args else { return None };
+    (command == "zookeeper" && words.first().is_none_or(|word| word != "import")).then_some(words)
+}
+
+/// Runs the server until it stops, and returns the exit code.
+pub(in crate::cli) fn run(words: &[String], console: &mut Console<'_>) -> Result<u8> {
+    if words.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
+        return console.print(table::help()).map(|()| DONE);
+    }
+    match configure(words) {
+        Ok(options) => Ok(zookeeper_member::run(options).map(|()| DONE)?),
+        Err(error) => console.print_error(error).map(|()| INVALID),
+    }
+}
+
+/// Reads the options, and starts the log.
+fn configure(words: &[String]) -> Result<Options, ConfigError> {
+    let values = Values::read(words, &base::environment::all_variables().collect())?;
+    let level = values.list("root.logger").into_iter().next().unwrap_or_default();
+    let level = level.to_ascii_lowercase().replace("fatal", "error").replace("all", "trace");
+    init_logs(&LogOptions { level, json: false, file: None, rotation: None })
+        .map_err(|error| values.invalid("root.logger", error))?;
+    for warning in values.warnings() {
+        tracing::warn!("{warning}");
+    }
+    options::read(&values)
+}

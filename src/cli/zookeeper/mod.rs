@@ -1,0 +1,19 @@
+//! `portolan zookeeper zoo.cfg`: takes the place of ZooKeeper's server, with its file and its Java properties.
+//!
+//! `table` says of each key whether it is honoured, refused or needless. `properties` reads Java's format, and
+//! `values` gathers the keys from all sources. `options`, `servers` and `security` check them, and
+//! `node::zookeeper_member` runs the server. Start reading in `command.rs`.
+
+mod command;
+mod error;
+mod options;
+mod properties;
+mod security;
+mod servers;
+mod table;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub(super) use command::{run, server_arguments};
+pub use table::reference as zookeeper_reference;

@@ -1,0 +1,7 @@
+//! What `portolan etcd` and `portolan zookeeper` share. Both run a replica without gossip or an agent.
+
+mod process;
+mod sockets;
+
+pub(super) use process::{block_on, create_private, gate_entry, wait_for_end};
+pub(super) use sockets::{Stream, connect, open_port, resolve, set_tcp_options};
