@@ -1,6 +1,12 @@
 //! The intended differences from ZooKeeper 3.8 in the answer to a request, each with its reason.
 //!
-//! One can't be run: we answer a `check` outside of a `multi`, while ZooKeeper lets its client wait for ever.
+//! These are not run here:
+//!
+//! - We answer a `check` outside of a `multi`, while ZooKeeper lets its client wait for ever.
+//! - A malformed request ends its connection, because the client's later bytes can't be trusted either.
+//! - The reply to a ping may overtake others, so that a slow write doesn't look like a dead server.
+//! - `/zookeeper/config` lists our servers. Its versions never change, because it is not stored.
+//!
 //! `docs/zookeeper.md` also has the limits, and the differences that take time, load or a failure to appear.
 
 use zookeeper_proto::{CreateKind, Op, Request};
