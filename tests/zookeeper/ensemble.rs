@@ -44,11 +44,6 @@ impl Ensemble {
         self.cluster.servers.iter().map(address_of).collect()
     }
 
-    /// All addresses with commas between them, as clients take them.
-    pub(crate) fn connect_string(&self) -> String {
-        self.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-    }
-
     /// Waits until all running servers agree on the leader, and returns its index. None may be paused.
     pub(crate) async fn leader(&self) -> usize {
         self.cluster.leader().await
