@@ -10,7 +10,7 @@ use super::cause::Cause;
 use super::etcd::etcd_problem;
 use super::openness::is_of_ports;
 use super::report::Report;
-use super::zookeeper::quota_urgency;
+use super::zookeeper::zookeeper_problem;
 
 /// How urgent a problem is. The value is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +126,7 @@ impl Report {
             .extend(self.unreadable.clone().map(|why| critical(Cause::ServicesUnreadable { why })));
         problems.extend(self.problems_of_members_and_checks());
         problems.extend(self.problems_of_etcd());
-        problems.extend(self.problem_of_zookeeper());
+        problems.extend(self.problems_of_zookeeper());
         problems.extend(self.problems_of_datacenters());
         problems.extend(reported_warnings(&self.of_links));
         problems.extend(reported_warnings(&self.of_tokens));
@@ -202,7 +202,7 @@ impl Report {
                 key.starts_with(PROBLEM_META)
                     && !is_of_ports(key)
                     && etcd_problem(key).is_none()
-                    && quota_urgency(key).is_none()
+                    && zookeeper_problem(key).is_none()
             });
             reported.map(|(_, text)| Cause::Host { name: node.name.clone(), text: text.clone() })
         })

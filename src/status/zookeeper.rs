@@ -8,13 +8,9 @@ use super::cause::Cause;
 use super::problems::{Problem, Urgency};
 use super::report::Report;
 
-/// How urgent this key of a node's metadata is, if it is about the quota. A port that waits is a problem of its host.
-pub(crate) fn quota_urgency(key: &str) -> Option<Urgency> {
-    match ZooKeeperProblem::of_kind(key.strip_prefix(PROBLEM_META)?)? {
-        ZooKeeperProblem::Full => Some(Urgency::Critical),
-        ZooKeeperProblem::NearlyFull => Some(Urgency::Warning),
-        ZooKeeperProblem::PortWaits => None,
-    }
+/// The problem that this key of a node's metadata stands for.
+pub(crate) fn zookeeper_problem(key: &str) -> Option<ZooKeeperProblem> {
+    ZooKeeperProblem::of_kind(key.strip_prefix(PROBLEM_META)?)
 }
 
 impl Report {
@@ -28,13 +24,24 @@ impl Report {
         ))
     }
 
-    /// All servers report the quota, so this is the most urgent of their reports.
-    pub(crate) fn problem_of_zookeeper(&self) -> Option<Problem> {
+    pub(crate) fn problems_of_zookeeper(&self) -> Vec<Problem> {
         let names = self.server_names();
-        let servers = self.nodes.iter().filter(|node| names.contains(&node.name.as_str()));
-        let reported = servers.flat_map(|node| node.meta.iter().flatten());
-        let (urgency, text) =
-            reported.filter_map(|(key, text)| Some((quota_urgency(key)?, text))).max()?;
-        Some(Problem { urgency, cause: Cause::Reported { text: text.clone() } })
+        let mut problems = Vec::<Problem>::new();
+        for node in self.nodes.iter().filter(|node| names.contains(&node.name.as_str())) {
+            for (key, text) in node.meta.iter().flatten() {
+                let Some(problem) = zookeeper_problem(key) else { continue };
+                let (name, text) = (node.name.clone(), text.clone());
+                let (urgency, cause) = match problem {
+                    ZooKeeperProblem::Full => (Urgency::Critical, Cause::Reported { text }),
+                    ZooKeeperProblem::NearlyFull => (Urgency::Warning, Cause::Reported { text }),
+                    ZooKeeperProblem::PortWaits => (Urgency::Warning, Cause::Host { name, text }),
+                };
+                // All servers report the quota.
+                if problems.iter().all(|known| known.cause != cause) {
+                    problems.push(Problem { urgency, cause });
+                }
+            }
+        }
+        problems
     }
 }
