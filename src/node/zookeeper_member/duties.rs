@@ -30,6 +30,7 @@ const STEPS: usize = 3;
 impl RosterEnsemble {
     /// Finds the ensemble, and then does all duties.
     pub(super) async fn take_part(&self) -> Result<Infallible, MemberError> {
+        drop(self.local.is_reachable.subscribe().wait_for(|is_reachable| *is_reachable).await);
         let roster = self.local.find_ensemble().await?;
         if roster.serial == 0 {
             self.server.bootstrap(roster.wanted(&BTreeMap::new())).await;

@@ -34,6 +34,9 @@ pub(super) struct LocalServer {
     pub(super) gate: watch::Sender<MemberList>,
     /// Notifies the leader's loop that another server has started or waits.
     pub(super) asked: Notify,
+    /// Whether the quorum port is open or needless. Before that, this server must not lead, because followers
+    /// could not forward requests to it.
+    pub(super) is_reachable: watch::Sender<bool>,
     /// Held while the file is written, so that Raft's thread can read `file` without waiting for the disk.
     saving: Mutex<()>,
     file: Mutex<ServerFile>,
@@ -51,6 +54,7 @@ impl LocalServer {
             disk: file.disk,
             gate: watch::Sender::new(versions(&file)),
             asked: Notify::new(),
+            is_reachable: watch::Sender::new(false),
             has_seen_ensemble: file.roster.is_some().into(),
             saving: Mutex::default(),
             file: Mutex::new(file),

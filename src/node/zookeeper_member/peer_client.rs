@@ -95,6 +95,9 @@ impl LocalServer {
 
     /// Raft itself checks that the other server has the expected folder.
     async fn dial(self: Arc<Self>, id: Option<u64>) -> Option<Halves> {
+        if !*self.is_reachable.borrow() {
+            return None;
+        }
         let (ensemble, line) = (self.ensemble()?, self.known_lines().remove(&id?)?);
         let Answer { report, stream } = self.ask(id?, &line, &Request::Raft { ensemble }).await?;
         (report.file.ensemble() == Some(ensemble)).then(|| access::halves(stream))

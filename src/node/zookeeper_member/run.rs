@@ -88,9 +88,13 @@ async fn serve_clients(ensemble: &Arc<RosterEnsemble>, tasks: &Tasks) -> Result<
 async fn serve_peers(peers: &PeerServer, runtime: &Handle) -> Result<(), MemberError> {
     let local = &peers.local;
     if local.is_standalone() {
+        local.is_reachable.send_replace(true);
         return Ok(());
     }
-    let serve = |socket| peers.tasks.spawn_until_shutdown(peers.clone().run(socket));
+    let serve = |socket| {
+        peers.tasks.spawn_until_shutdown(peers.clone().run(socket));
+        local.is_reachable.send_replace(true);
+    };
     try_join_all(
         local.options.peer_ports.iter().map(|endpoint| keep_open(local, endpoint, runtime, serve)),
     )
