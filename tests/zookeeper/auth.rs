@@ -53,7 +53,8 @@ async fn a_digest_opens_its_own_nodes_and_the_super_digest_all() {
 
 #[tokio::test]
 async fn an_invented_password_is_no_proof_where_tokens_are_required() {
-    let tokens = r#"acl { enabled = true default_policy = "deny" }"#;
+    let tokens = r#"acl { enabled = true default_policy = "deny"
+        tokens { initial_management = "root" default = "root" } }"#;
     let server = Agent::dev_with(&[ZOOKEEPER_PORT, USERS, tokens]).await;
     for secret in ["bob:right", "super:test"] {
         login(&server, secret).await.exists("/").await.unwrap();
