@@ -68,7 +68,7 @@ async fn table_is_replicated_and_deduplicated() {
     first.query(CREATE, "").await;
     second.query(CREATE, "").await;
     first.insert(1).await;
-    second.query(USERS, "1\n").await;
+    second.query(USERS, "1").await;
 
     let leader = cluster.leader().await;
     cluster.servers[leader].kill().await;
@@ -77,11 +77,11 @@ async fn table_is_replicated_and_deduplicated() {
     second.insert(2).await;
     first.insert(3).await;
     for replica in [&first, &second] {
-        replica.query(USERS, "1\n2\n3\n").await;
+        replica.query(USERS, "1\n2\n3").await;
     }
     for replica in [&first, &second] {
         replica.query("DROP TABLE hits", "").await;
     }
     let tables = "SELECT count() FROM system.zookeeper WHERE path = '/clickhouse/tables/01'";
-    first.query(tables, "0\n").await;
+    first.query(tables, "0").await;
 }
