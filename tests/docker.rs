@@ -108,13 +108,14 @@ async fn containers_connect_through_etcd_although_the_leader_is_killed() {
     connect_and_kill_leader(&hosts, &mut cluster, &store).await;
 }
 
+/// No container runs here: Docker 20.10.5 panics when one starts, also with the real ZooKeeper.
 #[tokio::test]
-async fn containers_connect_through_zookeeper_although_the_leader_is_killed() {
+async fn networks_are_shared_through_zookeeper_although_the_leader_is_killed() {
     let hosts = match Hosts::create().await {
         Ok(hosts) => hosts,
         Err(why) => {
             return skip(
-                "containers_connect_through_zookeeper_although_the_leader_is_killed",
+                "networks_are_shared_through_zookeeper_although_the_leader_is_killed",
                 &why,
             );
         }
@@ -159,9 +160,12 @@ async fn connect_and_kill_leader(hosts: &Hosts, cluster: &mut Cluster, store: &s
         std::fs::write(&resume, "").expect("the file is created");
     };
     let args = [store];
-    let (result, ()) = tokio::join!(hosts.script(&args, &between), killing);
-    assert!(result.status.success(), "{}", output_text(&result));
-    println!("{}", output_text(&result));
+    let script = async {
+        let result = hosts.script(&args, &between).await;
+        assert!(result.status.success(), "{}", output_text(&result));
+        println!("{}", output_text(&result));
+    };
+    tokio::join!(script, killing);
 }
 
 async fn exists(path: &Path) -> Option<()> {
