@@ -193,11 +193,15 @@ async fn a_tree_moves_only_by_an_import_or_a_backup() {
     let (code, output) =
         command(&["zookeeper", "import", &target, &a.address().to_string()], &[]).await;
     assert_eq!(code, 0, "{output}");
+    let (_, output) = command(&["status", &target], &[]).await;
+    assert!(output.contains("reads zoo.cfg and is no agent"), "{output}");
 
     let http = base::http_client::builder().unix_socket(socket).build().unwrap();
     let url = "http://localhost/v1/internal/zookeeper/tree";
     let backup = http.get(url).send().await.unwrap().bytes().await.unwrap();
     b.create("/later").await;
+    let refusal = http.put(url).body(backup.clone()).send().await.unwrap().text().await.unwrap();
+    assert!(refusal.contains("?overwrite"), "{refusal}");
     for (query, length, status) in [
         ("", backup.len(), 409),
         ("?overwrite", backup.len() - 1, 400),

@@ -140,3 +140,19 @@ async fn tree_is_imported_in_full_or_not_at_all() {
     assert_eq!(code, 0, "{text}");
     assert_eq!(connect(target, &[]).await.children("/queue").await.unwrap(), ["0000000000"]);
 }
+
+#[tokio::test]
+async fn an_older_agent_is_found_before_the_source_is_read() {
+    if is_consul() {
+        return;
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let older = axum::Router::new()
+        .fallback(|| async { (axum::http::StatusCode::NOT_FOUND, "Invalid URL path") });
+    let args = ["zookeeper", "import", "-http-addr", address.as_str(), address.as_str()];
+    tokio::select! {
+        ended = axum::serve(listener, older) => panic!("{ended:?}"),
+        outcome = command(&args, &[]) => assert_refused(outcome, "Upgrade and restart"),
+    }
+}

@@ -6,9 +6,12 @@ use reqwest::Method;
 
 use super::copy::{Copied, copy_tree};
 use super::source::Source;
+use crate::cli::api::Api;
 use crate::cli::console::{Console, DONE};
 use crate::cli::target::Target;
 use crate::snapshot::encode_rows;
+
+const ROUTE: &str = "internal/zookeeper/tree";
 
 /// How many of the ephemeral nodes are named.
 const LISTED_MAX: usize = 10;
@@ -48,6 +51,7 @@ impl ZooKeeper {
             return console.wrong_number_of_arguments(1, args.len());
         };
         let api = target.open()?;
+        check_target(&api).await?;
         let mut client = source.connect(addresses).await?;
         let copied = copy_tree(&mut client).await;
         Source::close(client).await;
@@ -55,8 +59,7 @@ impl ZooKeeper {
         let body = encode_rows(tree.rows());
         drop(tree);
         let query = overwrite.then_some(("overwrite", ""));
-        let answer =
-            api.send(Method::PUT, "internal/zookeeper/tree", query.as_slice(), body).await?;
+        let answer = api.send(Method::PUT, ROUTE, query.as_slice(), body).await?;
         ensure!(
             answer.status != 409,
             "Nothing was imported: the cluster's tree is in use already. -overwrite replaces it"
@@ -66,6 +69,16 @@ impl ZooKeeper {
         print_losses(&ephemerals, console)?;
         Ok(DONE)
     }
+}
+
+/// Finds a wrong target before the long copy. A server that takes imports refuses an empty body as damaged.
+async fn check_target(api: &Api) -> Result<()> {
+    let answer = api.send(Method::PUT, ROUTE, &[], Vec::new()).await?;
+    ensure!(
+        !answer.is_unknown_path(),
+        "Nothing was imported: the agent runs a release without ZooKeeper's protocol. Upgrade and restart all servers"
+    );
+    if answer.status == 400 { Ok(()) } else { answer.expect_done() }
 }
 
 fn print_losses(ephemerals: &[String], console: &mut Console<'_>) -> Result<()> {

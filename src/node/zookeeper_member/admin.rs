@@ -26,6 +26,11 @@ use crate::snapshot::{ImportError, SPACE_BYTES_MAX, encode_rows, import_tree};
 /// The first bytes of a backup. It has the format of gzip, whose checksum shows damage.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
+/// The answer to the commands for agents, such as `snapshot save` and `status`.
+const ONLY_ROUTE: &str = "this server reads zoo.cfg and is no agent. GET /v1/internal/zookeeper/tree \
+    saves its tree, PUT restores it, and the word srvr at the port for clients shows its state";
+const HAS_DATA: &str = "the tree has data already; ?overwrite replaces it";
+
 type Failure = (StatusCode, String);
 
 /// Serves the socket until the future is dropped. Clients don't need it, and some file systems can't have one.
@@ -38,7 +43,9 @@ pub(super) async fn serve(folder: PathBuf, replica: Replica) {
             path.as_ref(),
             &UnixSockets { mode: Some(0o600), ..UnixSockets::default() },
         )?;
-        let routes = Router::new().route("/v1/internal/zookeeper/tree", get(save).put(replace));
+        let routes = Router::new()
+            .route("/v1/internal/zookeeper/tree", get(save).put(replace))
+            .fallback(|| async { (StatusCode::NOT_FOUND, ONLY_ROUTE) });
         axum::serve(
             listener,
             routes.layer(DefaultBodyLimit::max(SPACE_BYTES_MAX)).with_state(replica),
@@ -81,7 +88,9 @@ async fn replace(
     let body = body.ok_or_else(|| (StatusCode::BAD_REQUEST, ImportError::Damaged.to_string()))?;
     import_tree(&replica, &body, is_set("overwrite", &query)?).await.map_err(|error| {
         let status = match error {
-            ImportError::Refused(SpaceRefusal::HasData) => StatusCode::CONFLICT,
+            ImportError::Refused(SpaceRefusal::HasData) => {
+                return (StatusCode::CONFLICT, HAS_DATA.to_owned());
+            }
             ImportError::Unavailable(_) | ImportError::Refused(SpaceRefusal::Interrupted) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
