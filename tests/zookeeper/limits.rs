@@ -1,5 +1,6 @@
 //! A client that exceeds a limit or breaks the protocol harms no other client.
 
+use tokio::time::timeout;
 use zookeeper_proto::CreateMode::Persistent;
 use zookeeper_proto::{Client, ErrorCode, OpResult, Request, Response, SetWatches};
 
@@ -86,13 +87,19 @@ async fn a_slow_reader_is_held_back_and_gets_every_reply() {
     let Response::Multi(results) = other.call(&two).await.unwrap() else { panic!("no results") };
     assert!(matches!(results[..], [OpResult::Failed(ErrorCode::NoNode), OpResult::Data(..)]));
 
-    // The replies are more than the kernel buffers, and the writes more than the server queues.
+    // The replies are more than the kernel buffers, and the writes more than one batch takes.
     for _ in 0..100 {
         slow.send(&get("/large", false));
     }
     for _ in 0..5000 {
         slow.send(&set("/"));
     }
+    // Like kazoo, the client reads nothing while it sends.
+    let long = get(&format!("/{}", "a".repeat(1_000_000)), false);
+    for _ in 0..16 {
+        slow.send(&long);
+    }
+    timeout(LIMIT, slow.flush()).await.expect("the server reads on").unwrap();
     slow.reply().await.unwrap();
     assert_eq!(other.set("/", b"").await.unwrap().version, 1);
     for _ in 1..100 {

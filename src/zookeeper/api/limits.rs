@@ -16,6 +16,9 @@ pub(crate) const QUEUED_REQUESTS_MAX: usize = 2048;
 pub(crate) const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// The unsent bytes at which the server stops answering a connection's requests.
 pub(crate) const UNSENT_BYTES_MAX: usize = 128 << 10;
+/// The memory in bytes up to which it still reads requests from such a connection. kazoo reads no reply until it has
+/// sent its current request, so both sides would wait for each other.
+pub(crate) const CONGESTED_BYTES_MAX: usize = 32 << 20;
 /// The bytes of unsent events at which a connection ends. Events can't wait at their source, as requests do.
 pub(crate) const EVENT_BYTES_MAX: usize = 32 << 20;
 /// Maximum length of the reply to a `multiRead`, in bytes. A short request can name a large node many times.

@@ -87,6 +87,11 @@ impl Backlog {
         self.entries.len() >= QUEUED_REQUESTS_MAX || self.bytes >= QUEUED_BYTES_MAX
     }
 
+    /// An estimate of the memory that the requests take, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.bytes + self.entries.len() * size_of::<Entry>()
+    }
+
     pub(super) fn push(&mut self, entry: Entry) {
         self.bytes += entry.bytes;
         self.entries.push_back(entry);

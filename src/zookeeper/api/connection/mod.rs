@@ -7,7 +7,7 @@
 //! - Consecutive writes form a batch, and only one batch is under way.
 //! - A read waits for the earlier writes, and for a barrier that began after its arrival. So it is never stale.
 //! - An event comes before any reply that shows its change, and after the reply that set its watch.
-//! - A client that doesn't read its replies is not read from either.
+//! - A client that doesn't read its replies gets no more. Its requests wait, and at a limit they are no longer read.
 
 mod backlog;
 mod handshake;

@@ -15,7 +15,7 @@ use super::wire::Wire;
 use super::writes::SentWrite;
 use crate::cluster::Ticket;
 use crate::ending::Ending;
-use crate::limits::COMMAND_BYTES;
+use crate::limits::{COMMAND_BYTES, CONGESTED_BYTES_MAX};
 
 pub(super) struct Pipeline<'a, 's> {
     client: Responder<'a, 's>,
@@ -66,7 +66,7 @@ impl<'a, 's> Pipeline<'a, 's> {
             (self.client.wire.output.len(), self.client.wire.is_congested());
         let flushed = self.client.wire.poll_flush(context)?;
         // The pings of a client that is held back can't be seen, so it counts as alive while it reads.
-        let is_reading = was_full && self.client.wire.output.len() < unsent;
+        let is_reading = (was_full || was_congested) && self.client.wire.output.len() < unsent;
         if (has_received || is_reading) && self.client.admission().is_ok() {
             self.client.session.activity.record();
         }
@@ -78,7 +78,12 @@ impl<'a, 's> Pipeline<'a, 's> {
     }
 
     fn is_full(&self) -> bool {
-        self.backlog.is_full() || self.client.wire.is_congested()
+        if self.client.wire.is_congested() {
+            // The output counts too, because each ping adds its reply at once.
+            self.backlog.memory() + self.client.wire.output.len() >= CONGESTED_BYTES_MAX
+        } else {
+            self.backlog.is_full()
+        }
     }
 
     /// Reads requests while there is room for them, and returns whether any bytes have arrived.
