@@ -86,6 +86,12 @@ async fn persistent_watches_stay_until_removed(writer: &mut Client, watcher: &mu
         (1, ["Created /a/b", "DataChanged /a", "Deleted /a/b"]),
     ] {
         watcher.call(&Request::AddWatch { path: "/a".into(), mode }).await.unwrap();
+        // Neither removing a one-shot watch nor firing one affects it.
+        let children = Request::GetChildren { path: "/a".into(), watch: true };
+        for (kind, one_shot) in [(1, children), (2, get("/a", true))] {
+            watcher.call(&one_shot).await.unwrap();
+            watcher.call(&Request::RemoveWatches { path: "/a".into(), kind }).await.unwrap();
+        }
         watcher.call(&get("/a", true)).await.unwrap();
         writer.create("/a/b", b"", Persistent).await.unwrap();
         writer.set("/a", b"").await.unwrap();

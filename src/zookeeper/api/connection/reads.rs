@@ -76,7 +76,13 @@ impl Reader<'_> {
                 found(hub.contains(session, selected(*kind)?, path))
             }
             Request::RemoveWatches { path, kind } => {
-                found(hub.remove(session, selected(*kind)?, path))
+                // A client that removes a one-shot watch keeps its persistent ones (ZOOKEEPER-4471).
+                let was_one_shot = match kind {
+                    1 => hub.remove(session, &[Kind::Children], path),
+                    2 => hub.remove(session, &[Kind::Data], path),
+                    _ => false,
+                };
+                found(was_one_shot || hub.remove(session, selected(*kind)?, path))
             }
             // Clients ignore an error here, and would wait for events that never come.
             Request::SetWatches(watches) => {
