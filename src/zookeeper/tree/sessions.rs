@@ -34,10 +34,11 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
+    /// The deadline never moves back, because a touch from before an election may arrive after the extension.
     fn touched(self, now: ClusterTime) -> Self {
         let deadline =
             ClusterTime(now.0.saturating_add(u64::from(self.timeout_ms) + SESSION_SLACK_MS));
-        Self { deadline, extensions: 0, ..self }
+        Self { deadline: deadline.max(self.deadline), extensions: 0, ..self }
     }
 }
 

@@ -33,6 +33,15 @@ fn a_touch_overtakes_an_expiry_and_an_interruption_prolongs_the_session() {
 }
 
 #[test]
+fn a_late_touch_does_not_shorten_the_time_to_reconnect() {
+    let mut fixture = Fixture::new();
+    fixture.apply(&Operation::Resume.encode());
+    fixture.apply(&Operation::Touch(vec![fixture.session.id]).encode());
+    fixture.wait(limits::RECONNECT_MS - 1);
+    assert_eq!(fixture.tree.session_count(), 1);
+}
+
+#[test]
 fn only_the_last_connection_of_a_session_writes() {
     let mut fixture = Fixture::new();
     let id = fixture.session.id;
