@@ -128,8 +128,8 @@ tests:
               summary: The agent 1 refuses requests above the limit "connections".
               description: A client opens too many connections or sends too many requests at once.
 
-  - name: a datacenter is down when no server reaches it
-    interval: 1m
+  # A datacenter is down when no server reaches it.
+  - interval: 1m
     input_series:
       - { series: 'portolan_datacenter_up{job="a", instance="1", remote="west"}', values: 0x10 }
       - { series: 'portolan_datacenter_up{job="a", instance="1", remote="north"}', values: 0x10 }
