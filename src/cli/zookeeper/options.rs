@@ -25,7 +25,7 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
         data_dir: Some(data_dir.clone()),
         log_dir: Some(log_dir.clone()),
     };
-    let (always, never) = (replica::Sync::Always, replica::Sync::Never);
+    let skips_sync = values.turns_off("forceSync", "no", ["yes", "true"])?;
     Ok(Options {
         id,
         is_standalone: lines.len() == 1 && values.is_on("standaloneEnabled")?,
@@ -37,7 +37,7 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
             .unwrap_or(BACKLOG),
         quorum_tls: values.is_on("sslQuorum")?.then(|| security::quorum_tls(values)).transpose()?,
         snapshot_every: values.positive::<u32>("snapCount")?.into(),
-        sync: values.choice("forceSync", &[("yes", always), ("true", always), ("no", never)])?,
+        sync: if skips_sync { replica::Sync::Never } else { replica::Sync::Always },
         api: api(values, words)?,
         lines,
         data_dir,

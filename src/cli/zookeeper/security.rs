@@ -28,19 +28,10 @@ pub(super) fn auth(values: &Values) -> Result<AuthOptions, ConfigError> {
         sasl_super_users: values.keys_of("superUser superUser.*").filter_map(text).collect(),
         required_schemes: required_schemes(values)?,
         allow_failed_sasl: values.is_on("allowSaslFailedClients")?,
-        skip_acl: skips_acl(values)?,
+        skip_acl: values.turns_off("skipACL", "yes", ["no", "false"])?,
     };
     options.validate().map_err(|error| values.invalid("authentication", error))?;
     Ok(options)
-}
-
-/// With `YES`, ZooKeeper still checks ACLs. So that spelling must not open the tree here.
-fn skips_acl(values: &Values) -> Result<bool, ConfigError> {
-    let skips = values.choice("skipACL", &[("yes", true), ("no", false), ("false", false)])?;
-    if skips && values.text("skipACL") != Some("yes") {
-        return Err(values.invalid("skipACL", "expected yes in lower case, or no"));
-    }
-    Ok(skips)
 }
 
 fn sasl_users(values: &Values) -> Result<SaslUsers, ConfigError> {

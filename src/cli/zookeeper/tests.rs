@@ -89,6 +89,7 @@ fn a_wrong_key_is_named() {
         ("quorum.auth.enableSasl=true", "enableSasl is not supported"),
         ("authProvider.1=com.example.Own", "authProvider.1: expected"),
         ("skipACL=YES", "in lower case"),
+        ("forceSync=NO", "in lower case"),
         ("sslQuorum=yes", "expected true or false"),
         ("secureClientPort=2281", "ssl.keyStore.location is not set"),
         ("enforce.auth.enabled=true", "enforce.auth.schemes is not set"),

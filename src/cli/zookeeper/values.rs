@@ -209,6 +209,21 @@ impl Values {
             .ok_or_else(|| self.invalid(key, format!("expected {}", words.join(" or "))))
     }
 
+    /// Whether the key has the word `off`, which turns a protection off, instead of one of the words `on`.
+    /// ZooKeeper keeps the protection if that word has a capital letter, so such a spelling is refused.
+    pub(super) fn turns_off(
+        &self,
+        key: &str,
+        off: &str,
+        on: [&str; 2],
+    ) -> Result<bool, ConfigError> {
+        let is_off = self.choice(key, &[(off, true), (on[0], false), (on[1], false)])?;
+        if is_off && self.text(key) != Some(off) {
+            return Err(self.invalid(key, format!("expected {off} in lower case, or {}", on[0])));
+        }
+        Ok(is_off)
+    }
+
     pub(super) fn invalid(&self, key: &str, reason: impl Display) -> ConfigError {
         ConfigError::Invalid { key: self.locate(key), reason: reason.to_string() }
     }
