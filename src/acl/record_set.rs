@@ -14,7 +14,7 @@ use super::rules::Rules;
 /// A policy, and its rules unless they can't be read.
 pub(super) type KnownPolicy = (Stamped<Policy>, Option<Arc<Rules>>);
 
-/// Who has written a token.
+/// The author of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Author {
     /// An administrator of this datacenter.

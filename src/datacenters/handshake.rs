@@ -180,7 +180,7 @@ impl Inner {
             }
         };
         match self.plan_link(&records, contact) {
-            // The caller stores that it was unlinked, so it is told only after this side has proven its key.
+            // The caller stores that it was unlinked, so it is notified only after this side has proven its key.
             Ok(_) | Err(LinkError::Refused(Refusal::Unlinked)) => self.own_key().await,
             Err(error) => Err(error),
         }

@@ -134,7 +134,7 @@ impl Site {
         inviter.wait_until_reaches(&self.name).await;
     }
 
-    /// Waits until each running server is told the leader of that datacenter.
+    /// Waits until each running server can read the leader of that datacenter.
     pub(crate) async fn wait_until_reaches(&self, datacenter: &str) {
         let path = format!("/v1/status/leader?dc={datacenter}");
         for server in self.cluster.servers.iter().filter(|server| server.is_running()) {

@@ -1,4 +1,4 @@
-//! A TLS session with somebody who is still unknown, and the JSON messages of the handshake on it.
+//! A TLS session with a peer that is still unknown, and the JSON messages of the handshake on it.
 
 use std::io;
 use std::net::SocketAddr;
