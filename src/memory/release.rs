@@ -12,15 +12,14 @@ const GROWTH_MIN: u64 = 32 * 1024 * 1024;
 
 /// Returns free memory whenever the process has grown, until the shutdown signal.
 pub async fn release_after_bursts(mut shutdown: Shutdown) {
-    let mut needed = resident_bytes().unwrap_or_default();
+    let mut growth = Growth { needed: resident_bytes().unwrap_or_default(), was_growing: false };
     loop {
         tokio::select! {
             () = tokio::time::sleep(PERIOD) => {}
             () = shutdown.wait() => return,
         }
         let Some(resident) = resident_bytes() else { return };
-        needed = needed.min(resident);
-        if !has_grown(needed, resident) {
+        if !growth.is_release_due(resident) {
             continue;
         }
         // The call may block for long while it holds the allocator's locks, so don't make it on a
@@ -28,8 +27,24 @@ pub async fn release_after_bursts(mut shutdown: Shutdown) {
         if tokio::task::spawn_blocking(heap::release).await.is_err() {
             return;
         }
-        needed = resident_bytes().unwrap_or(resident);
-        tracing::debug!(before = resident, after = needed, "returned free memory to the system");
+        let after = resident_bytes().unwrap_or(resident);
+        growth.needed = after;
+        tracing::debug!(before = resident, after, "returned free memory to the system");
+    }
+}
+
+struct Growth {
+    /// The smallest size of the process since the last release, in bytes.
+    needed: u64,
+    was_growing: bool,
+}
+
+impl Growth {
+    /// A release during a burst counts the burst's buffers as needed, so another one follows it.
+    fn is_release_due(&mut self, resident: u64) -> bool {
+        self.needed = self.needed.min(resident);
+        let is_growing = has_grown(self.needed, resident);
+        std::mem::replace(&mut self.was_growing, is_growing) || is_growing
     }
 }
 
@@ -55,6 +70,16 @@ mod tests {
         ] {
             assert_eq!(has_grown(needed, resident), want, "{needed} {resident}");
         }
+    }
+
+    #[test]
+    fn one_more_release_follows_a_burst() {
+        let mut growth = Growth { needed: 30 << 20, was_growing: false };
+        assert!(!growth.is_release_due(40 << 20));
+        assert!(growth.is_release_due(300 << 20));
+        growth.needed = 290 << 20;
+        assert!(growth.is_release_due(310 << 20));
+        assert!(!growth.is_release_due(310 << 20));
     }
 
     #[test]
