@@ -6,7 +6,7 @@ use super::error::ConfigError;
 use super::values::Values;
 use super::{options, table};
 use crate::cli::console::{Console, DONE};
-use crate::node::zookeeper_member::{self, Options};
+use crate::node::zookeeper_member::{self, Log, Options};
 use crate::telemetry::{LogOptions, init_logs};
 
 /// ZooKeeper's exit code for a wrong configuration.
@@ -24,20 +24,21 @@ pub(in crate::cli) fn run(words: &[String], console: &mut Console<'_>) -> Result
         return console.print(table::help()).map(|()| DONE);
     }
     match configure(words) {
-        Ok(options) => Ok(zookeeper_member::run(options).map(|()| DONE)?),
+        Ok((options, log)) => Ok(zookeeper_member::run(options, &log).map(|()| DONE)?),
         Err(error) => console.print_error(error).map(|()| INVALID),
     }
 }
 
 /// Reads the options, and starts the log.
-fn configure(words: &[String]) -> Result<Options, ConfigError> {
+fn configure(words: &[String]) -> Result<(Options, Log), ConfigError> {
     let values = Values::read(words, &base::environment::all_variables().collect())?;
     let level = values.list("root.logger").into_iter().next().unwrap_or_default();
     let level = level.to_ascii_lowercase().replace("fatal", "error").replace("all", "trace");
-    init_logs(&LogOptions { level, json: false, file: None, rotation: None })
-        .map_err(|error| values.invalid("root.logger", error))?;
+    let (handle, _) =
+        init_logs(&LogOptions { level: level.clone(), json: false, file: None, rotation: None })
+            .map_err(|error| values.invalid("root.logger", error))?;
     for warning in values.warnings() {
         tracing::warn!("{warning}");
     }
-    options::read(&values)
+    Ok((options::read(&values)?, Log { handle, level }))
 }

@@ -31,4 +31,4 @@ mod run;
 pub(crate) use line::{Endpoint, Line, Lines};
 pub(crate) use options::{ClientPort, Options};
 pub(crate) use quorum_tls::QuorumTls;
-pub(crate) use run::run;
+pub(crate) use run::{Log, run};

@@ -24,19 +24,37 @@ use crate::node::options::{ELECTION, HEARTBEAT};
 use crate::node::signals::Signals;
 use crate::node::{NodeError, member, systemd};
 use crate::replica::{self, ExplicitReplica};
-use crate::telemetry::Metrics;
+use crate::telemetry::{LogHandle, Metrics};
 
 /// How long running requests get when the server stops.
 const STOP_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of connections that wait for Raft.
 const CONNECTIONS_WAITING_MAX: usize = 64;
 
-/// Runs a server until a signal stops it.
-pub(crate) fn run(options: Options) -> Result<(), MemberError> {
-    member::block_on(|raft_runtime| run_until_stopped(options, raft_runtime))?
+/// The log of the process, with its configured level.
+pub(crate) struct Log {
+    pub(crate) handle: LogHandle,
+    pub(crate) level: String,
 }
 
-async fn run_until_stopped(options: Options, raft_runtime: Handle) -> Result<(), MemberError> {
+impl Log {
+    /// While Raft stops, openraft logs each message that is still under way as an error. Faults of the
+    /// disk and of the state machine stay visible, because `portolan_raft` logs them too.
+    fn silence_openraft(&self) {
+        drop(self.handle.set_level(&format!("{},openraft=off", self.level)));
+    }
+}
+
+/// Runs a server until a signal stops it.
+pub(crate) fn run(options: Options, log: &Log) -> Result<(), MemberError> {
+    member::block_on(|raft_runtime| run_until_stopped(options, log, raft_runtime))?
+}
+
+async fn run_until_stopped(
+    options: Options,
+    log: &Log,
+    raft_runtime: Handle,
+) -> Result<(), MemberError> {
     let mut signals = Signals::new().map_err(NodeError::Runtime)?;
     let local = Arc::new(LocalServer::open(options)?);
     tracing::info!(myid = local.options.id, folder = %local.folder.path.display(), "starting");
@@ -63,6 +81,7 @@ async fn run_until_stopped(options: Options, raft_runtime: Handle) -> Result<(),
     systemd::report_stopping();
     ensemble.server.hand_over().await;
     tasks.stop(STOP_TIME).await;
+    log.silence_openraft();
     ensemble.server.stop().await;
     peers.tasks.stop_tasks().await;
     ended
