@@ -1,6 +1,6 @@
 //! `snapshot`: saves, restores, imports and inspects all data of the cluster.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use super::columns::pairs;
 use super::console::{Console, DONE};
 use super::target::Servers;
 use crate::config::os_error_text;
-use crate::snapshot::{ArchiveError, Meta, inspect};
+use crate::snapshot::{ArchiveError, Meta, inspect, is_packed_tree};
 
 /// Maximum length of an archive that can be restored, in bytes. The archive is read into memory.
 const RESTORE_BYTES_MAX: u64 = crate::snapshot::SPACE_BYTES_MAX as u64;
@@ -184,6 +184,12 @@ async fn upload(
             "{file} looks like a snapshot of etcd. Use \"portolan etcd import\""
         ));
     }
+    if is_packed_tree(&bytes) {
+        return console.fail(format_args!(
+            "{file} is a backup of \"portolan zookeeper\". Restore it with: curl --fail-with-body \
+             --unix-socket ADMIN_SOCKET -T {file} http://localhost/v1/internal/zookeeper/tree"
+        ));
+    }
     let answer = target.open()?.open(reqwest::Method::PUT, "snapshot", &[], bytes).await;
     let answer = answer.context(texts.failed)?;
     let status = answer.status().as_u16();
@@ -208,7 +214,13 @@ async fn upload(
 impl Inspect {
     fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let [file] = self.args.as_slice() else { return one_file(console, self.args.len()) };
-        let meta = verify(open(file)?);
+        let mut archive = BufReader::new(open(file)?);
+        if archive.fill_buf().is_ok_and(is_packed_tree) {
+            return console.fail(format_args!(
+                "{file} is a backup of \"portolan zookeeper\". \"gzip -t\" verifies it"
+            ));
+        }
+        let meta = verify(archive);
         let meta = meta.context("Error verifying snapshot")?;
         let mut rows = vec![
             ("ID", meta.id),

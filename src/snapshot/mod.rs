@@ -21,7 +21,7 @@ pub(crate) use spaces::{SPACE_BYTES_MAX, SavedSpace, SpaceFile, ZOOKEEPER_FILE, 
 #[cfg(feature = "fuzz")]
 pub(crate) use state::state_bytes;
 pub(crate) use state::{Unpacked, unpack};
-pub(crate) use tree_import::{ImportError, encode_rows, import_tree};
+pub(crate) use tree_import::{ImportError, encode_rows, import_tree, is_packed_tree, pack_tree};
 #[cfg(feature = "fuzz")]
 pub(crate) use write::packed;
 pub(crate) use write::{Peers, pack};

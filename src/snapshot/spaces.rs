@@ -14,7 +14,7 @@ use super::archive::ArchiveError;
 use crate::model::{SpaceRefusal, SpaceRow, Unavailable};
 use crate::replica::Replica;
 
-const MAGIC: &[u8] = b"portolan rows 1\n";
+pub(super) const MAGIC: &[u8] = b"portolan rows 1\n";
 const V3: &str = "etcd.bin";
 const V2: &str = "etcd-v2.bin";
 pub(crate) const ZOOKEEPER_FILE: &str = "zookeeper.bin";

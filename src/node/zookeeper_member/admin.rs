@@ -1,7 +1,7 @@
 //! The socket `admin.sock` in the data folder, through which its owner saves and replaces the tree.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::os::fd::AsRawFd as _;
 use std::path::PathBuf;
 
@@ -11,9 +11,6 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use base::space::{Machine as _, Replicated as _};
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
 use support::tasks::blocking;
 use zookeeper_tree::Tree;
 
@@ -21,10 +18,7 @@ use crate::config::UnixSockets;
 use crate::model::SpaceRefusal;
 use crate::node::unix_socket;
 use crate::replica::Replica;
-use crate::snapshot::{ImportError, SPACE_BYTES_MAX, encode_rows, import_tree};
-
-/// The first bytes of a backup. It has the format of gzip, whose checksum shows damage.
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+use crate::snapshot::{ImportError, SPACE_BYTES_MAX, import_tree, pack_tree};
 
 /// The answer to the commands for agents, such as `snapshot save` and `status`.
 const ONLY_ROUTE: &str = "this server reads zoo.cfg and is no agent. GET /v1/internal/zookeeper/tree \
@@ -68,9 +62,7 @@ async fn save(State(replica): State<Replica>, query: RawQuery) -> Result<Vec<u8>
     }
     let encode = move || {
         let rows = tree.read().rows();
-        let mut file = GzEncoder::new(Vec::new(), Compression::fast());
-        file.write_all(&encode_rows(rows))?;
-        file.finish()
+        pack_tree(rows)
     };
     blocking(encode)
         .await
@@ -84,8 +76,6 @@ async fn replace(
     query: RawQuery,
     body: Bytes,
 ) -> Result<(), Failure> {
-    let body = blocking(move || unpack(body)).await.ok().flatten();
-    let body = body.ok_or_else(|| (StatusCode::BAD_REQUEST, ImportError::Damaged.to_string()))?;
     import_tree(&replica, &body, is_set("overwrite", &query)?).await.map_err(|error| {
         let status = match error {
             ImportError::Refused(SpaceRefusal::HasData) => {
@@ -98,17 +88,6 @@ async fn replace(
         };
         (status, error.to_string())
     })
-}
-
-/// The rows in a backup, or in the body of an import.
-fn unpack(body: Bytes) -> Option<Bytes> {
-    if !body.starts_with(&GZIP_MAGIC) {
-        return Some(body);
-    }
-    let mut rows = Vec::new();
-    let size =
-        GzDecoder::new(&body[..]).take(SPACE_BYTES_MAX as u64).read_to_end(&mut rows).ok()?;
-    (size < SPACE_BYTES_MAX).then(|| rows.into())
 }
 
 /// Reads the only parameter of a request.
