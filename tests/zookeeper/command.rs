@@ -10,8 +10,9 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use zookeeper_proto::{Client, CreateMode};
 
-use super::ensemble::word;
-use crate::harness::{command, free_address, program, until};
+use super::ensemble::{Ensemble, word};
+use crate::etcd::operating::{admin_socket, open_port, snapshot};
+use crate::harness::{command, free_address, is_consul, program, until};
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -113,6 +114,8 @@ impl Server {
             self.child.as_ref().and_then(Child::id).and_then(|id| Pid::from_raw(id.cast_signed()));
         kill_process(id.expect("the server runs"), Signal::TERM).expect("the signal is sent");
         assert_eq!(self.exit_code().await, Some(0));
+        let log = self.log();
+        assert!(log.split_once("stopping raft").is_some_and(|(_, rest)| !rest.contains("ERROR")));
         self
     }
 
@@ -157,6 +160,61 @@ async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
 }
 
 #[tokio::test]
+async fn without_autocreate_only_a_majority_with_the_marker_starts_an_empty_tree() {
+    let [mut a, mut b] = std::array::from_fn(Server::new);
+    let keys = ["db.autocreate=false\n", &participants(&[&a, &b])].concat();
+    let markers = [a.path("initialize"), b.path("wal/initialize")];
+    fs::write(&markers[0], "").unwrap();
+    a.start(&keys);
+    b.start(&keys).logs("create the file `initialize`").await;
+    a.logs("and have the file `initialize`").await;
+    fs::write(&markers[1], "").unwrap();
+    a.create("/kept").await;
+    assert!(b.has("/kept").await);
+    assert!(!markers.iter().any(|marker| marker.exists()));
+    assert!(a.stop().await.start(&keys).has("/kept").await);
+}
+
+#[tokio::test]
+async fn backups_move_a_tree_to_an_agent_and_back() -> anyhow::Result<()> {
+    if is_consul() {
+        return Ok(());
+    }
+    let (mut server, agents) = (Server::new(0), Ensemble::start(1, &[]).await);
+    server.start("").create("/there").await;
+    let (agent, file) = (agents.server(0), server.path("backup").display().to_string());
+    let url = "http://localhost/v1/internal/zookeeper/tree";
+    let [of_server, of_agent] =
+        [server.path("portolan/admin.sock"), agent.data_dir().join("admin.sock")]
+            .map(|socket| base::http_client::builder().unix_socket(socket).build().unwrap());
+    let backup = of_server.get(url).send().await?.bytes().await?;
+    fs::write(&file, &backup)?;
+    assert_eq!(of_agent.put(url).body(backup).send().await?.status(), 200);
+    let target = format!("-http-addr={}", admin_socket(agent));
+    let (_, output) = command(&["snapshot", "restore", &target, &file], &[]).await;
+    assert!(output.contains(url), "{output}");
+    let (_, output) = command(&["snapshot", "inspect", &file], &[]).await;
+    assert!(output.contains("gzip -t"), "{output}");
+
+    let mut client = Client::connect(agents.address(0)).await?;
+    client.create("/there/back", b"", CreateMode::Persistent).await?;
+    for (source, lost_bytes, status, text) in [
+        (open_port(agent), 0, 400, "has no tree"),
+        (admin_socket(agent), 1, 400, "damaged"),
+        (admin_socket(agent), 0, 200, ""),
+    ] {
+        snapshot(&source, "save", &file).await;
+        let mut backup = fs::read(&file)?;
+        backup.truncate(backup.len() - lost_bytes);
+        let answer = of_server.put(format!("{url}?overwrite")).body(backup).send().await?;
+        assert_eq!(answer.status(), status);
+        assert!(answer.text().await?.contains(text));
+    }
+    assert!(server.has("/there/back").await);
+    Ok(())
+}
+
+#[tokio::test]
 async fn changed_lines_change_the_servers() {
     let [mut a, mut b, mut c] = std::array::from_fn(Server::new);
     let (two, three) = (participants(&[&a, &b]), participants(&[&a, &b, &c]));
@@ -193,6 +251,10 @@ async fn a_tree_moves_only_by_an_import_or_a_backup() {
     let (code, output) =
         command(&["zookeeper", "import", &target, &a.address().to_string()], &[]).await;
     assert_eq!(code, 0, "{output}");
+    let absent = format!("{target}.absent");
+    let (_, output) =
+        command(&["zookeeper", "import", &absent, &a.address().to_string()], &[]).await;
+    assert!(output.contains("DATA_DIR/portolan/admin.sock"), "{output}");
     let (_, output) = command(&["status", &target], &[]).await;
     assert!(output.contains("reads zoo.cfg and is no agent"), "{output}");
 

@@ -29,6 +29,7 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
     Ok(Options {
         id,
         is_standalone: lines.len() == 1 && values.is_on("standaloneEnabled")?,
+        needs_marker: !values.is_on("db.autocreate")?,
         peer_ports: servers::peer_ports(values, &lines[&id])?,
         client_ports: client_ports(values, &lines[&id])?,
         backlog: values

@@ -32,6 +32,7 @@ const ROWS: &[Row] = &[
     row(Honoured, "dataDir", "", "The folder with `myid`. The server keeps its data in `portolan` there."),
     row(Honoured, "dataLogDir", "", "Another folder for the log, which is `portolan-log` there."),
     row(Honoured, "datadir.autocreate", "true", "Creates these folders if they are missing."),
+    row(Honoured, "db.autocreate", "true", "With `false`, only servers with the file `initialize` in one of these folders start an empty tree."),
     row(Honoured, "clientPort clientPortAddress", "", "The port for clients, by default on all addresses."),
     row(Honoured, "secureClientPort secureClientPortAddress", "", "The same with TLS."),
     row(Honoured, "client.portUnification", "false", "Accepts TLS at `clientPort` too."),
@@ -85,7 +86,6 @@ const ROWS: &[Row] = &[
     row(Refused, "audit.enable", "false", "There is no audit log."),
     row(Refused, "metricsProvider.className", "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", "Use an exporter that reads `mntr`."),
     row(Refused, "leaderServes", "yes", "The leader always serves clients."),
-    row(Refused, "db.autocreate", "true", "A server without data never votes in an ensemble that exists, but a majority of such servers forms a new one."),
     row(Refused, "emulate353TTLNodes", "false", "Nodes with a time to live are those of ZooKeeper 3.8."),
     row(Refused, "znode.container.maxNeverUsedIntervalMs", "0", "A container that never had a child stays."),
 

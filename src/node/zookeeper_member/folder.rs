@@ -18,6 +18,7 @@ use crate::node::member::create_private;
 use crate::time;
 
 const SERVER_FILE: &str = "server.json";
+const MARKER_FILE: &str = "initialize";
 
 /// The content of `server.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +118,28 @@ impl Folder {
         let text = serde_json::to_string(file).expect("the file has only numbers and texts");
         identity::store(&path, &self.path, &text).map_err(in_file(&path))
     }
+}
+
+/// The folders that have the marker. ZooKeeper's manual puts it into `dataDir`, but its server looks in `dataLogDir`.
+fn marked_folders(options: &Options) -> impl Iterator<Item = &PathBuf> {
+    [&options.data_dir, &options.log_dir]
+        .into_iter()
+        .filter(|folder| folder.join(MARKER_FILE).is_file())
+}
+
+/// Whether `db.autocreate=false` keeps this server from forming an ensemble.
+pub(super) fn lacks_marker(options: &Options) -> bool {
+    options.needs_marker && marked_folders(options).next().is_none()
+}
+
+/// Removes the marker, so that it can't allow an empty tree after a later loss of the data.
+pub(super) fn remove_marker(options: &Options) -> Result<(), MemberError> {
+    marked_folders(options).try_for_each(|folder| {
+        let path = folder.join(MARKER_FILE);
+        fs::remove_file(&path)
+            .and_then(|()| fs::File::open(folder)?.sync_all())
+            .map_err(in_file(&path))
+    })
 }
 
 /// The names in a folder. A missing folder has none, but an unreadable one is an error.

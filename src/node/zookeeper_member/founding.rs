@@ -3,12 +3,14 @@
 //! Raft needs all founders to begin with the same voters. These are the numbers of folders, and any majority
 //! of the servers may be the first to run. So the founders choose the first roster with one instance of Paxos.
 //! A server that has seen an ensemble takes no part in that, and waits until the leader adds its folder.
+//! With `db.autocreate=false`, the same holds for a server without the file `initialize`.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::error::MemberError;
+use super::folder::{lacks_marker, remove_marker};
 use super::local::LocalServer;
 use super::messages::{Reports, Request, participants};
 use super::roster::Roster;
@@ -58,6 +60,7 @@ impl LocalServer {
         let mut majority_since = None;
         loop {
             if let Some(roster) = self.roster() {
+                remove_marker(&self.options)?;
                 return Ok(roster);
             }
             let founders = self.ask_founders(&Request::Report).await?;
@@ -69,17 +72,27 @@ impl LocalServer {
                 self.propose(&founders).await?;
             }
             if self.roster().is_none() {
-                self.warn_if_late(if self.may_found() {
-                    "this server has no data, and waits for a majority of servers that list the same participants"
-                } else {
-                    "this server has no data, and waits until the ensemble adds it. That needs a majority of servers \
-                     that have their data, and have its line in their files"
-                });
+                self.warn_if_late(self.reason_to_wait());
                 tokio::time::sleep(Duration::from_millis(
                     PAUSE_MILLIS + time::random() % PAUSE_MILLIS,
                 ))
                 .await;
             }
+        }
+    }
+
+    fn reason_to_wait(&self) -> &'static str {
+        if !self.may_found() {
+            "this server has no data, and waits until the ensemble adds it. That needs a majority of servers \
+             that have their data, and have its line in their files"
+        } else if lacks_marker(&self.options) {
+            "this server has no data, and db.autocreate is false, so it waits for servers that have the tree. \
+             To start with an empty tree, create the file `initialize` in the dataDir of each server"
+        } else if self.options.needs_marker {
+            "this server has no data, and waits for a majority of servers that list the same participants, \
+             and have the file `initialize`"
+        } else {
+            "this server has no data, and waits for a majority of servers that list the same participants"
         }
     }
 
@@ -113,7 +126,10 @@ impl LocalServer {
                 Request::Accept(proposal) => acceptor.accepted.as_ref() == Some(proposal),
                 Request::Report | Request::Raft { .. } => true,
             };
-            has_granted && voters.contains(id) && participants(&report.lines) == voters
+            has_granted
+                && !report.lacks_marker
+                && voters.contains(id)
+                && participants(&report.lines) == voters
         });
         let has_majority =
             reports.len() * 2 > voters.len() && reports.contains_key(&self.options.id);

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::error::MemberError;
-use super::folder::{Folder, ServerFile};
+use super::folder::{Folder, ServerFile, lacks_marker};
 use super::line::Lines;
 use super::messages::{Report, Request};
 use super::options::Options;
@@ -109,11 +109,12 @@ impl LocalServer {
 
     /// Answers a request. What the answer promises is on disk.
     pub(super) fn answer(&self, request: &Request) -> Result<Report, MemberError> {
-        if self.may_found() {
+        let lacks_marker = self.may_found() && lacks_marker(&self.options);
+        if self.may_found() && !lacks_marker {
             self.update(|file| file.acceptor.receive(request))?;
         }
         let (lines, file) = (self.options.lines.clone(), self.file.lock().clone());
-        Ok(Report { id: self.options.id, version: SERVER_VERSION, lines, file })
+        Ok(Report { id: self.options.id, version: SERVER_VERSION, lines, file, lacks_marker })
     }
 
     fn update(&self, change: impl FnOnce(&mut ServerFile)) -> Result<(), MemberError> {

@@ -36,6 +36,9 @@ pub(super) struct Report {
     pub(super) version: u32,
     pub(super) lines: Lines,
     pub(super) file: ServerFile,
+    /// Whether the server has no data, and may not form an ensemble either.
+    #[serde(default)]
+    pub(super) lacks_marker: bool,
 }
 
 /// The reports of the servers that have answered, by their ids.

@@ -12,6 +12,8 @@ pub(crate) struct Options {
     /// All servers, including this one.
     pub(crate) lines: Lines,
     pub(crate) is_standalone: bool,
+    /// Whether this server may form an ensemble only if it has the marker, which is the file `initialize`.
+    pub(crate) needs_marker: bool,
     pub(crate) data_dir: PathBuf,
     pub(crate) log_dir: PathBuf,
     /// Where this server listens for the others. Empty if the file has no lines.

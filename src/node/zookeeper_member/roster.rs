@@ -147,6 +147,7 @@ mod tests {
                     version: 9,
                     lines,
                     file: ServerFile { disk: id, ..ServerFile::default() },
+                    lacks_marker: false,
                 },
             )
         };
