@@ -92,7 +92,11 @@ impl Loaded {
         let builder = ServerConfig::builder_with_provider(self.settings.provider());
         let builder = builder.with_protocol_versions(self.settings.versions())?;
         let builder = match Clients::new(&self.trust, !usage.wants_certificate()) {
-            Some(clients) if self.settings.verify_incoming || usage.wants_certificate() => {
+            Some(mut clients) if self.settings.verify_incoming || usage.wants_certificate() => {
+                if let Usage::Other(_) = usage {
+                    // Java's clients choose among the keys of their store by these names.
+                    clients.name_authorities();
+                }
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
             _ => builder.with_no_client_auth(),

@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::certificate::X509Certificate;
 
+use super::ec_key::with_public_part;
 use super::protocol::{FileRole, Usage};
 use super::settings::Settings;
 
@@ -109,7 +110,8 @@ pub(crate) fn pair(
     let pem = if key_file == cert_file { pem } else { read(key_file, usage, FileRole::Own)? };
     let key = PrivateKeyDer::from_pem_slice(&pem).ok();
     let key = key.ok_or_else(|| TlsError::NoKey(key_file.to_owned()))?;
-    let key = any_supported_type(&key).ok();
+    let completed = || any_supported_type(&with_public_part(&key, chain.first()?)?).ok();
+    let key = any_supported_type(&key).ok().or_else(completed);
     let key = key.ok_or_else(|| TlsError::UnsupportedKey(key_file.to_owned()))?;
     // The comparison of rustls would refuse a certificate of X.509 version 1.
     let both = chain.first().and_then(|own| parse(own)).zip(key.public_key());

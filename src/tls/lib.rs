@@ -5,7 +5,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `settings`, `files` | the options of one protocol; reading certificates and keys |
+//! | `settings`, `files`, `ec_key` | the options of one protocol; reading certificates and keys |
 //! | `credentials` | the certificates in use, their reload, and warnings before they expire |
 //! | `trust`, `admission`, `client` | whether a peer's certificate counts; the settings of a client |
 //! | `protocol` | what differs between protocols, such as the formats of their files |
@@ -18,6 +18,7 @@
 mod admission;
 mod client;
 mod credentials;
+mod ec_key;
 mod explain;
 mod files;
 pub mod issue;

@@ -4,6 +4,7 @@
 //! that is itself among the trusted ones (`openssl req -x509`), and one that a trusted authority has signed
 //! directly, with X.509 version 1 (`openssl x509 -req`) or marked as an authority (`openssl req -x509 -CA`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ use super::client::Expect;
 use super::files::parse;
 
 type Signed = Result<HandshakeSignatureValid, Error>;
+
+/// Maximum size of the names of authorities in a handshake. Java refuses a message above 32 KiB.
+const HINT_BYTES_MAX: usize = 30_000;
 
 /// The trusted authorities.
 #[derive(Debug)]
@@ -151,6 +155,7 @@ pub(crate) struct Clients {
     /// `None` if no trusted certificate is an authority.
     strict: Option<Arc<dyn ClientCertVerifier>>,
     is_mandatory: bool,
+    hints: Vec<DistinguishedName>,
 }
 
 impl Clients {
@@ -159,8 +164,26 @@ impl Clients {
         let provider = Arc::new(ring::default_provider());
         let strict =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider);
-        let clients = Self { trust: Arc::clone(trust), strict: strict.build().ok(), is_mandatory };
+        let clients = Self {
+            trust: Arc::clone(trust),
+            strict: strict.build().ok(),
+            is_mandatory,
+            hints: Vec::new(),
+        };
         (!trust.certificates.is_empty()).then_some(clients)
+    }
+
+    /// Names the trusted authorities to clients, unless they are too many.
+    pub(crate) fn name_authorities(&mut self) {
+        let trusted = self.trust.certificates.iter().filter_map(|certificate| parse(certificate));
+        let names = trusted.map(|parsed| {
+            let name = if parsed.is_ca() { parsed.subject() } else { parsed.issuer() };
+            name.as_raw().to_vec()
+        });
+        let names: BTreeSet<_> = names.collect();
+        if names.iter().map(|name| 2 + name.len()).sum::<usize>() <= HINT_BYTES_MAX {
+            self.hints = names.into_iter().map(DistinguishedName::from).collect();
+        }
     }
 }
 
@@ -169,9 +192,9 @@ impl ClientCertVerifier for Clients {
         self.is_mandatory
     }
 
-    /// With hints, Go's clients would withhold a foreign certificate, and no log could name the cause.
+    /// There are none by default: Go's clients would withhold a foreign certificate, and no log could name the cause.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
+        &self.hints
     }
 
     fn verify_client_cert(
