@@ -64,6 +64,14 @@ async fn stores_are_read_or_refused_with_the_cause() {
         );
     }
     assert!(open(folder, "trust.p12", "ca.crt").unwrap_err().contains("no private key"));
+    assert!(
+        open(folder, "des2.pem", "ca.crt").unwrap_err().contains("encryption is not supported")
+    );
+    assert_eq!(
+        open(folder, "private.pem", "ca.crt").unwrap().credentials().certificate(),
+        certificate
+    );
+    assert!(open(folder, "mismatch.pem", "ca.crt").is_err());
     for (name, step) in [("server.jks", 1), ("server.p12", 199)] {
         let whole = fs::read(folder.join(name)).unwrap();
         for index in (0..whole.len() - 100).step_by(step) {
@@ -109,8 +117,9 @@ async fn java_gets_the_ids_of_its_certificates() {
         (want, "", "[]"),
         (want, "client.secure=false", "[]"),
         (none, "ssl.keyStore.location=admin.pem", "[]"),
-        (want, "ssl.keyStore.location=stranger.pem", "refused"),
-        (need, "ssl.keyStore.location=stranger.pem", "refused"),
+        (want, "ssl.keyStore.location=stranger.pem", "[]"),
+        (want, "ssl.keyStore.location=namesake.pem", "refused"),
+        (need, "ssl.keyStore.location=namesake.pem", "refused"),
         (need, "", "refused"),
     ];
     let logins = cases.map(|(address, properties, _)| format!("{address} {SECURE} {properties}"));

@@ -132,11 +132,18 @@ fn protocol(values: &Values, prefix: &str) -> Result<tls::Settings, ConfigError>
     if values.text(&key).is_some() {
         // The suites of TLS 1.3 are always offered, and those with DHE never.
         let mut names = values.list(&key);
-        names.retain(|name| {
-            !["TLS_AES_", "TLS_CHACHA20_", "TLS_DHE_"].iter().any(|start| name.starts_with(start))
-        });
+        let is_tls13 =
+            |name: &String| name.starts_with("TLS_AES_") || name.starts_with("TLS_CHACHA20_");
+        let has_tls13 = names.iter().any(is_tls13);
+        names.retain(|name| !is_tls13(name) && !name.starts_with("TLS_DHE_"));
         let suites = CipherSuites::named(&names.join(","))
             .map_err(|name| values.invalid(&key, format!("unknown suite {name}")))?;
+        // The server would start, and then refuse every client that has the same list.
+        if !has_tls13 && suites.obsolete.len() == names.len() {
+            let reason = "none of these suites is offered; add one with ECDHE and GCM, such as \
+                TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+            return Err(values.invalid(&key, reason));
+        }
         settings.cipher_suites = Some(suites);
     }
     Ok(settings)

@@ -92,6 +92,7 @@ fn a_wrong_key_is_named() {
         ("forceSync=NO", "in lower case"),
         ("sslQuorum=yes", "expected true or false"),
         ("secureClientPort=2281", "ssl.keyStore.location is not set"),
+        ("secureClientPort=2281\nssl.ciphersuites=TLS_RSA_WITH_AES_128_CBC_SHA", "none of these"),
         ("enforce.auth.enabled=true", "enforce.auth.schemes is not set"),
         ("jute.maxbuffer=50000000", "at most"),
         ("server.2=a:1:2", "no line server.1"),

@@ -33,6 +33,6 @@ pub use auth::{AuthOptions, JaasError, SaslUsers};
 pub use ensemble::{Ensemble, Mode};
 pub use limits::FRAME_BYTES_MAX;
 pub use options::Options;
-pub use secure::{ClientAuth, KeyStore, StoreFormat, Tls, TlsOptions};
+pub use secure::{ClientAuth, KeyStore, StoreFormat, Tls, TlsOptions, follow_files, names_host};
 pub use server::{Load, Server};
 pub use words::{ConnectionStats, WordOptions};

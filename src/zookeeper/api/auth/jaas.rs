@@ -81,7 +81,9 @@ impl<'a> Parser<'a> {
 
     fn skip_comments(&mut self) -> &'a str {
         loop {
-            self.rest = self.rest.trim_start();
+            // Java skips control characters too, such as the Ctrl-Z that `copy a+b` appends.
+            self.rest =
+                self.rest.trim_start_matches(|letter: char| letter < ' ' || letter.is_whitespace());
             let end = match self.rest.split_at_checked(2) {
                 Some(("//", comment)) => comment.split_once('\n'),
                 Some(("/*", comment)) => comment.split_once("*/"),
@@ -165,7 +167,10 @@ mod tests {
             };"#;
         let users = [("bob", "a//\"\\;\tA"), ("a-b", "word")];
         let users = users.map(|(name, password)| (name.to_owned(), password.to_owned()));
-        assert_eq!(SaslUsers::from_jaas(text, "Server"), Ok(SaslUsers::from_iter(users)));
+        assert_eq!(
+            SaslUsers::from_jaas(&format!("{text}\x1a"), "Server"),
+            Ok(SaslUsers::from_iter(users))
+        );
         assert_eq!(SaslUsers::from_jaas(text, "Client"), Err(JaasError::Kerberos));
     }
 

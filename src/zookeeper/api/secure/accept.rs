@@ -56,22 +56,8 @@ impl Tls {
         &self.credentials
     }
 
-    /// Reads the files again whenever they change, and logs each new problem. This never returns.
     pub(crate) async fn follow_files(self) {
-        let mut logged = Vec::new();
-        loop {
-            let credentials = self.credentials.clone();
-            let refresh = move || {
-                credentials.refresh();
-                credentials.warnings()
-            };
-            let warnings = blocking(refresh).await.unwrap_or_default();
-            for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
-                tracing::warn!(port = "zookeeper", "{warning}");
-            }
-            logged = warnings;
-            sleep(REFRESH_PAUSE).await;
-        }
+        follow_files(self.credentials, "zookeeper").await;
     }
 
     /// Makes the handshake, or logs why it has failed.
@@ -104,8 +90,10 @@ impl Tls {
             Err((error, mut stream)) => {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
                 if let Some(tokio_rustls::rustls::Error::NoCertificatesPresented) = inner {
-                    self.credentials
-                        .log_failure(client, "the client has sent no certificate, and needs one");
+                    self.credentials.log_failure(
+                        client,
+                        "the client has sent no certificate, and needs one of a trusted authority",
+                    );
                 } else if let Some(cause) = tls::explain(&error, Peer::Client) {
                     self.credentials.log_failure(client, &cause);
                 }
@@ -118,5 +106,23 @@ impl Tls {
                 None
             }
         }
+    }
+}
+
+/// Reads the files again whenever they change, and logs each new problem. This never returns.
+pub async fn follow_files(credentials: Credentials, port: &'static str) {
+    let mut logged = Vec::new();
+    loop {
+        let credentials = credentials.clone();
+        let refresh = move || {
+            credentials.refresh();
+            credentials.warnings()
+        };
+        let warnings = blocking(refresh).await.unwrap_or_default();
+        for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
+            tracing::warn!(port, "{warning}");
+        }
+        logged = warnings;
+        sleep(REFRESH_PAUSE).await;
     }
 }

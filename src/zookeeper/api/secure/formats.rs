@@ -1,11 +1,10 @@
-//! Reads PKCS #12, JKS, and encrypted keys in PEM.
+//! Reads PKCS #12, and encrypted keys in PEM.
 
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::{KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 use yasna::models::ObjectIdentifier;
 use yasna::{Tag, construct_der};
 
@@ -31,10 +30,12 @@ pub(super) enum StoreError {
     NoKey,
     #[error("it has no trusted certificate; add one with keytool -importcert")]
     NothingTrusted,
-    #[error("it is damaged, or not in PKCS #12: {0}")]
+    #[error(
+        "it is damaged, or not in PKCS #12 with DER ({0}); if Java reads it, copy it with keytool -importkeystore"
+    )]
     Pkcs12(Box<Pkcs12Error>),
-    #[error("it is damaged, or not in JKS: {0}")]
-    Jks(#[from] jks::KeyStoreError),
+    #[error("it is damaged, or not in JKS")]
+    Jks,
 }
 
 impl From<Pkcs12Error> for StoreError {
@@ -88,34 +89,6 @@ pub(super) fn read_pkcs12(content: &[u8], password: &str) -> Result<Entries, Sto
     Ok(entries)
 }
 
-/// `jks::KeyStore::load` is not used. It allocates by the lengths in a file before it verifies the checksum, so a
-/// damaged file would end the process. It also gets passwords wrong that are not ASCII.
-pub(super) fn read_jks(content: &[u8], password: &str) -> Result<Entries, StoreError> {
-    let password: Vec<_> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let (mut body, checksum) = content.split_at(content.len().saturating_sub(SHA1_OUTPUT_LEN));
-    let summed = [&password, jks::common::WHITENER_MESSAGE, body].concat();
-    if digest(&SHA1_FOR_LEGACY_USE_ONLY, &summed).as_ref() != checksum {
-        return Err(StoreError::Password);
-    }
-    let mut decoder = jks::decoder::Decoder::new(&mut body);
-    let (_magic, version, count) = (decoder.read_u32()?, decoder.read_u32()?, decoder.read_u32()?);
-    let mut entries = Entries::default();
-    for _ in 0..count {
-        match decoder.read_entry(version)? {
-            (alias, jks::Entry::PrivateKey(entry)) => {
-                let key =
-                    jks::keyprotector::decrypt(&entry.private_key, &password, <[u8]>::to_vec).ok();
-                let chain = entry.certificate_chain.into_iter().map(|link| link.content).collect();
-                entries.keys.insert(alias, KeyEntry { key, chain });
-            }
-            (_, jks::Entry::TrustedCertificate(entry)) => {
-                entries.trusted.push(entry.certificate.content);
-            }
-        }
-    }
-    Ok(entries)
-}
-
 /// Adds the decrypted key to a text that has an encrypted one.
 pub(super) fn decrypt_pem(text: String, password: &str) -> Result<String, StoreError> {
     let Some((_, rest)) = text.split_once("-----BEGIN ENCRYPTED PRIVATE KEY-----") else {
@@ -127,7 +100,11 @@ pub(super) fn decrypt_pem(text: String, password: &str) -> Result<String, StoreE
     };
     let encoded: String = rest.split('-').take(1).flat_map(str::split_whitespace).collect();
     let encrypted = BASE64_STANDARD.decode(encoded).or(Err(StoreError::Password))?;
-    let keys = Pkcs12Archive::from_pkcs12(&wrap_in_pkcs12(&encrypted), password)?.keys;
+    let keys = match Pkcs12Archive::from_pkcs12(&wrap_in_pkcs12(&encrypted), password) {
+        // An unknown cipher is reported in this way, such as the Triple DES of `openssl req`.
+        Err(Pkcs12Error::DerError(_)) => return Err(StoreError::Encryption),
+        archive => archive?.keys,
+    };
     Ok(tls::labelled_pem("PRIVATE KEY", keys.first().ok_or(StoreError::NoKey)?.key.as_der())
         + &text)
 }

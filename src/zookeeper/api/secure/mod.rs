@@ -5,9 +5,12 @@
 
 mod accept;
 mod formats;
+mod java_store;
+mod names;
 mod options;
 mod store;
 
-pub use accept::Tls;
+pub use accept::{Tls, follow_files};
+pub use names::names_host;
 pub use options::{ClientAuth, TlsOptions};
 pub use store::{KeyStore, StoreFormat};

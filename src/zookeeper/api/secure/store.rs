@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use tls::{FileRole, labelled_pem, pem};
 
-use super::formats::{Entries, StoreError, decrypt_pem, read_jks, read_pkcs12};
+use super::formats::{Entries, StoreError, decrypt_pem, read_pkcs12};
+use super::java_store::read_jks;
 
 /// A file with a key and its certificates, or with trusted certificates.
 #[derive(Clone, PartialEq, Eq)]
