@@ -1,5 +1,6 @@
-//! `portolan zookeeper import`, from the real ZooKeeper.
+//! `portolan zookeeper import`, from the real ZooKeeper and from an agent's port with TLS.
 
+use std::fs;
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
@@ -7,9 +8,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use zookeeper_proto::{Acl, Client, Create, CreateMode, ErrorCode, Id, Op, Request, take_frame};
 
-use super::ensemble::Ensemble;
+use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port};
 use super::real::Release;
-use crate::harness::{command, is_consul};
+use super::security::standalone;
+use crate::harness::{Agent, command, free_address, is_consul};
 
 const ALICE: &str = "-digest=alice:secret";
 const BOB: &str = "-digest=bob:secret";
@@ -155,4 +157,76 @@ async fn an_older_agent_is_found_before_the_source_is_read() {
         ended = axum::serve(listener, older) => panic!("{ended:?}"),
         outcome = command(&args, &[]) => assert_refused(outcome, "Upgrade and restart"),
     }
+}
+
+/// Writes `NAME.pem` for each name. As in ZooKeeper's manual, a certificate is self-signed and has only a common name.
+fn self_signed(names: &[&str]) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for name in names {
+        let (key, mut parameters) =
+            (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+        parameters.distinguished_name.push(rcgen::DnType::CommonName, format!("*.{name}.test"));
+        let text = [key.serialize_pem(), parameters.self_signed(&key).unwrap().pem()].concat();
+        fs::write(folder.path().join(format!("{name}.pem")), text).unwrap();
+    }
+    folder
+}
+
+#[tokio::test]
+async fn an_agents_port_with_tls_and_the_import_verify_each_other() {
+    if is_consul() {
+        return;
+    }
+    let files = self_signed(&["server", "client"]);
+    let [server, client] =
+        ["server", "client"].map(|name| format!("{}/{name}.pem", files.path().display()));
+    let section = |more: &str| {
+        format!(r#"zookeeper {{ tls {{ cert_file = "{server}" key_file = "{server}" {more} }} }}"#)
+    };
+    let mutual =
+        Agent::dev_with(&[ZOOKEEPER_PORT, &section(&format!("ca_file = {client:?}"))]).await;
+    let one_way = Agent::dev_with(&[ZOOKEEPER_PORT, &section("")]).await;
+    let ours = Ensemble::start(1, &[]).await;
+    let trusts =
+        |file: &str, name: &str| format!("-source-ca-file={file} -source-server-name={name}");
+    let right = trusts(&server, "a.server.test");
+    let shows = |file: &str| format!("{right} -source-cert={file} -source-key={file}");
+    for (agent, flags, expected) in [
+        (&one_way, right.clone(), "Imported 4 nodes"),
+        (&one_way, String::new(), "may need TLS"),
+        (&one_way, format!("-source-ca-file={server}"), "is not for 127."),
+        (&one_way, trusts(&server, "a.b.server.test"), "is not for a.b."),
+        (
+            &one_way,
+            trusts(&client, "a.server.test"),
+            "server's certificate is signed by an unknown",
+        ),
+        (&mutual, shows(&client), "Imported 4 nodes"),
+        (&mutual, shows(&server), "client's certificate is signed by an unknown"),
+        (&mutual, right.clone(), "requires a client certificate"),
+    ] {
+        wait_for_port(address_of(agent)).await;
+        let flags: Vec<_> = flags.split_whitespace().chain(["-overwrite"]).collect();
+        let (code, text) = import(&ours, address_of(agent), &flags).await;
+        assert!(text.contains(expected), "{flags:?}: {text}");
+        assert_eq!(code == 0, expected.starts_with("Imported"));
+    }
+}
+
+#[tokio::test]
+async fn a_required_login_is_named_and_may_be_in_a_file_from_windows() {
+    if is_consul() {
+        return;
+    }
+    let (source, files) = (SocketAddr::from((free_address(), 2181)), tempfile::tempdir().unwrap());
+    let keys = "enforce.auth.enabled=true\nenforce.auth.schemes=digest";
+    let (_source, ours) =
+        tokio::join!(standalone(source, files.path(), keys), Ensemble::start(1, &[]));
+    let own = Acl { perms: Acl::ALL, id: Id::new("auth", "") };
+    connect(source, &["alice"]).await.set_acl("/", vec![own]).await.unwrap();
+    assert_refused(import(&ours, source, &[]).await, "requires a login");
+    let file = files.path().join("login");
+    fs::write(&file, "\u{feff}alice:secret\r\n").unwrap();
+    let (code, text) = import(&ours, source, &[&format!("-digest=@{}", file.display())]).await;
+    assert_eq!(code, 0, "{text}");
 }

@@ -33,6 +33,11 @@ pub(super) enum CopyError {
     Invalid(String, ErrorCode),
     #[error("the tree is larger than {} GiB", SPACE_BYTES_MAX >> 30)]
     TooLarge,
+    #[error(
+        "ZooKeeper requires a login, and the import has only -digest and -source-cert. If it requires SASL, restart \
+         one of its servers without sessionRequireClientSASLAuth and enforce.auth.enabled, and import from that"
+    )]
+    LoginRequired,
     #[error("ZooKeeper no longer answers")]
     Silent,
     #[error(transparent)]
@@ -142,7 +147,7 @@ async fn verify(client: &mut Connection, copied: &[(String, Stat)]) -> Result<()
 /// A follower of ZooKeeper may lack the newest writes until it is asked to catch up.
 async fn catch_up(client: &mut Connection) -> Result<(), CopyError> {
     client.send(&Request::Sync { path: "/".to_owned() });
-    answer(client).await?.map_err(ClientError::Refused)?;
+    answer(client).await?.map_err(|code| failure("/".to_owned(), Some(code)))?;
     Ok(())
 }
 
@@ -156,6 +161,7 @@ async fn answer(client: &mut Connection) -> Result<Answer, CopyError> {
 fn failure(path: String, code: Option<ErrorCode>) -> CopyError {
     match code {
         Some(ErrorCode::NoAuth) => CopyError::Unreadable(path),
+        Some(ErrorCode::SessionClosedRequireAuth) => CopyError::LoginRequired,
         Some(ErrorCode::NoNode) => CopyError::Changed(path),
         other => other.map_or(ClientError::Unexpected, ClientError::Refused).into(),
     }

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use tls::{Expect, Settings};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use tls::{Expect, Peer, Settings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use zookeeper_proto::{Client, ConnectRequest, Request};
+use zookeeper_proto::{Client, ClientError, ConnectRequest, Request};
 
 use crate::cli::input::read_input;
 
@@ -42,6 +42,9 @@ pub(super) struct Source {
     /// Key of that certificate, in PEM.
     #[arg(long = "source-key", value_name = "path")]
     key: Option<PathBuf>,
+    /// The name in ZooKeeper's certificate, if it is not the HOST.
+    #[arg(long = "source-server-name", value_name = "name")]
+    certified_name: Option<String>,
 }
 
 impl Source {
@@ -54,10 +57,15 @@ impl Source {
         let (logins, connector) = (self.logins()?, self.connector()?);
         let mut failures = Vec::new();
         for address in addresses.split(',').map(str::trim) {
-            let opening = Box::pin(open(address, connector.as_ref(), &logins));
+            let opening = Box::pin(open(
+                address,
+                connector.as_ref(),
+                self.certified_name.as_deref(),
+                &logins,
+            ));
             match timeout(CONNECT_TIMEOUT, opening).await.ok().context("no answer").flatten() {
                 Ok(client) => return Ok(client),
-                Err(error) => failures.push(format!("{address}: {error:#}")),
+                Err(error) => failures.push(format!("{address}: {}", cause(&error))),
             }
         }
         bail!("Error connecting to ZooKeeper at {}", failures.join("; "))
@@ -72,7 +80,8 @@ impl Source {
     fn logins(&self) -> Result<Vec<String>> {
         let mut logins = Vec::new();
         for flag in &self.digest {
-            let text = String::from_utf8(read_input(flag)?).context("-digest must be UTF-8")?;
+            let text = base::encoding::decode_text(read_input(flag)?)
+                .map_err(|why| anyhow!("-digest: {why}"))?;
             logins.extend(text.lines().filter(|line| !line.is_empty()).map(str::to_owned));
         }
         ensure!(
@@ -87,33 +96,53 @@ impl Source {
             self.certificate.is_some() == self.key.is_some(),
             "-source-cert and -source-key need each other"
         );
-        if !self.uses_tls && self.authority.is_none() && self.certificate.is_none() {
+        if !self.uses_tls
+            && self.authority.is_none()
+            && self.certificate.is_none()
+            && self.certified_name.is_none()
+        {
             return Ok(None);
         }
         let [ca_file, cert_file, key_file] =
             [&self.authority, &self.certificate, &self.key].map(Clone::clone);
         let settings = Settings { ca_file, cert_file, key_file, ..Settings::default() };
+        // `open` checks the name, by ZooKeeper's rules.
         let mut config = tls::client_config(
             &settings,
             webpki_root_certs::TLS_SERVER_ROOT_CERTS,
-            Expect::DialledName,
+            Expect::AnyName,
         )?;
         config.alpn_protocols.clear();
         Ok(Some(Arc::new(config).into()))
     }
 }
 
+fn cause(error: &anyhow::Error) -> String {
+    let explained = match error.downcast_ref() {
+        Some(ClientError::Io(inner)) => tls::explain(inner, Peer::Server),
+        _ => tls::explain(&**error, Peer::Server),
+    };
+    explained.unwrap_or_else(|| format!("{error:#}"))
+}
+
 async fn open(
     address: &str,
     connector: Option<&TlsConnector>,
+    certified_name: Option<&str>,
     logins: &[String],
 ) -> Result<Connection> {
     let (host, _) = address.rsplit_once(':').context("the address needs a port, such as 2181")?;
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     let stream: Box<dyn Stream> = if let Some(connector) = connector {
-        let name = host.trim_matches(['[', ']']).to_owned().try_into()?;
-        Box::new(connector.connect(name, socket).await?)
+        let name = certified_name.unwrap_or_else(|| host.trim_matches(['[', ']']));
+        let stream = connector.connect(name.to_owned().try_into()?, socket).await?;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        ensure!(
+            certificate.is_some_and(|certificate| zookeeper_api::names_host(certificate, name)),
+            "the server's certificate is not for {name}; give its name with -source-server-name"
+        );
+        Box::new(stream)
     } else {
         Box::new(socket)
     };
