@@ -314,4 +314,7 @@ async fn ssl_quorum_admits_only_certificates_for_the_listed_hosts() {
     assert!(b.has("/secret").await);
     a.logs("names neither its host nor its address").await;
     c.logs("trust each other").await;
+    a.answers("mntr", "zk_quorum_size\t2\n").await;
+    fs::write(a.path("own.pem"), "damaged").unwrap();
+    a.logs("the previous certificates stay in use").await;
 }

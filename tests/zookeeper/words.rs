@@ -92,6 +92,7 @@ async fn allowed_words_show_the_roles_and_the_loss_of_the_quorum() {
     shows(follower, "srvr", "Mode: follower\n").await;
     expect(follower, "stat", "stat is not executed because it is not in the whitelist.\n").await;
     ensemble.kill((leader + 2) % 3).await;
+    shows(ensemble.address(leader), "mntr", "zk_followers\t1\nzk_synced_followers\t1\n").await;
     ensemble.kill(leader).await;
     shows(follower, "mntr", "This ZooKeeper instance is not currently serving requests\n").await;
     expect(follower, "isro", "null").await;

@@ -1,10 +1,15 @@
 //! The servers of a cluster as the ensemble that ZooKeeper's clients see.
 
+use std::time::Duration;
+
 use acl::Resolver;
 use zookeeper_api::{Ensemble, Mode};
 
 use crate::model::Space;
 use crate::replica::Replica;
+
+/// The leader counts a follower that has answered within this time.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The servers in Raft's membership.
 pub(super) struct ServerEnsemble {
@@ -20,6 +25,16 @@ pub(super) struct ServerEnsemble {
 /// Shortens a server's number in Raft, because some clients read it as Java's `int`.
 fn short_id(number: u64) -> u64 {
     number & 0x7fff_ffff
+}
+
+/// The number of servers that follow this leader, and of the voters among them. Solr reports a broken ensemble
+/// if a dead server is counted.
+pub(in crate::node) fn count_followers(replica: &Replica) -> Option<(usize, usize)> {
+    let mut servers = replica.health_if_leader()?;
+    servers.retain(|server| {
+        !server.leader && server.last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
+    });
+    Some((servers.len(), servers.iter().filter(|server| server.voter).count()))
 }
 
 impl Ensemble for ServerEnsemble {
@@ -53,12 +68,7 @@ impl Ensemble for ServerEnsemble {
     }
 
     fn followers(&self) -> Option<(usize, usize)> {
-        let servers = self.replica.health_if_leader()?;
-        let others = servers.iter().filter(|server| !server.leader);
-        Some((
-            others.clone().count(),
-            others.filter(|server| server.voter && server.healthy).count(),
-        ))
+        count_followers(&self.replica)
     }
 
     fn settings(&self) -> Vec<(String, String)> {

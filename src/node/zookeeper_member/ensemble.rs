@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use zookeeper_api::{Ensemble, Mode};
 
 use super::local::LocalServer;
+use crate::node::zookeeper::count_followers;
 use crate::replica::ExplicitReplica;
-
-/// The leader counts a follower that has answered within this time.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// A server with its replica.
 pub(super) struct RosterEnsemble {
@@ -52,11 +49,7 @@ impl Ensemble for RosterEnsemble {
     }
 
     fn followers(&self) -> Option<(usize, usize)> {
-        let mut servers = self.server.replica.health_if_leader()?;
-        servers.retain(|server| {
-            !server.leader && server.last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
-        });
-        Some((servers.len(), servers.iter().filter(|server| server.voter).count()))
+        count_followers(&self.server.replica)
     }
 
     fn settings(&self) -> Vec<(String, String)> {

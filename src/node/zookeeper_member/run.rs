@@ -110,6 +110,12 @@ async fn serve_peers(peers: &PeerServer, runtime: &Handle) -> Result<(), MemberE
         local.is_reachable.send_replace(true);
         return Ok(());
     }
+    if let Some(quorum) = &local.options.quorum_tls {
+        peers.tasks.spawn_until_shutdown(zookeeper_api::follow_files(
+            quorum.credentials.clone(),
+            "quorum",
+        ));
+    }
     let serve = |socket| {
         peers.tasks.spawn_until_shutdown(peers.clone().run(socket));
         local.is_reachable.send_replace(true);

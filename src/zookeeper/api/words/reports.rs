@@ -99,9 +99,9 @@ fn add_ensemble(server: &Server, report: &mut Report) {
         Mode::Observer => ("observing", None),
     };
     report.add("zk_peer_state", format!("{state} - broadcast"));
-    let members = ensemble.config().lines().filter(|line| line.starts_with("server.")).count();
-    if members > 0 {
-        report.add("zk_quorum_size", members);
+    let voters = ensemble.config().matches(":participant").count();
+    if voters > 0 {
+        report.add("zk_quorum_size", voters);
     }
     if let Some((all, synced)) = followers {
         report.add("zk_learners", all);
