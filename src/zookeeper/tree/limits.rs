@@ -1,9 +1,9 @@
 //! The bounds of the tree. All servers must agree on them, so a change needs a new version of the operations.
 
 /// The number of sessions. Those that exist can always reconnect.
-pub const SESSIONS_MAX: usize = 200_000;
+pub const SESSIONS_MAX: usize = if cfg!(test) { 1_000 } else { 200_000 };
 /// The number of nodes. The quota of bytes usually comes first.
-pub const NODES_MAX: usize = 50_000_000;
+pub const NODES_MAX: usize = if cfg!(test) { 1_000 } else { 50_000_000 };
 /// The default for the size of all nodes, in bytes. They are in the memory of every server.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// The length of a path, in bytes.

@@ -163,3 +163,41 @@ impl State {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use base::model::ClusterTime;
+    use base::space::Machine as _;
+    use zookeeper_tree::{Connect, Operation, Reply};
+
+    use super::*;
+
+    fn connect(tree: &mut Tree, connect: Connect) -> SessionKey {
+        let operation = Operation::Connect(vec![connect]).encode();
+        let reply = tree.apply(&operation, ClusterTime(0), &mut Vec::new());
+        let Some(Reply::Connected(keys)) = Reply::decode(&reply) else { panic!("wrong reply") };
+        keys[0].unwrap()
+    }
+
+    #[test]
+    fn a_gap_in_the_events_ends_only_the_connections_that_it_may_concern() {
+        let (hub, mut tree, password, timeout_ms) =
+            (Hub::default(), Tree::default(), [7; 16], 4000);
+        let [watching, moved, other] = std::array::from_fn(|_| {
+            let session = connect(&mut tree, Connect::Open { password, timeout_ms });
+            let mailbox = Arc::new(Mailbox::new(session));
+            hub.join(&tree, &mailbox).unwrap();
+            mailbox
+        });
+        assert!(hub.add(watching.session, &[Kind::Data], "/a", 1));
+        connect(&mut tree, Connect::Attach { id: moved.session.id, password, timeout_ms });
+
+        // A tree that comes from a snapshot has no events.
+        let mut loaded = Tree::default();
+        tree.rows().for_each(|(name, value)| loaded.load(&name, &value).unwrap());
+        hub.advance(&loaded);
+        assert!(matches!(watching.check(), Err(Ending::MissedEvents)));
+        assert!(matches!(moved.check(), Err(Ending::SessionMoved)));
+        other.check().unwrap();
+    }
+}
