@@ -52,7 +52,13 @@ async fn a_bad_request_ends_only_its_connection_and_the_log_says_why() {
     assert_closed(&mut client).await;
 
     client = resume().await;
-    client.call(&get("/", true)).await.unwrap();
+    // The watches of a client that reconnects may exceed the limit for a request.
+    let watches = SetWatches {
+        relative_zxid: i64::MAX,
+        data: vec!["/".into(); 1000],
+        ..SetWatches::default()
+    };
+    client.call(&Request::SetWatches(Box::new(watches))).await.unwrap();
     client.call(&get("/", true)).await.unwrap();
     assert_eq!(
         client.call(&get("/zookeeper", true)).await.unwrap_err().code(),

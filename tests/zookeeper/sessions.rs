@@ -40,6 +40,7 @@ async fn handshakes_negotiate_and_only_silent_sessions_expire() {
     let mut observer =
         connect(ConnectRequest { read_only: None, ..ConnectRequest::new(i32::MAX) }).await.unwrap();
     assert_eq!((observer.session().timeout_ms, observer.session().read_only), (40_000, None));
+    let mut late = connect(ConnectRequest::new(12_000)).await.unwrap();
 
     let guess = ConnectRequest { password: Bytes::from_static(&[7; 16]), ..observer.resumption() };
     assert_eq!(connect(guess).await.unwrap_err().code(), Some(ErrorCode::SessionExpired));
@@ -62,6 +63,10 @@ async fn handshakes_negotiate_and_only_silent_sessions_expire() {
         }
     };
     assert_eq!(event.kind, EventKind::Deleted);
+    // More than a third of the timeout has passed, so this ping can't be answered at once.
+    for sent in [Request::WhoAmI, Request::Ping].map(|next| late.send(&next)) {
+        assert_eq!(late.reply().await.unwrap().xid, sent);
+    }
     assert_closed(&mut silent).await;
     assert_eq!(
         connect(silent.resumption()).await.unwrap_err().code(),
@@ -92,7 +97,7 @@ async fn a_session_survives_a_move_a_pause_an_election_and_a_restart() {
     let (survivor, third) = ((leader + 1) % 3, (leader + 2) % 3);
     resume(ensemble.address(leader), &short).await;
     ensemble.kill(leader).await;
-    let mut client = resume(ensemble.address(survivor), &short).await;
+    let mut client = resume(ensemble.address(survivor), &long).await;
 
     // Without a quorum, a ping overtakes the read, which never gets a stale answer.
     ensemble.kill(third).await;

@@ -54,6 +54,10 @@ pub(crate) enum Ending {
     TooManyWatches,
     #[error("the client reads the events of its watches too slowly")]
     SlowReader,
+    #[error(
+        "the buffers of all connections have reached their limit, and this client's are the largest"
+    )]
+    BuffersFull,
     #[error("this server has skipped changes that the client may be watching")]
     MissedEvents,
 }

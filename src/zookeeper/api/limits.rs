@@ -4,6 +4,9 @@ use std::time::Duration;
 
 /// The highest limit for the length of a request, in bytes. A request must fit one command of the log.
 pub const FRAME_BYTES_MAX: usize = 3 << 20;
+/// Maximum length of a `setWatches`, in bytes. The C client sends all its watches in one, and reconnects forever if
+/// that is refused (ZOOKEEPER-706). Writes wait while the watches are set.
+pub(crate) const SET_WATCHES_BYTES_MAX: usize = 8 << 20;
 /// Maximum length of a connection's first frame, in bytes. Clients send 45.
 pub(crate) const HANDSHAKE_BYTES_MAX: usize = 1024;
 /// How long TLS, the opening of a session, or a four-letter word may each take.
@@ -21,6 +24,10 @@ pub(crate) const UNSENT_BYTES_MAX: usize = 128 << 10;
 pub(crate) const CONGESTED_BYTES_MAX: usize = 32 << 20;
 /// The bytes of unsent events at which a connection ends. Events can't wait at their source, as requests do.
 pub(crate) const EVENT_BYTES_MAX: usize = 32 << 20;
+/// Maximum bytes of requests, replies and events that wait in all connections together.
+pub(crate) const BUFFER_BYTES_MAX: usize = 1 << 30;
+/// A connection's buffers count for that limit in whole units of this many bytes.
+pub(crate) const BUFFER_UNIT_BYTES: usize = 64 << 10;
 /// Maximum length of the reply to a `multiRead`, in bytes. A short request can name a large node many times.
 pub(crate) const MULTI_READ_BYTES_MAX: usize = 64 << 20;
 /// Maximum memory for the watches of all connections, in bytes. One connection may have a quarter.

@@ -102,6 +102,10 @@ impl Mailbox {
         self.deliver(|content| content.written = Some(written));
     }
 
+    pub(crate) fn event_bytes(&self) -> usize {
+        self.content.lock().event_bytes
+    }
+
     pub(crate) fn take_written(&self) -> Option<Vec<Written>> {
         self.content.lock().written.take()
     }

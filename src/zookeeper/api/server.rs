@@ -16,7 +16,7 @@ use zookeeper_tree::Tree;
 use crate::admission::{Admitted, Connections};
 use crate::cluster::{Barriers, Connects, Renewals, Writes};
 use crate::config_node::ConfigNode;
-use crate::connection::{self, Peer};
+use crate::connection::{self, Budget, Peer};
 use crate::ending::ClientLog;
 use crate::limits::LEADERLESS_MAX;
 use crate::watches::Hub;
@@ -38,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) ensemble: Arc<dyn Ensemble>,
     pub(crate) options: Options,
     pub(crate) hub: Hub,
+    pub(crate) budget: Budget,
     pub(crate) barriers: Barriers,
     pub(crate) writes: Writes,
     pub(crate) connects: Connects,
@@ -80,6 +81,7 @@ impl Server {
             ensemble,
             options,
             hub: Hub::default(),
+            budget: Budget::default(),
             barriers: Barriers::default(),
             writes: Writes::default(),
             connects: Connects::default(),

@@ -1,14 +1,17 @@
 //! Opens and moves many sessions with one command.
 
 use base::space::Replicated;
+use base::time;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use zookeeper_tree::{Connect, ConnectRefusal, Operation, Reply, SessionKey, Tree};
 
 use super::queue::Queue;
 use crate::ending::Ending;
 use crate::limits::COMMAND_SESSIONS_MAX;
 
-type Outcome = Result<SessionKey, Ending>;
+/// The session, and when its command was sent. Its timeout began no earlier.
+type Outcome = Result<(SessionKey, Instant), Ending>;
 
 #[derive(Default)]
 pub(crate) struct Connects(Queue<(Connect, oneshot::Sender<Outcome>)>);
@@ -46,6 +49,7 @@ async fn commit(
     tree: &dyn Replicated<Tree>,
     requests: Vec<Connect>,
 ) -> Result<Vec<Outcome>, Ending> {
+    let sent = time::now();
     let reply = tree.write_urgently(Operation::Connect(requests).encode()).await?;
     let Some(Reply::Connected(results)) = Reply::decode(&reply) else {
         return Err(Ending::InvalidReply);
@@ -55,5 +59,5 @@ async fn commit(
         ConnectRefusal::Expired => Ending::SessionEnded,
         ConnectRefusal::TooManySessions => Ending::TooManySessions,
     };
-    Ok(results.into_iter().map(|result| result.map_err(ending)).collect())
+    Ok(results.into_iter().map(|result| result.map(|key| (key, sent)).map_err(ending)).collect())
 }

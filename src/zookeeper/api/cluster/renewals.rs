@@ -1,8 +1,11 @@
 //! Renews the sessions whose clients have sent something.
 //!
-//! A ping is answered at once, and its renewal is committed a moment later. A server that is cut off must not go on
-//! like that, or its client would trust a lock that the others have given away. So a connection ends when its renewal
-//! has waited for half of the session's timeout. Clients ping after a third, so they learn it before the expiry.
+//! A ping is usually answered at once, and its renewal is committed a moment later. A server that is cut off must not
+//! go on like that, or its client would trust a lock that the others have given away. Two rules prevent it:
+//!
+//! - A client trusts a reply for two thirds of its timeout. So a ping waits for its renewal unless the session is sure
+//!   to last that long. This rule also holds if the client never sees the end of its connection.
+//! - A connection ends when its renewal has waited for half of the timeout, or when the session is about to expire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +19,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
+use zookeeper_tree::limits::SESSION_SLACK_MS;
 use zookeeper_tree::{Operation, Tree};
 
 use crate::ending::Ending;
@@ -28,6 +32,8 @@ const RENEWALS_PER_TIMEOUT: u32 = 8;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A renewal is sent again after this time, because a leader that hangs may have been replaced.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The part of a session's slack that this server relies on. The rest is for the delays of reviews and replies.
+const SLACK: Duration = Duration::from_millis(SESSION_SLACK_MS / 2);
 
 /// Whether a client has shown a sign of life since the last review.
 #[derive(Default)]
@@ -47,9 +53,16 @@ struct Session {
     renewed: Instant,
     /// The first and the last sign of life that no renewal covers yet.
     uncovered: Option<(Instant, Instant)>,
+    /// Whether the next renewal must wake the connection.
+    has_waiting_ping: bool,
 }
 
 impl Session {
+    /// The session can't expire before this time.
+    fn safe_until(&self) -> Instant {
+        self.renewed + self.timeout + SLACK
+    }
+
     fn is_due(&self, now: Instant) -> bool {
         self.uncovered.is_some()
             && now >= self.renewed + INTERVAL_MAX.min(self.timeout / RENEWALS_PER_TIMEOUT)
@@ -62,7 +75,7 @@ impl Session {
             self.uncovered.get_or_insert((now, now)).1 = now;
         }
         match self.uncovered {
-            Some((first, _)) if now > first + self.timeout / 2 => {
+            Some((first, _)) if now > self.safe_until().min(first + self.timeout / 2) => {
                 self.mailbox.end(Ending::NoLeader);
             }
             None if now > self.renewed + self.timeout * 2 => self.mailbox.end(Ending::Silent),
@@ -79,18 +92,44 @@ pub(crate) struct Renewals {
 }
 
 impl Renewals {
-    /// Adds a session that was just opened or moved.
-    pub(crate) fn add(&self, mailbox: &Arc<Mailbox>, timeout: Duration) -> Arc<Activity> {
+    /// Adds a session that was opened or moved by a command that was sent after `renewed`.
+    pub(crate) fn add(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        timeout: Duration,
+        renewed: Instant,
+    ) -> Arc<Activity> {
         let (key, activity) = (mailbox.session, Arc::<Activity>::default());
         let mut sessions = self.sessions.lock();
         if sessions.get(&key.id).is_none_or(|other| other.mailbox.session.epoch < key.epoch) {
             let (mailbox, activity) = (Arc::clone(mailbox), Arc::clone(&activity));
             sessions.insert(
                 key.id,
-                Session { mailbox, activity, timeout, renewed: time::now(), uncovered: None },
+                Session {
+                    mailbox,
+                    activity,
+                    timeout,
+                    renewed,
+                    uncovered: None,
+                    has_waiting_ping: false,
+                },
             );
         }
         activity
+    }
+
+    /// Whether the session outlasts the client's trust in a reply. If not, a renewal starts and wakes the connection.
+    pub(crate) fn may_answer_ping(&self, id: i64) -> bool {
+        let mut sessions = self.sessions.lock();
+        let Some(session) = sessions.get_mut(&id) else { return false };
+        let now = time::now();
+        if now + session.timeout * 2 / 3 <= session.safe_until() {
+            return true;
+        }
+        session.has_waiting_ping = true;
+        session.uncovered.get_or_insert((now, now));
+        self.due.notify_one();
+        false
     }
 
     /// Collects the signs of life.
@@ -142,7 +181,28 @@ impl Renewals {
                 session.renewed = session.renewed.max(sent);
                 let later = session.uncovered.filter(|(_, last)| *last > sent);
                 session.uncovered = later.map(|(first, last)| (first.max(sent), last));
+                if std::mem::take(&mut session.has_waiting_ping) {
+                    session.mailbox.waker.wake();
+                }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zookeeper_tree::SessionKey;
+
+    use super::*;
+
+    #[test]
+    fn an_old_renewal_first_stops_pings_and_then_ends_the_connection() {
+        for (age, expected) in [(10, (true, true)), (20, (false, true)), (41, (false, false))] {
+            let mailbox = Arc::new(Mailbox::new(SessionKey { id: 1, epoch: 1 }));
+            let (renewals, renewed) = (Renewals::default(), time::now() - Duration::from_secs(age));
+            renewals.add(&mailbox, Duration::from_secs(40), renewed).record();
+            renewals.review();
+            assert_eq!((renewals.may_answer_ping(1), mailbox.check().is_ok()), expected, "{age} s");
         }
     }
 }

@@ -9,7 +9,7 @@ use zookeeper_tree::Write;
 
 use crate::cluster::Ticket;
 use crate::ending::{Ending, shortened};
-use crate::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX};
+use crate::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, SET_WATCHES_BYTES_MAX};
 
 /// An empty backlog keeps room for this many requests.
 const IDLE_CAPACITY: usize = 4;
@@ -44,7 +44,11 @@ impl Entry {
         arrived: Instant,
         barrier: impl FnOnce() -> Ticket,
     ) -> Result<Option<Self>, Ending> {
-        let body = match take_frame(input, limit) {
+        let frame = match take_frame(input, limit) {
+            Err(_) if may_be_set_watches(input) => take_frame(input, SET_WATCHES_BYTES_MAX),
+            other => other,
+        };
+        let body = match frame {
             Ok(Some(body)) => body,
             Ok(None) => return Ok(None),
             Err(error) => return Err(explain(error, input)),
@@ -65,6 +69,12 @@ impl Entry {
         };
         Ok(Some(Self { header, work, bytes: body.len() }))
     }
+}
+
+/// The operation follows the length and the xid, and may not have arrived yet.
+fn may_be_set_watches(frame: &[u8]) -> bool {
+    let codes = [OpCode::SetWatches, OpCode::SetWatches2].map(|opcode| opcode.code().to_be_bytes());
+    frame.get(8..).and_then(<[u8]>::first_chunk).is_none_or(|code| codes.contains(code))
 }
 
 fn explain(error: DecodeError, frame: &[u8]) -> Ending {

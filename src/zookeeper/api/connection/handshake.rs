@@ -70,7 +70,9 @@ pub(crate) async fn serve(server: &Server, stream: &mut dyn Stream, peer: Peer<'
         Err(ending) => ending,
     };
     server.shared.log.closed(client, &ending);
-    let _closed = timeout(CLOSE_TIMEOUT, wire.close()).await;
+    if !matches!(ending, Ending::BuffersFull) {
+        let _closed = timeout(CLOSE_TIMEOUT, wire.close()).await;
+    }
 }
 
 /// Answers the first frame, or a four-letter word in its place.
@@ -153,12 +155,12 @@ async fn attach<'a>(
     } else {
         Connect::Attach { id, password, timeout_ms }
     };
-    let session = shared.connects.connect(connect).await?;
+    let (session, sent) = shared.connects.connect(connect).await?;
     let mailbox = Arc::new(Mailbox::new(session));
     shared.hub.join(&shared.tree.read(), &mailbox)?;
     let timeout = Duration::from_millis(timeout_ms.into());
     stats.set_session(session.id, timeout);
-    let activity = shared.renewals.add(&mailbox, timeout);
+    let activity = shared.renewals.add(&mailbox, timeout, sent);
     let response = ConnectResponse {
         timeout_ms: negotiated,
         session_id: session.id,

@@ -10,6 +10,7 @@
 //! - A client that doesn't read its replies gets no more. Its requests wait, and at a limit they are no longer read.
 
 mod backlog;
+mod budget;
 mod handshake;
 mod pipeline;
 mod reads;
@@ -17,4 +18,5 @@ mod responder;
 mod wire;
 mod writes;
 
+pub(crate) use budget::Budget;
 pub(crate) use handshake::{Peer, serve};

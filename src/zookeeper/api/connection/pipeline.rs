@@ -8,6 +8,7 @@ use zookeeper_proto::{ErrorCode, Id, OpCode, Request};
 use zookeeper_tree::{Batch, Write, Written};
 
 use super::backlog::{Backlog, Entry, Header, Work};
+use super::budget::Share;
 use super::handshake::{Attachment, Peer};
 use super::reads::sets_watch;
 use super::responder::Responder;
@@ -20,6 +21,7 @@ use crate::limits::{COMMAND_BYTES, CONGESTED_BYTES_MAX};
 pub(super) struct Pipeline<'a, 's> {
     client: Responder<'a, 's>,
     backlog: Backlog,
+    share: Share<'a>,
     /// The batch that is under way.
     sent: Vec<SentWrite>,
     /// Its results, while they wait for their events.
@@ -36,6 +38,7 @@ pub(super) struct Pipeline<'a, 's> {
 impl<'a, 's> Pipeline<'a, 's> {
     pub(super) fn new(session: Attachment<'a>, peer: Peer<'a>, wire: &'a mut Wire<'s>) -> Self {
         Self {
+            share: session.shared.budget.share(&session.mailbox),
             client: Responder { session, peer, wire },
             backlog: Backlog::default(),
             sent: Vec::new(),
@@ -73,8 +76,16 @@ impl<'a, 's> Pipeline<'a, 's> {
         if (was_full && !self.is_full()) || (was_congested && !self.client.wire.is_congested()) {
             context.waker().wake_by_ref();
         }
+        self.share.set(self.buffered_bytes());
         let is_idle = flushed.is_ready() && self.sent.is_empty() && self.backlog.first().is_none();
         self.end_of_input.take_if(|_| is_idle).map_or(Ok(()), Err)
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        let Responder { session, wire, .. } = &self.client;
+        // Connections share their events, so these count only for a client that doesn't keep up.
+        let events = if wire.is_congested() { session.mailbox.event_bytes() } else { 0 };
+        wire.input.len() + self.backlog.memory() + wire.output.len() + events
     }
 
     fn is_full(&self) -> bool {
@@ -119,7 +130,9 @@ impl<'a, 's> Pipeline<'a, 's> {
             self.last_ticket = ticket.unwrap_or(self.last_ticket);
             self.client.peer.stats.received(&shared.statistics);
             match entry.header.opcode {
-                Some(OpCode::Ping) => self.client.answer_locally(entry.header, &Request::Ping)?,
+                Some(OpCode::Ping) if self.may_answer_ping() => {
+                    self.client.answer_locally(entry.header, &Request::Ping)?
+                }
                 Some(OpCode::CloseSession) => {
                     self.backlog.push(entry);
                     return Err(Ending::SessionEnded);
@@ -127,6 +140,12 @@ impl<'a, 's> Pipeline<'a, 's> {
                 _ => self.backlog.push(entry),
             }
         }
+    }
+
+    /// A client that is not admitted must not renew its session, so its pings don't wait for that.
+    fn may_answer_ping(&self) -> bool {
+        let Attachment { shared, mailbox, .. } = &self.client.session;
+        self.client.admission().is_err() || shared.renewals.may_answer_ping(mailbox.session.id)
     }
 
     /// Advances the oldest request, or returns false if it must wait.
@@ -139,8 +158,16 @@ impl<'a, 's> Pipeline<'a, 's> {
         {
             return Ok(false);
         }
+        if matches!(self.backlog.first(), Some(Work::Local(Request::Ping)))
+            && !self.may_answer_ping()
+        {
+            return Ok(false);
+        }
         let Some(Entry { header, work, .. }) = self.backlog.pop() else { return Ok(false) };
-        if !matches!(header.opcode, Some(OpCode::Auth | OpCode::Sasl | OpCode::CloseSession)) {
+        if !matches!(
+            header.opcode,
+            Some(OpCode::Ping | OpCode::Auth | OpCode::Sasl | OpCode::CloseSession)
+        ) {
             self.client.admission().map_err(|error| self.client.reject(header, &error))?;
         }
         match work {
