@@ -131,7 +131,7 @@ impl<'a, 's> Pipeline<'a, 's> {
             self.client.peer.stats.received(&shared.statistics);
             match entry.header.opcode {
                 Some(OpCode::Ping) if self.may_answer_ping() => {
-                    self.client.answer_locally(entry.header, &Request::Ping)?
+                    self.client.answer_locally(entry.header, &Request::Ping)?;
                 }
                 Some(OpCode::CloseSession) => {
                     self.backlog.push(entry);
