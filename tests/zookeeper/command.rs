@@ -176,6 +176,16 @@ async fn without_autocreate_only_a_majority_with_the_marker_starts_an_empty_tree
 }
 
 #[tokio::test]
+async fn without_autocreate_a_standalone_server_waits_for_the_marker() {
+    let mut server = Server::new(0);
+    server.start("db.autocreate=false").logs("create the file `initialize`").await;
+    assert!(!server.log().contains("ready to serve clients"));
+    fs::write(server.path("initialize"), "").unwrap();
+    server.create("/first").await;
+    assert!(!server.path("initialize").exists());
+}
+
+#[tokio::test]
 async fn backups_move_a_tree_to_an_agent_and_back() -> anyhow::Result<()> {
     if is_consul() {
         return Ok(());

@@ -92,6 +92,8 @@ async fn stores_are_read_or_refused_with_the_cause() {
     fs::rename(folder.join("misnamed.jks"), folder.join("server.jks")).unwrap();
     running.credentials().refresh();
     assert_eq!(::tls::common_name(&running.credentials().certificate().unwrap()).unwrap(), "own");
+    let rsa = open(folder, "rsa.jks", "ca.crt").unwrap();
+    assert_eq!(::tls::common_name(&rsa.credentials().certificate().unwrap()).unwrap(), "rsa");
 }
 
 #[tokio::test]

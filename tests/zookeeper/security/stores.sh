@@ -33,4 +33,5 @@ $keytool -importcert -file ca.crt -keystore trust.p12 -storepass secret
 if [ "$2" = all ]; then
     $keytool -importcert -file ca.crt -keystore trust.jks -storetype JKS -storepass 'secr€t'
     $keytool -genkeypair -keyalg EC -groupname secp384r1 -dname CN=own -keystore misnamed.jks -storepass secret
+    $keytool -genkeypair -keyalg RSA -keysize 2048 -dname CN=rsa -keystore rsa.jks -storetype JKS -storepass secret -keypass secret
 fi
