@@ -74,7 +74,9 @@ impl ZooKeeper {
 /// Finds a wrong target before the long copy. A server that takes imports refuses an empty body as damaged.
 async fn check_target(api: &Api) -> Result<()> {
     let answer = api.send(Method::PUT, ROUTE, &[], Vec::new()).await.context(
-"Nothing was imported (a server that reads zoo.cfg needs -http-addr=unix://DATA_DIR/portolan/admin.sock)")?;
+        "Nothing was imported (a server that reads zoo.cfg needs \
+         -http-addr=unix://DATA_DIR/portolan/admin.sock)",
+    )?;
     ensure!(
         !answer.is_unknown_path(),
         "Nothing was imported: the agent runs a release without ZooKeeper's protocol. Upgrade and restart all servers"
