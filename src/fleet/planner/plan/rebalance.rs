@@ -97,6 +97,8 @@ struct Spread<'a> {
     /// The most on one host. A move from there may even out both the service and the hosts.
     most: u32,
     by_zone: BTreeMap<Zone<'a>, u32>,
+    /// How many hosts of each zone have a copy or could get one.
+    hosts_by_zone: BTreeMap<Zone<'a>, u32>,
     /// The hosts that could get one, by zone, the emptiest first.
     takers: BTreeMap<Zone<'a>, Vec<&'a str>>,
 }
@@ -109,9 +111,15 @@ impl<'a> Spread<'a> {
     fn count(&mut self, host: &'a str, zone: &Zone<'a>, change: i32) {
         let add = |count: &mut u32| *count = count.saturating_add_signed(change);
         add(self.by_host.entry(host).or_default());
-        for length in 1..=zone.len() {
+        for length in 0..=zone.len() {
             add(self.by_zone.entry(zone[..length].to_vec()).or_default());
         }
+    }
+
+    /// The fewest copies that a host of the zone has once they are spread evenly.
+    fn least_share(&self, zone: &Zone<'a>) -> u32 {
+        let copies = self.by_zone.get(zone).copied().unwrap_or(0);
+        copies / self.hosts_by_zone.get(zone).copied().unwrap_or(1)
     }
 
     /// Whether a move makes the zones more even (`Greater`) or less.
@@ -228,6 +236,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             by_host: BTreeMap::new(),
             most: 0,
             by_zone: BTreeMap::new(),
+            hosts_by_zone: BTreeMap::new(),
             takers: BTreeMap::new(),
         };
         for placed in view.copies(name) {
@@ -243,6 +252,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             {
                 spread.takers.entry(self.zone(host)).or_default().push(host);
             }
+        }
+        let empty =
+            spread.takers.values().flatten().filter(|host| !spread.by_host.contains_key(*host));
+        for host in spread.by_host.keys().chain(empty) {
+            *spread.hosts_by_zone.entry(self.zone(host)).or_default() += 1;
         }
         spread
     }
@@ -317,6 +331,10 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let is_last_at_home =
             copies == 1 && from == view.project.home && service.placement.gathers();
         for (other, hosts) in &spread.takers {
+            // A fuller host has to give, or this one would get a copy back from it.
+            if *other == zone && copies <= spread.least_share(&zone) {
+                continue;
+            }
             let of_zones = spread.gain(&zone, other);
             for (to, its_all) in
                 hosts.iter().filter_map(|host| Some((*host, *round.free.get(host)?)))

@@ -93,6 +93,18 @@ fn a_new_host_gets_its_share_one_copy_at_a_time_and_then_nothing_moves() {
 }
 
 #[test]
+fn a_busy_host_gives_no_copy_that_it_would_get_back() {
+    for (replicas, moves) in [(6, 2), (9, 3), (12, 4)] {
+        let mut watched = Watched::with_new_host(3, &json!({"web": web(replicas)}));
+        watched.pass(90, 3800);
+        watched.pass(1800, 0);
+        let journal = watched.fleet.journal();
+        assert_eq!(watched.fleet.hosts("web").matches("h3").count(), moves);
+        assert_eq!(journal.len(), moves, "{journal:?}");
+    }
+}
+
+#[test]
 fn what_could_lose_data_or_requests_stays() {
     let with = |extra: Value| {
         let mut service = web(2);
