@@ -11,6 +11,7 @@ use crate::etcd::operating::{
     admin_socket, files_of, open_port, replace, snapshot, wait_for_status,
 };
 use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, shared_input, until};
+use crate::secure::fleet::Member;
 use crate::tokens::unpack_release;
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -53,6 +54,41 @@ async fn only_a_full_backup_has_and_replaces_the_tree() -> anyhow::Result<()> {
     assert_eq!(client.exists("/lock").await?, None);
     assert!(client.last_zxid() > last.mzxid);
     assert_eq!(client.create("/a/", b"", CreateMode::PersistentSequential).await?, "/a/0000000001");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_rebuilt_from_its_backup_has_the_tree() -> anyhow::Result<()> {
+    if is_consul() {
+        return Ok(());
+    }
+    let options = [ZOOKEEPER_PORT, "zookeeper { allow_anonymous = true }"];
+    let connect = |address| {
+        until("a session opens", LIMIT, move || async move { Client::connect(address).await.ok() })
+    };
+    let mut lost = Member::prepare("s1", &["create"], &options).await.started();
+    lost.wait_for(&["node", "ls"], "certified").await;
+    let (mut client, _) = connect(address_of(&lost.agent)).await;
+    client.create("/a", b"1", CreateMode::Persistent).await?;
+    client.create("/lock", b"", CreateMode::Ephemeral).await?;
+    let saved = client.get("/a").await?;
+    let folder = TempDir::new()?;
+    let [target, file] =
+        ["target", "password"].map(|name| folder.path().join(name).display().to_string());
+    let text = lost.run(&["backup", "target", "set", &target]).await;
+    std::fs::write(&file, text.lines().find_map(|line| line.strip_prefix("Password: ")).unwrap())?;
+    lost.run(&["backup", "now"]).await;
+    lost.agent.kill().await;
+
+    let create = ["create", "-restore", &target, "-password-file", &file];
+    let rebuilt = Member::prepare("s2", &create, &options).await.started();
+    rebuilt.wait_for(&["node", "ls"], "certified").await;
+    let config = format!("-config-dir={}", rebuilt.config.path().display());
+    let socket = format!("-http-addr=unix://{}/admin.sock", rebuilt.agent.data_dir().display());
+    rebuilt.run(&[&["cluster"][..], &create, &[&config, &socket]].concat()).await;
+    let (mut client, _) = connect(address_of(&rebuilt.agent)).await;
+    assert_eq!(client.get("/a").await?, saved);
+    assert_eq!(client.exists("/lock").await?, None);
     Ok(())
 }
 
