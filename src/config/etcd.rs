@@ -8,8 +8,8 @@ use std::time::Duration;
 use etcd_api::{AuthSettings, AutoCompaction, Settings};
 
 use super::layer::{ConfigError, Layer};
-use super::listen::{AddressList, read_private_list};
-use super::tls::{optional_port, read_port_tls};
+use super::listen::{AddressList, read_private_list, read_protocol_port};
+use super::tls::read_port_tls;
 
 /// How a server serves etcd's API.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,7 +32,7 @@ pub(super) fn read_etcd(
     layer: &Layer,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Box<EtcdOptions>>, ConfigError> {
-    let Some(port) = optional_port(layer, "ports.etcd") else { return Ok(None) };
+    let Some(port) = read_protocol_port(layer, "etcd", warnings) else { return Ok(None) };
     let advertise_urls = layer.list("etcd.advertise_urls");
     let is_url = |url: &str| {
         (url.starts_with("http://") || url.starts_with("https://")) && !url.contains([',', ' '])

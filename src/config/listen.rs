@@ -186,6 +186,27 @@ pub(super) fn read_list(
     Ok(list)
 }
 
+/// Reads the port of etcd's or ZooKeeper's API. If it is off, this warns of the options that need it.
+pub(super) fn read_protocol_port(
+    layer: &Layer,
+    protocol: &str,
+    warnings: &mut Vec<String>,
+) -> Option<u16> {
+    let port = super::tls::optional_port(layer, &format!("ports.{protocol}"));
+    if port.is_none() {
+        let (defaults, section) = (Layer::defaults(), format!("{protocol}."));
+        for (setting, value) in layer.iter() {
+            let key = setting.key;
+            let needs_port =
+                key.starts_with(&section) || key.strip_prefix("addresses.") == Some(protocol);
+            if needs_port && defaults.get(key) != Some(value) {
+                warnings.push(format!("{key} has no effect without ports.{protocol}"));
+            }
+        }
+    }
+    port
+}
+
 /// Reads where etcd's or ZooKeeper's API listens. Only its own option opens it to other machines.
 pub(super) fn read_private_list(
     layer: &Layer,

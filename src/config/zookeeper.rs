@@ -8,8 +8,8 @@ use zookeeper_api::{AuthOptions, Options, WordOptions};
 use zookeeper_tree::Policy;
 
 use super::layer::{ConfigError, Layer};
-use super::listen::{AddressList, read_private_list};
-use super::tls::{optional_port, read_port_tls};
+use super::listen::{AddressList, read_private_list, read_protocol_port};
+use super::tls::read_port_tls;
 
 const ADDRESSES_KEY: &str = "addresses.zookeeper";
 /// The words that name no path, session or client, and change nothing.
@@ -34,7 +34,7 @@ pub(super) fn read_zookeeper(
     layer: &Layer,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Box<ZooKeeperOptions>>, ConfigError> {
-    let Some(port) = optional_port(layer, "ports.zookeeper") else { return Ok(None) };
+    let Some(port) = read_protocol_port(layer, "zookeeper", warnings) else { return Ok(None) };
     Ok(Some(Box::new(ZooKeeperOptions {
         addresses: read_private_list(layer, ADDRESSES_KEY, port, warnings)?,
         tls: read_port_tls(layer, "zookeeper.tls", warnings)?,
@@ -133,6 +133,21 @@ mod tests {
         assert_eq!(options.addresses.resolve().unwrap()[0].to_string(), "127.0.0.1:2181");
         assert_eq!((options.api, options.tls), (Options::default(), None));
         assert!(load("zookeeper { words = [] }").unwrap().api.words.allowed.is_empty());
+    }
+
+    #[test]
+    fn options_without_their_port_are_named() {
+        let warnings =
+            |hcl: &str| Config::load(&["-dev", "-hcl", hcl].map(str::to_owned)).unwrap().warnings;
+        let hcl = r#"zookeeper { quota_bytes = 9 } addresses { etcd = "127.0.0.1" }"#;
+        for expected in [
+            "zookeeper.quota_bytes has no effect without ports.zookeeper",
+            "addresses.etcd has no effect without ports.etcd",
+        ] {
+            assert!(warnings(hcl).contains(&expected.to_owned()), "{:?}", warnings(hcl));
+        }
+        let with_ports = format!("{hcl} ports {{ etcd = 2379, zookeeper = 2181 }}");
+        assert_eq!(warnings(&with_ports), warnings("ports { etcd = -1 }"));
     }
 
     #[test]
