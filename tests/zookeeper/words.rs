@@ -81,7 +81,7 @@ async fn words_describe_a_session_with_its_node_and_watch() {
 #[tokio::test]
 async fn allowed_words_show_the_roles_and_the_loss_of_the_quorum() {
     let mut ensemble =
-        Ensemble::start(3, &[r#"zookeeper { words = ["mntr", "ruok", "isro"] }"#]).await;
+        Ensemble::start(3, &[r#"zookeeper { words = ["mntr", "ruok", "isro", "dirs"] }"#]).await;
     let leader = ensemble.leader().await;
     let follower = ensemble.address((leader + 1) % 3);
     let shows = async |address, name, text: &str| {
@@ -90,6 +90,7 @@ async fn allowed_words_show_the_roles_and_the_loss_of_the_quorum() {
     };
     shows(ensemble.address(leader), "mntr", "zk_followers\t2\nzk_synced_followers\t2\n").await;
     shows(follower, "srvr", "Mode: follower\n").await;
+    expect(follower, "dirs", r"datadir_size: [1-9]\d*\nlogdir_size: [1-9]\d*\n").await;
     expect(follower, "stat", "stat is not executed because it is not in the whitelist.\n").await;
     ensemble.kill((leader + 2) % 3).await;
     shows(ensemble.address(leader), "mntr", "zk_followers\t1\nzk_synced_followers\t1\n").await;

@@ -47,7 +47,8 @@ pub(in crate::node) fn check(local: &LocalNode) -> Result<(), NodeError> {
 pub(in crate::node) fn start(local: &LocalNode, core: &Core, servers: &Servers, tasks: &Tasks) {
     let started = Arc::default();
     report::start(&local.config, servers, Arc::clone(&started), tasks);
-    let Some(options) = local.config.zookeeper.clone() else { return };
+    let Some(mut options) = local.config.zookeeper.clone() else { return };
+    options.api.words.data_dir = Some(local.data_dir.clone());
     let Some(replica) = core.role.replica() else {
         servers.zookeeper_warning.send_replace(Some(NEEDS_SERVER.to_owned()));
         return;
