@@ -9,7 +9,7 @@ use crate::snapshot::{SpaceFile, ZOOKEEPER_FILE, files_in_use};
 pub(super) fn without_spaces(files: &[&str]) -> Option<String> {
     let owners = owners(files)?;
     Some(format!(
-        "The data of {owners} was left out. To take it too, run the command with sudo on a server"
+        "The data of {owners} was left out. To include it, run the command with sudo on a server"
     ))
 }
 
