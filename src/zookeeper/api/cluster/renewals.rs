@@ -68,6 +68,19 @@ impl Session {
             && now >= self.renewed + INTERVAL_MAX.min(self.timeout / RENEWALS_PER_TIMEOUT)
     }
 
+    /// Takes the reply to a renewal. It is the same for a session that has expired, so a late one proves nothing.
+    fn confirm(&mut self, sent: Instant, now: Instant) {
+        if now > self.safe_until() {
+            self.mailbox.end(Ending::NoLeader);
+        }
+        self.renewed = self.renewed.max(sent);
+        let later = self.uncovered.filter(|(_, last)| *last > sent);
+        self.uncovered = later.map(|(first, last)| (first.max(sent), last));
+        if std::mem::take(&mut self.has_waiting_ping) {
+            self.mailbox.waker.wake();
+        }
+    }
+
     /// Returns whether the session still concerns this server. Its last renewal may outlast its connection.
     fn review(&mut self, now: Instant) -> bool {
         let is_connected = self.mailbox.check().is_ok();
@@ -175,14 +188,10 @@ impl Renewals {
             if tree.write_urgently(Operation::Touch(ids.to_vec()).encode()).await.is_err() {
                 return;
             }
-            let mut sessions = self.sessions.lock();
+            let (mut sessions, now) = (self.sessions.lock(), time::now());
             for id in ids {
-                let Some(session) = sessions.get_mut(id) else { continue };
-                session.renewed = session.renewed.max(sent);
-                let later = session.uncovered.filter(|(_, last)| *last > sent);
-                session.uncovered = later.map(|(first, last)| (first.max(sent), last));
-                if std::mem::take(&mut session.has_waiting_ping) {
-                    session.mailbox.waker.wake();
+                if let Some(session) = sessions.get_mut(id) {
+                    session.confirm(sent, now);
                 }
             }
         }
@@ -203,6 +212,18 @@ mod tests {
             renewals.add(&mailbox, Duration::from_secs(40), renewed).record();
             renewals.review();
             assert_eq!((renewals.may_answer_ping(1), mailbox.check().is_ok()), expected, "{age} s");
+        }
+    }
+
+    #[test]
+    fn a_renewal_that_may_have_come_too_late_ends_the_connection() {
+        for (age, is_open) in [(39, true), (41, false)] {
+            let mailbox = Arc::new(Mailbox::new(SessionKey { id: 1, epoch: 1 }));
+            let (renewals, renewed) = (Renewals::default(), time::now());
+            renewals.add(&mailbox, Duration::from_secs(40), renewed);
+            let now = renewed + Duration::from_secs(age);
+            renewals.sessions.lock().get_mut(&1).unwrap().confirm(now, now);
+            assert_eq!(mailbox.check().is_ok(), is_open, "{age} s");
         }
     }
 }
