@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use zookeeper_proto::{Acl, Client, Create, CreateMode, ErrorCode, Id, Op, Request, take_frame};
+use zookeeper_proto::{
+    Acl, Client, ConnectRequest, Create, CreateMode, ErrorCode, Id, Op, Request, take_frame,
+};
 
 use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port};
 use super::real::Release;
@@ -46,6 +48,7 @@ async fn fill(address: SocketAddr) -> Client {
     for path in [LIMITS, USAGE] {
         client.create(path, b"count=9,bytes=-1", CreateMode::Persistent).await.unwrap();
     }
+    client.set(LIMITS, b"count=9,bytes=-1=;byteHardLimit=-1;countHardLimit=99").await.unwrap();
     client.set("/private", &vec![7; 1_000_000]).await.unwrap();
     client.set("/", b"root").await.unwrap();
     connect(address, &["alice"]).await.set_acl("/private", vec![own.clone()]).await.unwrap();
@@ -119,6 +122,7 @@ async fn tree_is_imported_in_full_or_not_at_all() {
         text.contains("TTL nodes") && text.ends_with("left out:\n  /queue/0000000001\n"),
         "{text}"
     );
+    assert!(text.contains("only with enforceQuota=true"), "{text}");
     let mut new = connect(target, &["alice", "bob"]).await;
     for path in
         ["/", "/private", "/public", "/many", "/many/0000000299", "/queue/0000000000", LIMITS]
@@ -133,7 +137,9 @@ async fn tree_is_imported_in_full_or_not_at_all() {
     assert_eq!(new.get(USAGE).await.unwrap().0, "count=2,bytes=3");
     let next = new.create("/queue/", b"", CreateMode::PersistentSequential).await.unwrap();
     assert_eq!(next, "/queue/0000000003");
-    let resumed = Client::connect_with(target, &old.resumption()).await;
+    // The old servers may hold elections before they are stopped.
+    let late = ConnectRequest { last_zxid_seen: old.last_zxid() + (100 << 32), ..old.resumption() };
+    let resumed = Client::connect_with(target, &late).await;
     assert_eq!(resumed.unwrap_err().code(), Some(ErrorCode::SessionExpired));
 
     assert_refused(import(&ours, source, &[ALICE, BOB]).await, "-overwrite");

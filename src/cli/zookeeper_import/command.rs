@@ -57,6 +57,7 @@ impl ZooKeeper {
         Source::close(client).await;
         let Copied { tree, node_count, ephemerals } = copied.context("Nothing was imported")?;
         let body = encode_rows(tree.rows());
+        let has_hard_quotas = tree.has_hard_quotas();
         drop(tree);
         let query = overwrite.then_some(("overwrite", ""));
         let answer = api.send(Method::PUT, ROUTE, query.as_slice(), body).await?;
@@ -66,6 +67,12 @@ impl ZooKeeper {
         );
         answer.expect_ok()?.expect_done()?;
         console.print(format_args!("Imported {node_count} nodes."))?;
+        if has_hard_quotas {
+            console.print(
+                "The tree has hard quotas. They refuse writes only with enforceQuota=true in zoo.cfg, or with the \
+                 option zookeeper.enforce_quotas.",
+            )?;
+        }
         print_losses(&ephemerals, console)?;
         Ok(DONE)
     }

@@ -9,6 +9,9 @@ use crate::limits::NODES_MAX;
 use crate::node::{CONFIG, Node, Versions};
 use crate::tree::check_path;
 
+/// How far an import raises the zxid: 4,096 elections, each of which raises the upper half.
+const ZXID_LEAD: i64 = 1 << 44;
+
 /// Collects nodes. The rows of the finished tree are restored like those of a backup.
 #[derive(Debug, Default)]
 pub struct Builder(Tree);
@@ -50,9 +53,10 @@ impl Builder {
 
     /// The tree. The usage of its quotas is counted again, because the ephemeral nodes are missing.
     ///
-    /// `zxid` is the last one of the other ensemble. Its clients refuse a server that is behind that.
+    /// `zxid` is the last one of the other ensemble. Its clients refuse a server that is behind what they have
+    /// seen, and it may hold elections until it is stopped.
     pub fn finish(mut self, zxid: i64) -> Tree {
-        self.raise_zxid(zxid);
+        self.raise_zxid(zxid.saturating_add(ZXID_LEAD));
         for subject in self.0.indexes.quotas.clone() {
             Edit::new(&mut self.0, ClusterTime(0), &mut Vec::new()).recount(&subject);
         }

@@ -89,6 +89,12 @@ impl Tree {
             .collect()
     }
 
+    /// Whether a quota has a hard limit.
+    pub fn has_hard_quotas(&self) -> bool {
+        let nodes = self.indexes.quotas.iter().filter_map(|path| self.quota_node(path, LIMITS));
+        nodes.map(Usage::hard_limits).any(|limit| limit.count >= 0 || limit.bytes >= 0)
+    }
+
     fn quota_node(&self, subject: &str, name: &str) -> Option<&Node> {
         self.nodes.get(&[QUOTAS, subject, name].concat())
     }
