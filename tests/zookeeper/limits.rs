@@ -62,7 +62,7 @@ async fn a_bad_request_ends_only_its_connection_and_the_log_says_why() {
     client.call(&get("/", true)).await.unwrap();
     assert_eq!(
         client.call(&get("/zookeeper", true)).await.unwrap_err().code(),
-        Some(ErrorCode::QuotaExceeded)
+        Some(ErrorCode::SystemError)
     );
     client.send(&Request::SetWatches(Box::new(SetWatches {
         exist: vec!["/a".into()],

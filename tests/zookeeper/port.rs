@@ -77,7 +77,7 @@ async fn status_the_page_and_the_metrics_report_the_quota() -> anyhow::Result<()
 
     client.set("/a", &vec![0; 992_000]).await?;
     let refusal = client.create("/b", &[0; 10_000], CreateMode::Persistent).await.unwrap_err();
-    assert_eq!(refusal.code(), Some(ErrorCode::QuotaExceeded));
+    assert_eq!(refusal.code(), Some(ErrorCode::SystemError));
     wait_for_status(&status, 2, "ZooKeeper refuses writes").await;
     client.delete("/a").await?;
     wait_for_status(&status, 0, "All is well").await;

@@ -10,6 +10,7 @@ use zookeeper_proto::{
 };
 
 use super::ensemble::{Ensemble, wait_for_port};
+use super::watches::{get, set};
 use crate::harness::until;
 
 pub(super) const LIMIT: Duration = Duration::from_mins(1);
@@ -76,6 +77,25 @@ async fn handshakes_negotiate_and_only_silent_sessions_expire() {
     alive.call(&Request::CloseSession).await.unwrap();
     assert_closed(&mut alive).await;
     assert_eq!(observer.exists("/alive").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_session_ends_if_its_client_closes_it_and_reads_no_replies() {
+    let ensemble = Ensemble::start(1, &[]).await;
+    let mut observer = Client::connect(ensemble.address(0)).await.unwrap();
+    let mut hasty = Client::connect(ensemble.address(0)).await.unwrap();
+    hasty.create("/lock", b"", CreateMode::Ephemeral).await.unwrap();
+    observer.call(&get("/lock", true)).await.unwrap();
+    for _ in 0..5 {
+        hasty.send(&get("/", false));
+        hasty.send(&set("/"));
+    }
+    hasty.send(&Request::CloseSession);
+    hasty.flush().await.unwrap();
+    drop(hasty);
+    // The session would expire after 40 seconds.
+    let event = timeout(Duration::from_secs(30), observer.event()).await;
+    assert_eq!(event.expect("the session is closed").unwrap().kind, EventKind::Deleted);
 }
 
 #[tokio::test]

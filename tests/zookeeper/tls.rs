@@ -97,6 +97,21 @@ async fn stores_are_read_or_refused_with_the_cause() {
 }
 
 #[tokio::test]
+async fn kazoo_gets_all_replies_at_once_and_keeps_its_session_when_the_tree_is_full() {
+    let Some(release) = Release::find() else { return };
+    let address = SocketAddr::from((free_address(), 2181));
+    let files = make_stores(Ipv4Addr::LOCALHOST, "usual").await;
+    let settings = format!(
+        "{STORES}\nclient.portUnification=true\nssl.clientAuth=none\nportolan.quotaBytes=100000"
+    );
+    let server = standalone(address, files.path(), &settings).await;
+    let mut python = release.python();
+    python.arg(format!("{SCRIPTS}/encrypted.py")).arg(address.to_string());
+    assert_eq!(lines_of(&mut python).await, ["pings 0", "events 1", "refused", "data"]);
+    logged(&server, "would exceed the size of the tree").await;
+}
+
+#[tokio::test]
 async fn java_gets_the_ids_of_its_certificates() {
     let Some(release) = Release::find() else { return };
     let host = free_address();

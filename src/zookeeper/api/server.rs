@@ -145,7 +145,7 @@ impl Server {
             return connection::serve(&self, &mut stream, Peer::new(&self, &admitted, None)).await;
         };
         if let Some(mut secured) = Box::pin(tls.accept(stream, admitted.client)).await {
-            let peer = Peer::new(&self, &admitted, secured.certificate.take().as_deref());
+            let peer = Peer::new(&self, &admitted, secured.tls.take());
             connection::serve(&self, &mut secured.stream, peer).await;
         }
     }

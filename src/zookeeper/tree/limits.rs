@@ -1,9 +1,17 @@
 //! The bounds of the tree. All servers must agree on them, so a change needs a new version of the operations.
 
+use zookeeper_proto::ErrorCode;
+
+/// The error for a request that finds no room. `QuotaExceeded` is only for the quotas that a user has set, because
+/// kazoo up to 2.9 doesn't know that code, and loses its session.
+pub const LIMIT_REACHED: ErrorCode = ErrorCode::SystemError;
+
 /// The number of sessions. Those that exist can always reconnect.
 pub const SESSIONS_MAX: usize = if cfg!(test) { 1_000 } else { 200_000 };
 /// The number of nodes. The quota of bytes usually comes first.
 pub const NODES_MAX: usize = if cfg!(test) { 1_000 } else { 50_000_000 };
+/// The number of ephemeral nodes of one session. They end in one step, for which all other commands wait.
+pub const EPHEMERALS_MAX: usize = if cfg!(test) { 500 } else { 50_000 };
 /// The default for the size of all nodes, in bytes. They are in the memory of every server.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// The length of a path, in bytes.

@@ -1,6 +1,6 @@
 //! The state, and the indexes that follow from the nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::model::ClusterTime;
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,8 @@ pub(crate) struct Indexes {
     pub acls: SharedAcls,
     /// The session and the path of each ephemeral node.
     pub ephemerals: BTreeSet<(i64, Box<str>)>,
+    /// Their number for each session that has any.
+    pub ephemeral_counts: BTreeMap<i64, usize>,
     /// The containers and TTL nodes without children.
     pub deadlines: BTreeSet<(ClusterTime, Box<str>)>,
     /// The paths that have a quota.
@@ -47,7 +49,10 @@ pub(crate) struct Indexes {
 impl Indexes {
     fn add(&mut self, node: &Node) {
         self.acls.hold(&node.acl);
-        self.ephemerals.extend(node.owner().map(|owner| (owner, node.path().into())));
+        if let Some(owner) = node.owner() {
+            self.ephemerals.insert((owner, node.path().into()));
+            *self.ephemeral_counts.entry(owner).or_default() += 1;
+        }
         self.deadlines.extend(node.deadline().map(|deadline| (deadline, node.path().into())));
         self.quotas.extend(quota::limited_by(node.path()).map(Box::from));
         self.used_bytes += node.size();
@@ -58,6 +63,9 @@ impl Indexes {
         self.acls.release(&node.acl);
         if let Some(owner) = node.owner() {
             self.ephemerals.remove(&(owner, node.path().into()));
+            if let Some(count @ 2..) = self.ephemeral_counts.remove(&owner) {
+                self.ephemeral_counts.insert(owner, count - 1);
+            }
         }
         if let Some(deadline) = node.deadline() {
             self.deadlines.remove(&(deadline, node.path().into()));

@@ -4,7 +4,7 @@ use base::model::ClusterTime;
 use zookeeper_proto::{Acl, Create, CreateKind, CreateMode, ErrorCode, Id, Op};
 
 use crate::edit::Edit;
-use crate::limits::{COUNTED_NODES_MAX, NODES_MAX, REPLY_BYTES_MAX};
+use crate::limits::{COUNTED_NODES_MAX, EPHEMERALS_MAX, LIMIT_REACHED, NODES_MAX, REPLY_BYTES_MAX};
 use crate::node::{BUILT_IN, Lifetime, Node, Versions, parent_of};
 use crate::quota::{self, Usage};
 use crate::tree::{check_data, check_path};
@@ -104,9 +104,12 @@ impl Edit<'_> {
     fn check_room(&self, old: Option<&Node>, new: &Node) -> Result<(), ErrorCode> {
         check_data(new.data())?;
         let growth = new.size().saturating_sub(old.map_or(0, Node::size));
+        let owned = new.owner().and_then(|owner| self.tree.indexes.ephemeral_counts.get(&owner));
+        let has_most_nodes = self.tree.node_count() >= NODES_MAX
+            || owned.is_some_and(|count| *count >= EPHEMERALS_MAX);
         let is_full = (growth > 0 && self.tree.used_bytes() + growth > self.tree.quota())
-            || (old.is_none() && self.tree.node_count() >= NODES_MAX);
-        if is_full { Err(ErrorCode::QuotaExceeded) } else { Ok(()) }
+            || (old.is_none() && has_most_nodes);
+        if is_full { Err(LIMIT_REACHED) } else { Ok(()) }
     }
 
     fn create(&mut self, create: Create, caller: &Caller) -> Result<Outcome, ErrorCode> {
@@ -144,7 +147,7 @@ impl Edit<'_> {
         self.check_room(None, &node)?;
         let counted = quota::counted_by(&path);
         if counted.is_some() && self.counted > COUNTED_NODES_MAX {
-            return Err(ErrorCode::QuotaExceeded);
+            return Err(LIMIT_REACHED);
         }
 
         parent.children += 1;

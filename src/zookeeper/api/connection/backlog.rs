@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use tokio::time::Instant;
-use zookeeper_proto::{DecodeError, OpCode, Request, take_frame};
+use zookeeper_proto::{Create, DecodeError, Op, OpCode, Request, SetWatches, take_frame};
 use zookeeper_tree::Write;
 
 use crate::cluster::Ticket;
@@ -13,6 +13,8 @@ use crate::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX, SET_WATCHES_BYTES_MAX
 
 /// An empty backlog keeps room for this many requests.
 const IDLE_CAPACITY: usize = 4;
+/// The memory of a decoded item of a list besides its content, in bytes. In a frame, it may take only four.
+const ITEM_BYTES: usize = 128;
 
 /// What a reply needs to know of its request.
 #[derive(Clone, Copy)]
@@ -33,6 +35,7 @@ pub(super) enum Work {
 pub(super) struct Entry {
     pub(super) header: Header,
     pub(super) work: Work,
+    /// An estimate of the memory of the decoded request.
     bytes: usize,
 }
 
@@ -55,6 +58,7 @@ impl Entry {
         };
         let (xid, request) = Request::decode(&body)?;
         let header = Header { xid, opcode: request.opcode(), arrived };
+        let bytes = body.len() + item_count(&request) * ITEM_BYTES;
         let work = match request {
             Request::Write(change) => Work::Write(Write::One(change)),
             Request::Multi(changes) => Work::Write(Write::Multi(changes)),
@@ -67,7 +71,25 @@ impl Entry {
             | Request::Unknown(_) => Work::Local(request),
             _ => Work::Read(request, barrier()),
         };
-        Ok(Some(Self { header, work, bytes: body.len() }))
+        Ok(Some(Self { header, work, bytes }))
+    }
+}
+
+/// The number of items in all lists of a request.
+fn item_count(request: &Request) -> usize {
+    let acl_length = |change: &Op| match change {
+        Op::Create(Create { acl, .. }) | Op::SetAcl { acl, .. } => acl.len(),
+        Op::Delete { .. } | Op::SetData { .. } | Op::Check { .. } => 0,
+    };
+    match request {
+        Request::Write(change) => acl_length(change),
+        Request::Multi(changes) => changes.len() + changes.iter().map(acl_length).sum::<usize>(),
+        Request::MultiRead(reads) => reads.len(),
+        Request::SetWatches(watches) => {
+            let SetWatches { data, exist, child, persistent, recursive, .. } = &**watches;
+            [data, exist, child, persistent, recursive].map(Vec::len).iter().sum()
+        }
+        _ => 0,
     }
 }
 
@@ -125,5 +147,20 @@ impl Backlog {
         self.first().filter(|work| matches!(work, Work::Write(write) if write.weight() <= room))?;
         let Entry { header, work: Work::Write(write), .. } = self.pop()? else { return None };
         Some((header, write))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_with_its_decoded_size() {
+        let read = Request::GetData { path: "/".into(), watch: false };
+        let (mut input, mut backlog) = (BytesMut::new(), Backlog::default());
+        Request::MultiRead(vec![read; 1000]).encode(1, &mut input);
+        let entry = Entry::parse(&mut input, 1 << 20, base::time::now(), Ticket::default);
+        backlog.push(entry.unwrap().unwrap());
+        assert!(backlog.memory() > 1000 * size_of::<Request>());
     }
 }

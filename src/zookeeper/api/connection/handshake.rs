@@ -17,8 +17,9 @@ use crate::admission::Admitted;
 use crate::auth::Identity;
 use crate::cluster::Activity;
 use crate::ending::Ending;
-use crate::limits::{CLOSE_TIMEOUT, HANDSHAKE_BYTES_MAX, HANDSHAKE_TIMEOUT, QUEUED_BYTES_MAX};
+use crate::limits::{BUFFER_UNIT_BYTES, CLOSE_TIMEOUT, HANDSHAKE_BYTES_MAX, HANDSHAKE_TIMEOUT};
 use crate::mailbox::Mailbox;
+use crate::secure::TlsClient;
 use crate::server::Shared;
 use crate::words::{self, Answered};
 use crate::{ConnectionStats, Mode, Server};
@@ -33,12 +34,16 @@ pub(crate) struct Peer<'a> {
     pub(super) address: SocketAddr,
     pub(super) stats: &'a ConnectionStats,
     pub(super) identity: Identity,
+    uses_tls: bool,
 }
 
 impl<'a> Peer<'a> {
-    pub(crate) fn new(server: &Server, admitted: &'a Admitted, certificate: Option<&[u8]>) -> Self {
+    pub(crate) fn new(server: &Server, admitted: &'a Admitted, tls: Option<TlsClient>) -> Self {
+        let uses_tls = tls.is_some();
+        let certificate = tls.and_then(|tls| tls.certificate);
+        let certificate = certificate.as_deref();
         let identity = Identity::new(&server.options().auth, admitted.client.ip(), certificate);
-        Self { address: admitted.client, stats: &admitted.stats, identity }
+        Self { address: admitted.client, stats: &admitted.stats, identity, uses_tls }
     }
 }
 
@@ -64,6 +69,9 @@ pub(crate) async fn serve(server: &Server, stream: &mut dyn Stream, peer: Peer<'
     let greeted = Box::pin(timeout(HANDSHAKE_TIMEOUT, greet(server, &mut wire, peer.stats))).await;
     let ending = match greeted.unwrap_or(Err(Ending::Silent)) {
         Ok(attachment) => {
+            if peer.uses_tls {
+                wire.send_frames_separately();
+            }
             let mut pipeline = Pipeline::new(attachment, peer, &mut wire);
             poll_fn(|context| pipeline.poll(context)).await
         }
@@ -108,9 +116,10 @@ async fn greet<'a>(
     Ok(attachment)
 }
 
-/// Waits until the client gives up. Requests that it sends ahead stay in the input.
+/// Waits until the client gives up. Requests that it sends ahead stay in the input, which the budget doesn't
+/// count yet.
 async fn departure(wire: &mut Wire<'_>) -> Ending {
-    while wire.input.len() < QUEUED_BYTES_MAX {
+    while wire.input.len() < BUFFER_UNIT_BYTES {
         if let Err(ending) = wire.fill().await {
             return ending;
         }

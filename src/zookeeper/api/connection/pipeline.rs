@@ -5,7 +5,8 @@ use std::task::{Context, Poll};
 
 use base::time;
 use zookeeper_proto::{ErrorCode, Id, OpCode, Request};
-use zookeeper_tree::{Batch, Write, Written};
+use zookeeper_tree::limits::LIMIT_REACHED;
+use zookeeper_tree::{Batch, Outcome, Write, Written};
 
 use super::backlog::{Backlog, Entry, Header, Work};
 use super::budget::Share;
@@ -18,12 +19,17 @@ use crate::cluster::Ticket;
 use crate::ending::Ending;
 use crate::limits::{COMMAND_BYTES, CONGESTED_BYTES_MAX};
 
+const NO_ROOM: &str = "the write would exceed the size of the tree, its number of nodes, or the number of ephemeral \
+    nodes of a session";
+
 pub(super) struct Pipeline<'a, 's> {
     client: Responder<'a, 's>,
     backlog: Backlog,
     share: Share<'a>,
     /// The batch that is under way.
     sent: Vec<SentWrite>,
+    /// Its weight in bytes.
+    sent_bytes: usize,
     /// Its results, while they wait for their events.
     written: Option<Vec<Written>>,
     /// The zxid of the last write, until this server's tree is known to have it.
@@ -42,6 +48,7 @@ impl<'a, 's> Pipeline<'a, 's> {
             client: Responder { session, peer, wire },
             backlog: Backlog::default(),
             sent: Vec::new(),
+            sent_bytes: 0,
             written: None,
             unapplied: None,
             last_ticket: Ticket::default(),
@@ -67,7 +74,7 @@ impl<'a, 's> Pipeline<'a, 's> {
         }
         let (unsent, was_congested) =
             (self.client.wire.output.len(), self.client.wire.is_congested());
-        let flushed = self.client.wire.poll_flush(context)?;
+        let flushed = self.flush(context)?;
         // The pings of a client that is held back can't be seen, so it counts as alive while it reads.
         let is_reading = (was_full || was_congested) && self.client.wire.output.len() < unsent;
         if (has_received || is_reading) && self.client.admission().is_ok() {
@@ -81,11 +88,22 @@ impl<'a, 's> Pipeline<'a, 's> {
         self.end_of_input.take_if(|_| is_idle).map_or(Ok(()), Err)
     }
 
+    /// A client may leave without reading the reply to `closeSession`. Its session must end all the same.
+    fn flush(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Ending>> {
+        match self.client.wire.poll_flush(context) {
+            Poll::Ready(Err(_)) if matches!(self.end_of_input, Some(Ending::SessionEnded)) => {
+                self.client.wire.discard_output();
+                Poll::Ready(Ok(()))
+            }
+            flushed => flushed,
+        }
+    }
+
     fn buffered_bytes(&self) -> usize {
         let Responder { session, wire, .. } = &self.client;
         // Connections share their events, so these count only for a client that doesn't keep up.
         let events = if wire.is_congested() { session.mailbox.event_bytes() } else { 0 };
-        wire.input.len() + self.backlog.memory() + wire.output.len() + events
+        wire.input.len() + self.backlog.memory() + self.sent_bytes + wire.output.len() + events
     }
 
     fn is_full(&self) -> bool {
@@ -212,6 +230,7 @@ impl<'a, 's> Pipeline<'a, 's> {
             writes.push(write);
             next = self.backlog.pop_write(COMMAND_BYTES.saturating_sub(weight));
         }
+        self.sent_bytes = weight;
         shared.writes.submit(mailbox, Batch { session: mailbox.session, ids, writes }, weight);
     }
 
@@ -230,9 +249,15 @@ impl<'a, 's> Pipeline<'a, 's> {
             self.written = Some(written);
             return Ok(false);
         }
+        self.sent_bytes = 0;
         for (sent, Written { zxid, result }) in take(&mut self.sent).into_iter().zip(written) {
             if result == Err(ErrorCode::SessionMoved) {
                 return Err(Ending::SessionMoved);
+            }
+            if let Err(LIMIT_REACHED) | Ok(Outcome::MultiFailed { error: LIMIT_REACHED, .. }) =
+                result
+            {
+                self.client.session.shared.log.refused(self.client.peer.address, NO_ROOM);
             }
             self.client.send_events(zxid)?;
             self.client.reply(sent.header, zxid, result.map(|outcome| sent.response(outcome)));

@@ -8,6 +8,7 @@ use zookeeper_proto::{
     Acl, ErrorCode, EventKind, Id, OpResult, Request, Response, SetWatches, Stat,
 };
 use zookeeper_tree::Tree;
+use zookeeper_tree::limits::LIMIT_REACHED;
 
 use crate::ending::{Ending, shortened};
 use crate::limits::MULTI_READ_BYTES_MAX;
@@ -101,7 +102,7 @@ impl Reader<'_> {
             self.client,
             format_args!("a watch of {path:?} would exceed the limit of watches"),
         );
-        Err(ErrorCode::QuotaExceeded)
+        Err(LIMIT_REACHED)
     }
 
     fn exists(&self, path: &str, watch: bool) -> Result<Stat, ErrorCode> {

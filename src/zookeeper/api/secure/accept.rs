@@ -27,6 +27,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 pub(crate) struct Accepted {
     pub(crate) stream: Box<dyn Stream>,
+    /// `None` if the port has admitted the client without TLS.
+    pub(crate) tls: Option<TlsClient>,
+}
+
+pub(crate) struct TlsClient {
     /// The client's verified certificate.
     pub(crate) certificate: Option<Vec<u8>>,
 }
@@ -75,7 +80,7 @@ impl Tls {
         stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
         if first != [HANDSHAKE_RECORD] {
             if self.allows_plain {
-                return Some(Accepted { stream: Box::new(stream), certificate: None });
+                return Some(Accepted { stream: Box::new(stream), tls: None });
             }
             self.credentials
                 .log_failure(client, "the client does not use TLS, which this port requires");
@@ -85,7 +90,7 @@ impl Tls {
             Ok(stream) => {
                 let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
                 let certificate = chain.first().map(|own| own.to_vec());
-                Some(Accepted { stream: Box::new(stream), certificate })
+                Some(Accepted { stream: Box::new(stream), tls: Some(TlsClient { certificate }) })
             }
             Err((error, mut stream)) => {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref());

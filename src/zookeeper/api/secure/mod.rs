@@ -10,6 +10,7 @@ mod names;
 mod options;
 mod store;
 
+pub(crate) use accept::TlsClient;
 pub use accept::{Tls, follow_files};
 pub use names::names_host;
 pub use options::{ClientAuth, TlsOptions};

@@ -1,10 +1,12 @@
 //! The limits on the number of sessions, nodes and events.
 
-use zookeeper_proto::CreateMode::{Persistent, PersistentSequential};
+use zookeeper_proto::CreateMode::{
+    Ephemeral, EphemeralSequential, Persistent, PersistentSequential,
+};
 use zookeeper_proto::{Acl, ErrorCode, Stat};
 
 use super::fixture::{Fixture, OPEN, create, delete, set};
-use crate::limits::{EVENT_AGE_MS, EVENT_BYTES_MIN, NODES_MAX, SESSIONS_MAX};
+use crate::limits::{EPHEMERALS_MAX, EVENT_AGE_MS, EVENT_BYTES_MIN, NODES_MAX, SESSIONS_MAX};
 use crate::{Builder, Connect, ConnectRefusal, Operation, Tree, Write};
 
 #[test]
@@ -24,11 +26,27 @@ fn at_the_limit_of_nodes_only_new_ones_are_refused() {
     let mut fixture = Fixture::new();
     fixture.one(create("/a", Persistent)).unwrap();
     let writes = vec![Write::One(create("/n", PersistentSequential)); NODES_MAX];
-    assert_eq!(fixture.write(writes), Err(ErrorCode::QuotaExceeded));
+    assert_eq!(fixture.write(writes), Err(ErrorCode::SystemError));
     assert_eq!(fixture.tree.node_count(), NODES_MAX);
     fixture.one(set("/a", "longer data")).unwrap();
     fixture.one(delete("/a")).unwrap();
     fixture.one(create("/b", Persistent)).unwrap();
+}
+
+#[test]
+fn at_its_limit_of_ephemeral_nodes_only_that_session_is_refused() {
+    let mut fixture = Fixture::new();
+    fixture.one(create("/a", Ephemeral)).unwrap();
+    let writes = vec![Write::One(create("/n", EphemeralSequential)); EPHEMERALS_MAX];
+    assert_eq!(fixture.write(writes), Err(ErrorCode::SystemError));
+    assert_eq!(fixture.tree.ephemerals(fixture.session.id, "").len(), EPHEMERALS_MAX);
+    fixture.one(set("/a", "longer data")).unwrap();
+    fixture.one(create("/persistent", Persistent)).unwrap();
+    fixture.one(delete("/a")).unwrap();
+    fixture.one(create("/b", Ephemeral)).unwrap();
+    assert_eq!(fixture.one(create("/c", Ephemeral)), Err(ErrorCode::SystemError));
+    fixture.session = fixture.connect(OPEN).unwrap();
+    fixture.one(create("/c", Ephemeral)).unwrap();
 }
 
 #[test]

@@ -80,8 +80,8 @@ fn a_full_tree_takes_the_writes_that_need_no_room() {
     let mut fixture = Fixture::new();
     fixture.one(create("/a", Persistent)).unwrap();
     fixture.policy.quota_bytes = 1;
-    assert_eq!(fixture.one(create("/b", Persistent)), Err(ErrorCode::QuotaExceeded));
-    assert_eq!(fixture.one(set("/a", "longer")), Err(ErrorCode::QuotaExceeded));
+    assert_eq!(fixture.one(create("/b", Persistent)), Err(ErrorCode::SystemError));
+    assert_eq!(fixture.one(set("/a", "longer")), Err(ErrorCode::SystemError));
     fixture.one(set("/a", "same")).unwrap();
     fixture.one(delete("/a")).unwrap();
 }
@@ -94,8 +94,10 @@ fn a_soft_quota_is_reported_and_a_hard_one_refuses() {
     for path in ["/a", "/a/b", "/zookeeper/quota/a", limits, stats] {
         fixture.one(create(path, Persistent)).unwrap();
     }
+    assert!(!fixture.tree.has_hard_quotas());
     fixture.policy.enforce_quotas = true;
     fixture.one(set(limits, "count=2,bytes=-1=;byteHardLimit=12;countHardLimit=-1")).unwrap();
+    assert!(fixture.tree.has_hard_quotas());
     assert_eq!(fixture.tree.exceeded_quotas().len(), 0);
     fixture.one(create("/a/b/c", Persistent)).unwrap();
     assert_eq!(fixture.tree.exceeded_quotas(), ["/a"]);
