@@ -88,7 +88,7 @@ async fn check_target(api: &Api) -> Result<()> {
         !answer.is_unknown_path(),
         "Nothing was imported: the agent runs a release without ZooKeeper's protocol. Upgrade and restart all servers"
     );
-    if answer.status == 400 { Ok(()) } else { answer.expect_done() }
+    if answer.status == 400 { Ok(()) } else { answer.expect_done().context("Nothing was imported") }
 }
 
 fn print_losses(ephemerals: &[String], console: &mut Console<'_>) -> Result<()> {
