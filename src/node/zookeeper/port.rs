@@ -48,7 +48,9 @@ pub(in crate::node) fn start(local: &LocalNode, core: &Core, servers: &Servers, 
     let started = Arc::default();
     report::start(&local.config, servers, Arc::clone(&started), tasks);
     let Some(mut options) = local.config.zookeeper.clone() else { return };
-    options.api.words.data_dir = Some(local.data_dir.clone());
+    // The rest of the data folder may have many files of projects and backups, and the words need no login.
+    options.api.words.data_dir = Some(local.data_dir.join("state"));
+    options.api.words.log_dir = Some(local.data_dir.join("raft"));
     let Some(replica) = core.role.replica() else {
         servers.zookeeper_warning.send_replace(Some(NEEDS_SERVER.to_owned()));
         return;
